@@ -18,7 +18,7 @@ use tasuki_core::{
         respite::{Wanted, workers},
         view::View,
     },
-    registry::{State, alerts::Alert, level::Spoken},
+    registry::{State, alerts::Alert, level::SupportedVersion},
     time::Timestamp,
     timing::Timing,
 };
@@ -30,11 +30,11 @@ use tokio::{
 
 use crate::{
     journal::Journal,
-    ohas::registry::{raft_node::RaftNode, signs::Signs},
+    ohas::registry::{raft_node::RaftNode, signs::RaftHeartbeats},
     ports::Ports,
-    said::{Event, RaftStatus, TieBreakSeen},
+    said::{Event, RaftStatus, TieBreakReading},
     threads::Threads,
-    turns::Turns,
+    turns::ProposalLimiter,
 };
 
 /// Events that a slow subscriber may lag behind.
@@ -42,13 +42,13 @@ const EVENTS: usize = 1024;
 
 /// Storage backend of the registry.
 #[derive(Clone, Debug)]
-pub enum StorePlace {
+pub enum StoreLocation {
     Folder(PathBuf),
     /// For simulations, which inject disk latency and faults.
     Memory(MemoryDisk),
 }
 
-impl From<PathBuf> for StorePlace {
+impl From<PathBuf> for StoreLocation {
     fn from(folder: PathBuf) -> Self {
         Self::Folder(folder)
     }
@@ -63,7 +63,7 @@ pub struct NodeOptions {
     pub lineage: Lineage,
     /// Durable start counter, higher than in any earlier start on this machine.
     pub incarnation: Incarnation,
-    pub store: StorePlace,
+    pub store: StoreLocation,
     /// Directory of the decision journal; `None` disables the journal.
     pub journal: Option<PathBuf>,
     /// The configuration at init or join time. The registry's takes precedence once it exists.
@@ -77,12 +77,12 @@ pub struct NodeOptions {
     /// old id (R23).
     pub store_exists: bool,
     /// The version information that this node advertises.
-    pub speaks: Spoken,
+    pub speaks: SupportedVersion,
 }
 
 /// Established leadership: an entry of this term has been applied (R3).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leading {
+pub struct Leadership {
     pub term: Term,
     pub since: Timestamp,
     /// The servers whose lease is being renewed.
@@ -91,7 +91,7 @@ pub struct Leading {
     pub resting: BTreeSet<ServerName>,
 }
 
-impl Leading {
+impl Leadership {
     /// Kept for compatibility; placement passes `resting` to `decide_damped` instead.
     #[doc(hidden)]
     #[must_use]
@@ -102,11 +102,11 @@ impl Leading {
 
 /// Tie-break state of a two-node cluster, shared by the claim and by the leader's upkeep of the record.
 #[derive(Default)]
-pub struct TieBreakDesk {
+pub struct TieBreakState {
     /// What a tie-break in progress is waiting for.
     pub waits: watch::Sender<Option<String>>,
     /// The latest answer of the record's store; `None` without a store or before the first answer.
-    pub seen: watch::Sender<Option<TieBreakSeen>>,
+    pub seen: watch::Sender<Option<TieBreakReading>>,
     /// Held while changing the record. Counts claims, so that a leader never writes based on a read from
     /// before a claim.
     pub turn: AsyncMutex<u64>,
@@ -127,15 +127,15 @@ pub struct Context {
     /// `Some` while Raft runs.
     pub raft: watch::Sender<Option<RaftNode>>,
     /// Raft heartbeats in flight.
-    pub signs: Signs,
+    pub signs: RaftHeartbeats,
     pub raft_status: watch::Sender<RaftStatus>,
     /// Expiry of this server's lease, renewed with each heartbeat.
     pub lease: watch::Sender<Option<Timestamp>>,
     /// Counts how often the lease was acquired or released, for subscribers that ignore renewals.
     pub lease_turns: watch::Sender<u64>,
-    pub tie_break: TieBreakDesk,
+    pub tie_break: TieBreakState,
     /// This server's leadership, if it leads and may decide.
-    pub leading: watch::Sender<Option<Leading>>,
+    pub leading: watch::Sender<Option<Leadership>>,
     /// This node's incarnation, if the guard held no lease at its start: nothing from earlier incarnations
     /// still runs (R21).
     pub stopped_before: Option<Incarnation>,
@@ -159,7 +159,7 @@ pub struct Context {
     /// Whether this server, if it leads, suppresses its heartbeats to allow an election: see the core's verdict.
     pub still: AtomicBool,
     /// Limits bulk proposals.
-    pub turns: Turns,
+    pub turns: ProposalLimiter,
     /// This server's decisions as leader, for replay.
     pub journal: Journal,
 }
@@ -179,11 +179,11 @@ impl Context {
             registry,
             applied: watch::Sender::new(0),
             raft: watch::Sender::new(None),
-            signs: Signs::default(),
+            signs: RaftHeartbeats::default(),
             raft_status: watch::Sender::default(),
             lease: watch::Sender::new(None),
             lease_turns: watch::Sender::new(0),
-            tie_break: TieBreakDesk::default(),
+            tie_break: TieBreakState::default(),
             leading: watch::Sender::new(None),
             stopped_before: (ports.guard.held_nothing() && ports.agent.leftovers().is_empty())
                 .then_some(options.incarnation),
@@ -197,7 +197,7 @@ impl Context {
             present: Mutex::default(),
             renewed: Mutex::default(),
             still: AtomicBool::new(false),
-            turns: Turns::default(),
+            turns: ProposalLimiter::default(),
             journal: Journal::start(options.journal.clone()),
             ports,
             threads,
@@ -319,3 +319,7 @@ impl Context {
         let _ = self.events.send(event); // there may be no subscriber
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{Leadership as Leading, StoreLocation as StorePlace, TieBreakState as TieBreakDesk};

@@ -27,11 +27,11 @@ pub struct Directory {
     inner: Arc<dyn PeerTransport>,
     registry: watch::Receiver<Arc<State>>,
     adopted: Option<Arc<Profile>>,
-    known: Mutex<Known>,
+    known: Mutex<AddressCache>,
 }
 
 /// Cached addresses.
-struct Known {
+struct AddressCache {
     /// Sequence number of the profile they came from; `None` for the start-up configuration.
     sequence: Option<Revision>,
     places: BTreeMap<ServerName, PeerAddress>,
@@ -46,7 +46,7 @@ impl Directory {
         adopted: Option<Arc<Profile>>,
         started_with: &ClusterConfig,
     ) -> Self {
-        let known = Known { sequence: None, places: places(started_with) };
+        let known = AddressCache { sequence: None, places: places(started_with) };
         Self { inner, registry, adopted, known: Mutex::new(known) }
     }
 
@@ -60,7 +60,7 @@ impl Directory {
             && known.sequence != Some(sequence)
             && let Some(config) = registry.config()
         {
-            *known = Known { sequence: Some(sequence), places: places(&config) };
+            *known = AddressCache { sequence: Some(sequence), places: places(&config) };
         }
         known.places.get(&to.server).cloned().unwrap_or_else(|| to.clone())
     }

@@ -10,15 +10,15 @@ use tokio::{
 };
 
 /// A task that is aborted on drop.
-pub struct Follow(JoinHandle<()>);
+pub struct TaskGuard(JoinHandle<()>);
 
-impl Drop for Follow {
+impl Drop for TaskGuard {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-impl Follow {
+impl TaskGuard {
     pub fn task(task: impl Future<Output = ()> + Send + 'static) -> Self {
         Self(tokio::spawn(task))
     }
@@ -163,14 +163,14 @@ mod tests {
         let ((tell, mut told), origin) = (mpsc::unbounded_channel(), Instant::now());
         sleep(Duration::from_millis(130)).await;
         let _beats =
-            Follow::beats(origin, Duration::from_millis(50), mock::start(Listener, tell).await, || ());
+            TaskGuard::beats(origin, Duration::from_millis(50), mock::start(Listener, tell).await, || ());
         for after in [130, 150, 200] {
             assert_eq!(told.recv().await, Some(origin + Duration::from_millis(after)));
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_alarm_tells_once_and_only_of_the_time_that_was_set_last() {
+    async fn an_alarm_fires_once_and_only_for_the_latest_time() {
         let (tell, mut told) = mpsc::unbounded_channel();
         let alarm = Alarm::of(mock::start(Listener, tell).await, || ());
         let second = Duration::from_secs(1);

@@ -4,20 +4,20 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tasuki_core::{
-    config::Outlet,
+    config::NotifyChannel,
     ids::{FenceName, Revision, ServerName},
     membership::view::View,
     reason::Reason,
     registry::{
         Author, Command, Key, State,
         alerts::Alert,
-        claims::{ClaimId, Place},
+        claims::{ClaimId, ClaimTarget},
     },
 };
 use tokio::sync::{broadcast, watch};
 
-pub use crate::ohas::crs::claims::{Claimed, ConfineError, JobProcess, Jobs, Stay};
-pub use crate::said::{Accepted, Event, NodeStatus, RaftStatus, RegistryError, TieBreakSeen};
+pub use crate::ohas::crs::claims::{ClaimSession, ClaimUpdate, ConfineError, JobProcess, Jobs};
+pub use crate::said::{Accepted, Event, NodeStatus, RaftStatus, RegistryError, TieBreakReading};
 use crate::{
     context::Context,
     node::Inner,
@@ -124,10 +124,10 @@ impl NodeHandle {
     pub async fn claim(
         &self,
         by: Author,
-        place: Place,
+        place: ClaimTarget,
         says: String,
         near: bool,
-    ) -> Result<Stay, RegistryError> {
+    ) -> Result<ClaimSession, RegistryError> {
         self.parts().crs.claims.enter(self.context(), by, place, says, near).await
     }
 
@@ -172,7 +172,7 @@ impl NodeHandle {
     }
 
     /// Tests every notification channel from this server and returns the results.
-    pub async fn try_notices(&self) -> Vec<(Outlet, Result<String, String>)> {
+    pub async fn try_notices(&self) -> Vec<(NotifyChannel, Result<String, String>)> {
         notice_actor::try_all(self.context()).await
     }
 
@@ -228,3 +228,7 @@ impl NodeHandle {
         self.inner.parts()
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ClaimSession as Stay, ClaimUpdate as Claimed, TieBreakReading as TieBreakSeen};

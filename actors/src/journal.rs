@@ -16,7 +16,7 @@ use tasuki_core::{
     ids::{GroupName, ServerName},
     placement::{
         plan::Decision,
-        record::{Decided, RecordedInput},
+        record::{RecordedDecision, RecordedInput},
     },
     registry::{Command, State},
     time::WallTime,
@@ -128,7 +128,7 @@ impl Journal {
 
 fn record(round: Round) -> Result<journal::Decision, StoreError> {
     let Round { at, input, damped, decisions } = round;
-    let decisions: Vec<Decided> = decisions.into_iter().map(Decided::from).collect();
+    let decisions: Vec<RecordedDecision> = decisions.into_iter().map(RecordedDecision::from).collect();
     let json = |made: Result<serde_json::Value, serde_json::Error>| {
         made.map_err(|error| StoreError::Io {
             what: "write",
@@ -150,7 +150,7 @@ fn record(round: Round) -> Result<journal::Decision, StoreError> {
 }
 
 /// The subject of a round: its groups, or their number if there are many.
-fn about(decisions: &[Decided]) -> String {
+fn about(decisions: &[RecordedDecision]) -> String {
     let groups: BTreeSet<&GroupName> = decisions.iter().filter_map(|d| group_of(&d.command)).collect();
     match groups.len() {
         0 => "cluster".to_owned(),
@@ -177,7 +177,7 @@ pub struct Entry {
     /// By that server's clock.
     pub at: WallTime,
     pub about: String,
-    pub decisions: Vec<Decided>,
+    pub decisions: Vec<RecordedDecision>,
     /// The input was recorded, so the round can be replayed.
     pub has_input: bool,
 }
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!((&input.fit, input.since_start), (&fit, Duration::from_secs(3)));
         assert_eq!(input.damped, fit);
         let again = decide(&Input { state: &state, fit: &fit, since_start: input.since_start });
-        assert_eq!(input.decide(), again.into_iter().map(Decided::from).collect::<Vec<_>>());
+        assert_eq!(input.decide(), again.into_iter().map(RecordedDecision::from).collect::<Vec<_>>());
         assert_eq!(list(dir.path(), 10).unwrap(), [entry]);
     }
 

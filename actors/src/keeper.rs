@@ -10,58 +10,58 @@ use tokio::sync::watch;
 
 use crate::{
     context::Context,
-    follow::Follow,
+    follow::TaskGuard,
     supervise::{Child, Slot},
 };
 
 /// Triggers reconciliation: the registry has changed, or a child is no longer needed.
 #[derive(Debug)]
-pub struct Look;
+pub struct Reconcile;
 
 type Compare = Box<dyn FnMut() + Send>;
 
-pub struct Keeper;
+pub struct Reconciler;
 
 pub struct State {
     compare: Compare,
-    _registry: Follow,
+    _registry: TaskGuard,
 }
 
 /// The reconciler's child spec. At every start, `make` builds the function that starts missing children and
 /// stops obsolete ones.
-pub fn keeper<F: FnMut() + Send + 'static>(
+pub fn reconciler<F: FnMut() + Send + 'static>(
     name: &str,
     context: &Arc<Context>,
-    slot: &Slot<Look>,
+    slot: &Slot<Reconcile>,
     make: impl Fn() -> F + Send + Sync + 'static,
 ) -> Child {
     let (context, slot) = (context.clone(), slot.clone());
     Child::worker(name, move || {
         let compare: Compare = Box::new(make());
-        (Keeper, (context.registry.subscribe(), slot.clone(), compare))
+        (Reconciler, (context.registry.subscribe(), slot.clone(), compare))
     })
 }
 
-impl Actor for Keeper {
-    type Msg = Look;
+impl Actor for Reconciler {
+    type Msg = Reconcile;
     type State = State;
-    type Arguments = (watch::Receiver<Arc<Registry>>, Slot<Look>, Compare);
+    type Arguments = (watch::Receiver<Arc<Registry>>, Slot<Reconcile>, Compare);
 
     async fn pre_start(
         &self,
-        me: ActorRef<Look>,
+        me: ActorRef<Reconcile>,
         (registry, slot, mut compare): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         slot.set(me.clone());
-        let registry = Follow::changes(registry, me, || Look);
+        let registry = TaskGuard::changes(registry, me, || Reconcile);
         compare();
         Ok(State { compare, _registry: registry })
     }
 
     async fn handle(
         &self,
-        _me: ActorRef<Look>,
-        Look: Look,
+        _me: ActorRef<Reconcile>,
+        Reconcile: Reconcile,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         (state.compare)();
@@ -77,19 +77,19 @@ mod tests {
     use crate::mock::{self, Machine};
 
     #[tokio::test(start_paused = true)]
-    async fn it_compares_at_the_start_at_every_change_and_when_it_is_told() {
+    async fn it_reconciles_at_the_start_on_every_change_and_on_request() {
         let context = mock::node(mock::with_a_group(), &Machine::new());
         let (slot, count) = (Slot::default(), Arc::new(AtomicU32::new(0)));
         let counts = count.clone();
         let compare: Compare = Box::new(move || {
             counts.fetch_add(1, Ordering::Relaxed);
         });
-        mock::start(Keeper, (context.registry.subscribe(), slot.clone(), compare)).await;
+        mock::start(Reconciler, (context.registry.subscribe(), slot.clone(), compare)).await;
         assert_eq!(count.load(Ordering::Relaxed), 1);
         context.registry.send_replace(Arc::default());
         mock::settle().await;
         assert_eq!(count.load(Ordering::Relaxed), 2);
-        assert!(slot.cast(Look));
+        assert!(slot.cast(Reconcile));
         mock::settle().await;
         assert_eq!(count.load(Ordering::Relaxed), 3);
     }

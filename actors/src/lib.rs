@@ -39,7 +39,11 @@ pub mod supervise;
 pub mod threads;
 mod turns;
 
-pub use context::{NodeOptions, StorePlace};
+pub use context::{NodeOptions, StoreLocation};
 pub use handle::NodeHandle;
 pub use node::{start, start_on};
 pub use ohas::sync::voting_file_actor::FileView;
+
+// Former names.
+#[doc(hidden)]
+pub use self::StoreLocation as StorePlace;

@@ -18,9 +18,9 @@ use tasuki_core::{
         NetworkUse, ResourceConfig, ResourceKind, Role, ServerConfig, StartFailurePolicy,
     },
     ids::{BootId, GroupName, Incarnation, Lineage, NetworkName, RaftId, ResourceName, ServerName},
-    membership::{hang::Watched, tie_break::Record},
-    monitor::{LookAnswer, LookError, LookOrder},
-    registry::{Author, Command, level::Spoken, state::AfterStop},
+    membership::{hang::WatchedComponent, tie_break::Record},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
+    registry::{Author, Command, level::SupportedVersion, state::AfterStop},
     time::{Timestamp, WallTime},
 };
 use tasuki_storage::MemoryDisk;
@@ -30,7 +30,7 @@ use tokio::{
 };
 
 use crate::{
-    context::{Context, Leading, NodeOptions, StorePlace},
+    context::{Context, Leadership, NodeOptions, StoreLocation},
     ohas::registry::raft_actor::RaftActor,
     ports::*,
     propose::propose,
@@ -100,14 +100,14 @@ pub fn node_with(
         raft_id: RaftId(1),
         lineage: Lineage::new("mock"),
         incarnation: Incarnation(1),
-        store: StorePlace::Memory(MemoryDisk::default()),
+        store: StoreLocation::Memory(MemoryDisk::default()),
         journal: None,
         config,
         text: None,
         role: Role::Server,
         founder: true,
         store_exists: false,
-        speaks: Spoken::here("mock"),
+        speaks: SupportedVersion::here("mock"),
     };
     let mut ports = Ports {
         clock: machine.clone(),
@@ -159,7 +159,7 @@ pub async fn up(context: &Arc<Context>, server: &str) {
 pub fn lead(context: &Context, fit: &[&str]) {
     let fit = fit.iter().map(|server| (*server).into()).collect();
     let (term, since) = (context.raft_status.borrow().term, context.ports.clock.now());
-    context.leading.send_replace(Some(Leading { term, since, fit, resting: BTreeSet::new() }));
+    context.leading.send_replace(Some(Leadership { term, since, fit, resting: BTreeSet::new() }));
 }
 
 /// Waits until all tasks are idle.
@@ -244,7 +244,7 @@ impl Guard for Machine {
         self.inner().lease
     }
 
-    fn hangs(&self, part: Watched, why: &str) {
+    fn hangs(&self, part: WatchedComponent, why: &str) {
         self.say(format!("hangs: {part} {why}"));
     }
 
@@ -269,7 +269,7 @@ impl Guard for Machine {
 
 #[async_trait]
 impl ResourceAgent for Machine {
-    async fn start(&self, order: &ResourceOrder) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         self.say(format!("start {}", order.resource));
         if self.inner().starts_hang {
             return std::future::pending().await;
@@ -280,22 +280,22 @@ impl ResourceAgent for Machine {
         Ok(Some(ended))
     }
 
-    async fn stop(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         self.say(format!("stop {}", order.resource));
         self.inner().running.remove(&(order.group.clone(), order.resource.clone()));
         Ok(())
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let which = (order.group.clone(), order.resource.clone());
         let mut inner = self.inner();
-        let Some(told) = inner.running.get_mut(&which) else { return Ok(Probe::Stopped) };
+        let Some(told) = inner.running.get_mut(&which) else { return Ok(RunStatus::Stopped) };
         let (tell, ended) = oneshot::channel();
         told.push(tell);
-        Ok(Probe::Running(Some(ended)))
+        Ok(RunStatus::Running(Some(ended)))
     }
 
-    async fn reload(&self, order: &ResourceOrder) -> Result<Reload, AgentError> {
+    async fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
         self.say(format!("reload {}", order.resource));
         Ok(Reload::Taken)
     }
@@ -338,24 +338,24 @@ impl PeerTransport for Machine {
 
 #[async_trait]
 impl Prober for Machine {
-    async fn look(&self, order: &LookOrder) -> Result<LookAnswer, LookError> {
+    async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
         if order.program.is_none() {
-            return Err(LookError::Failed("no answer".into()));
+            return Err(ProbeError::Failed("no answer".into()));
         }
         let code = self.inner().exit_codes.pop_front().unwrap_or(0);
-        Ok(LookAnswer { code, first_line: String::new() })
+        Ok(ProbeOutput { code, first_line: String::new() })
     }
 }
 
 #[async_trait]
 impl TieBreakRegister for Machine {
-    async fn read(&self, _place: &RegisterPlace) -> Result<Option<Record>, RegisterError> {
+    async fn read(&self, _place: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
         Err(RegisterError::Unreachable("there is none".into()))
     }
 
     async fn swap(
         &self,
-        _place: &RegisterPlace,
+        _place: &RegisterLocation,
         _from: Option<&Record>,
         _to: &Record,
     ) -> Result<Swap, RegisterError> {
@@ -372,7 +372,7 @@ impl VotingFiles for Machine {
 
 #[async_trait]
 impl Fencer for Machine {
-    async fn act(&self, order: &FenceOrder) -> Result<(), String> {
+    async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
         self.say(format!("{:?} {} by {}", order.action, order.target, order.device));
         Ok(())
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ractor::{Actor, ActorRef, SpawnErr};
 use tasuki_core::{
     ids::{Revision, ServerName},
-    membership::{lease::roll::RollEvent, view::View},
+    membership::{lease::roll::QuorumCheckEvent, view::View},
     reason::Reason,
     registry::{Author, Command, Key, State, state::AfterStop},
 };
@@ -27,7 +27,7 @@ use crate::{
             self,
             gossip_actor::GossipMsg,
             lease_actor::LeaseMsg,
-            lease_call::{self, Asked},
+            lease_call::{self, LeaseRpc},
             links::{LinkMessage, PathKey, send_over},
         },
     },
@@ -144,7 +144,7 @@ async fn route(
                 }
             }
             Ok(LinkMessage::Present { call, me }) => {
-                parts.lease.cast(LeaseMsg::Roll(RollEvent::Present(me, from, call)));
+                parts.lease.cast(LeaseMsg::Roll(QuorumCheckEvent::Present(me, from, call)));
             }
             Err(error) => {
                 tracing::debug!(%from, %error, "cannot decode a datagram, probably from another version")
@@ -221,17 +221,17 @@ impl Inner {
         let raft = self.context.raft.borrow().clone();
         let raft = raft.ok_or_else(|| PeerError::Unreachable("the registry is starting".into()))?;
         match lease_call::read(method, &body) {
-            Some(Asked::Lease(server, _)) if server != *from => {
+            Some(LeaseRpc::Lease(server, _)) if server != *from => {
                 return Err(PeerError::Refused(format!("{from} asks for the lease of {server}")));
             }
-            Some(Asked::Lease(server, request)) => {
+            Some(LeaseRpc::Lease(server, request)) => {
                 return lease_call::answer(&self.parts.sync.lease, (server, request)).await;
             }
-            Some(Asked::Booted(new)) => {
+            Some(LeaseRpc::Booted(new)) => {
                 self.parts.sync.lease.cast(LeaseMsg::Booted(from.clone(), new));
                 return lease_call::written(&());
             }
-            Some(Asked::Answered(term)) => {
+            Some(LeaseRpc::Answered(term)) => {
                 return lease_call::written(&raft.answered_before(term).await);
             }
             None => {}

@@ -16,7 +16,7 @@ use tasuki_core::{
     ids::{
         BootId, Epoch, FenceName, Fingerprint, GroupName, Incarnation, NetworkName, ResourceName, ServerName,
     },
-    membership::{hang::Watched, tie_break::Record},
+    membership::{hang::WatchedComponent, tie_break::Record},
     registry::{leftovers::Leftovers, state::AfterStop},
     time::{Timestamp, WallTime},
 };
@@ -133,9 +133,9 @@ pub trait Guard: Send + Sync + 'static {
     }
     /// Reports progress of a part of the node. The guard considers a part hung after a lease without a
     /// report.
-    fn alive(&self, _part: Watched) {}
+    fn alive(&self, _part: WatchedComponent) {}
     /// Reports a hung part of the node; the guard takes the configured action.
-    fn hangs(&self, part: Watched, why: &str) {
+    fn hangs(&self, part: WatchedComponent, why: &str) {
         self.stand_down(&format!("{part} {why}"));
     }
     /// Ends the lease now, with nothing left running. Returns once the guard has acknowledged it (R7).
@@ -154,7 +154,7 @@ pub trait Guard: Send + Sync + 'static {
 
 /// The parameters of a resource operation.
 #[derive(Clone, Debug)]
-pub struct ResourceOrder {
+pub struct ResourceRequest {
     pub group: GroupName,
     pub resource: ResourceName,
     /// The group's ownership epoch.
@@ -205,7 +205,7 @@ pub enum Reload {
 
 /// Whether a resource runs here.
 #[derive(Debug)]
-pub enum Probe {
+pub enum RunStatus {
     /// If the agent can detect an exit, the receiver then resolves with a description.
     Running(Option<oneshot::Receiver<String>>),
     Stopped,
@@ -216,22 +216,22 @@ pub enum Probe {
 pub trait ResourceAgent: Send + Sync + 'static {
     /// Starts the resource and resolves when it is up. A running resource is adopted unchanged. The receiver,
     /// if any, resolves when the resource exits on its own; the caller may drop it.
-    async fn start(&self, order: &ResourceOrder) -> Result<Option<oneshot::Receiver<String>>, AgentError>;
+    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError>;
     /// Stops the resource and resolves when nothing of it runs.
-    async fn stop(&self, order: &ResourceOrder) -> Result<(), AgentError>;
+    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError>;
     /// Applies the new configuration to the running resource, if that is possible without a restart.
-    async fn reload(&self, _order: &ResourceOrder) -> Result<Reload, AgentError> {
+    async fn reload(&self, _order: &ResourceRequest) -> Result<Reload, AgentError> {
         Ok(Reload::NotTaken)
     }
     /// Notifies the agent of a failed promotable instance of the recovery described in the environment.
     /// Returns whether that brought the instance back.
-    async fn recover(&self, _order: &ResourceOrder) -> Result<bool, AgentError> {
+    async fn recover(&self, _order: &ResourceRequest) -> Result<bool, AgentError> {
         Ok(false)
     }
     /// Watches for a missing external prerequisite, such as a link or an interface. Call it before a start or
     /// probe. A start waits for the prerequisite, and a running resource stays up. `None` if the resource has
     /// no such prerequisite.
-    fn missing(&self, _order: &ResourceOrder) -> Option<watch::Receiver<Option<String>>> {
+    fn missing(&self, _order: &ResourceRequest) -> Option<watch::Receiver<Option<String>>> {
         None
     }
     /// Drains the warnings of the last start or stop.
@@ -239,7 +239,7 @@ pub trait ResourceAgent: Send + Sync + 'static {
         Vec::new()
     }
     /// Checks whether the resource runs here, and adopts it if so. Never starts or stops anything.
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError>;
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError>;
     /// All resources with anything running here, whether or not they should run.
     async fn running(&self) -> Result<BTreeSet<(GroupName, ResourceName)>, AgentError>;
     /// Stops a resource that is no longer configured.
@@ -266,7 +266,7 @@ pub trait ResourceAgent: Send + Sync + 'static {
 
 /// The store of a two-node cluster's tie-break record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RegisterPlace {
+pub enum RegisterLocation {
     Witness(PeerAddress),
     /// The voting files, of which a majority counts.
     Files(Vec<PathBuf>),
@@ -296,11 +296,11 @@ pub enum RegisterError {
 #[async_trait]
 pub trait TieBreakRegister: Send + Sync + 'static {
     /// Reads the record; `None` if there is none. Every later read returns the same until a swap.
-    async fn read(&self, place: &RegisterPlace) -> Result<Option<Record>, RegisterError>;
+    async fn read(&self, place: &RegisterLocation) -> Result<Option<Record>, RegisterError>;
     /// Replaces `from` with `to`.
     async fn swap(
         &self,
-        place: &RegisterPlace,
+        place: &RegisterLocation,
         from: Option<&Record>,
         to: &Record,
     ) -> Result<Swap, RegisterError>;
@@ -360,7 +360,7 @@ pub enum FenceAction {
 
 /// One action on one device.
 #[derive(Clone, Debug)]
-pub struct FenceOrder {
+pub struct FenceAttempt {
     pub device: FenceName,
     pub config: FenceConfig,
     pub action: FenceAction,
@@ -371,12 +371,12 @@ pub struct FenceOrder {
 #[async_trait]
 pub trait Fencer: Send + Sync + 'static {
     /// Resolves when the device has confirmed the action. One attempt, limited by the configured timeout.
-    async fn act(&self, order: &FenceOrder) -> Result<(), String>;
+    async fn act(&self, order: &FenceAttempt) -> Result<(), String>;
 }
 
 /// Stores this server's copies of the profile.
 #[async_trait]
-pub trait ProfileKeeper: Send + Sync + 'static {
+pub trait ProfileStore: Send + Sync + 'static {
     /// The profile adopted before the node started. It takes precedence while it is newer than the local
     /// registry.
     fn adopted(&self) -> Option<Arc<Profile>>;
@@ -390,7 +390,7 @@ pub trait ProfileKeeper: Send + Sync + 'static {
 pub struct NoProfile;
 
 #[async_trait]
-impl ProfileKeeper for NoProfile {
+impl ProfileStore for NoProfile {
     fn adopted(&self) -> Option<Arc<Profile>> {
         None
     }
@@ -417,6 +417,13 @@ pub struct Ports {
     pub tie_break: Arc<dyn TieBreakRegister>,
     pub voting_files: Arc<dyn VotingFiles>,
     pub fencer: Arc<dyn Fencer>,
-    pub profile: Arc<dyn ProfileKeeper>,
+    pub profile: Arc<dyn ProfileStore>,
     pub volumes: Arc<dyn Volumes>,
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    FenceAttempt as FenceOrder, ProfileStore as ProfileKeeper, RegisterLocation as RegisterPlace,
+    ResourceRequest as ResourceOrder, RunStatus as Probe,
+};

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Retry interval while there is no leader, as during an election.
-const AGAIN: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Proposes a command and waits until it is applied on the leader.
 ///
@@ -144,7 +144,7 @@ async fn ask_leader(context: &Arc<Context>, request: ToLeader) -> Result<FromLea
                 Some(answer) => return Ok(answer),
                 None => {}
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
     // A large request's longer timeout applies only once a leader has received it.
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_without_an_answer_is_never_unclear() {
+    fn an_unanswered_query_is_never_indeterminate() {
         for error in [RegistryError::Unclear("late".into()), RegistryError::NoQuorum("late".into())] {
             assert_eq!(a_question(error).to_string(), "no quorum: this cannot be read now (late)");
         }

@@ -45,7 +45,7 @@ pub struct RaftStatus {
 
 /// The last result of reading the tie-break record from this server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TieBreakSeen {
+pub struct TieBreakReading {
     /// The record's store: a witness, or voting files.
     pub place: String,
     /// `None` if there is no record or no answer.
@@ -69,7 +69,7 @@ pub struct NodeStatus {
     pub raft: RaftStatus,
     /// `None` unless the tie-break uses a record.
     #[serde(default)]
-    pub tie_break: Option<TieBreakSeen>,
+    pub tie_break: Option<TieBreakReading>,
 }
 
 /// An event, for logs and subscribers.

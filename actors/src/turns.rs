@@ -9,18 +9,18 @@ const AT_A_TIME: usize = 8;
 /// Lock and crew proposals have their own limit, so that groups do not wait for them.
 const OF_PROGRAMS: usize = 4;
 
-pub struct Turns {
+pub struct ProposalLimiter {
     groups: Semaphore,
     programs: Semaphore,
 }
 
-impl Default for Turns {
+impl Default for ProposalLimiter {
     fn default() -> Self {
         Self { groups: Semaphore::new(AT_A_TIME), programs: Semaphore::new(OF_PROGRAMS) }
     }
 }
 
-impl Turns {
+impl ProposalLimiter {
     /// Waits for a permit if the command is limited. Hold it until the answer arrives.
     pub async fn take(&self, command: &Command) -> Option<SemaphorePermit<'_>> {
         let turns = match command {

@@ -131,7 +131,7 @@ fn show(circle: &BTreeSet<Module>) -> String {
 }
 
 #[test]
-fn no_circle_of_imports_is_too_large() {
+fn no_import_cycle_is_too_large() {
     let mut files = BTreeMap::new();
     read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &Module::new(), &mut files);
     let imports = files.keys().map(|module| (module.clone(), named(&files, module))).collect();
@@ -140,7 +140,7 @@ fn no_circle_of_imports_is_too_large() {
 }
 
 #[test]
-fn a_circle_is_found_whatever_way_it_is_written() {
+fn a_cycle_is_found_however_it_is_written() {
     let module = |path: &str| -> Module { path.split('/').map(str::to_owned).collect() };
     let files = BTreeMap::from([
         (Module::new(), "pub mod a;\npub use a::One;".to_owned()),

@@ -16,7 +16,7 @@ pub mod cli {
     pub use tasuki_render as render;
 
     #[must_use]
-    pub fn run(options: args::Options, noun: args::Noun) -> ExitCode {
+    pub fn run(options: args::Options, noun: args::AdminCommand) -> ExitCode {
         tasuki_cli::run(options, noun, crate::config_builder::run)
     }
 
@@ -57,6 +57,6 @@ pub mod edge {
 /// The items of `witness` that have moved.
 pub(crate) mod witness_paths {
     pub use tasuki_app::local::witness::{
-        DEFAULT_FOLDER, Membership, RecordFile, WitnessError, WitnessFolder,
+        DEFAULT_DIRECTORY, Membership, RecordFile, WitnessDirectory, WitnessError,
     };
 }

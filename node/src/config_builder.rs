@@ -7,7 +7,7 @@ use serde_json::json;
 use tasuki_agents::ocf_catalog::told_here;
 use tasuki_app::AppError;
 use tasuki_cli::output::Output;
-use tasuki_web::builder::alone::Alone;
+use tasuki_web::builder::alone::StandaloneBuilder;
 
 /// Prints the link to the builder, and serves it until the program ends.
 #[must_use]
@@ -16,7 +16,8 @@ pub fn run(out: Output, file: PathBuf, port: u16) -> LocalBoxFuture<'static, Res
 }
 
 async fn serve(out: Output, file: PathBuf, port: u16) -> Result<(), AppError> {
-    let alone = Alone::new(&file)?.with_agents(|name| Box::pin(async move { told_here(&name).await }));
+    let alone =
+        StandaloneBuilder::new(&file)?.with_agents(|name| Box::pin(async move { told_here(&name).await }));
     let (listener, link) = alone.listen(port).await?;
     let file = alone.file().display();
     out.say(&format!("Editing {file}. Open this link in a browser on this machine; press Ctrl+C to quit."));

@@ -2,7 +2,7 @@
 
 use std::env;
 
-use tasuki_core::registry::{Level, level::Spoken};
+use tasuki_core::registry::{Level, level::SupportedVersion};
 
 /// Holds this member, and so the cluster, at an older feature level, which keeps a downgrade possible.
 pub const HOLD_VARIABLE: &str = "TASUKI_HOLD_LEVEL";
@@ -11,18 +11,18 @@ pub const HOLD_VARIABLE: &str = "TASUKI_HOLD_LEVEL";
 ///
 /// # Errors
 /// When the variable is not a valid level.
-pub fn spoken() -> Result<Spoken, String> {
+pub fn supported_version() -> Result<SupportedVersion, String> {
     held(&env::var_os(HOLD_VARIABLE).map(|text| text.to_string_lossy().into_owned()).unwrap_or_default())
 }
 
-fn held(text: &str) -> Result<Spoken, String> {
-    let known = Spoken::here(env!("CARGO_PKG_VERSION"));
+fn held(text: &str) -> Result<SupportedVersion, String> {
+    let known = SupportedVersion::here(env!("CARGO_PKG_VERSION"));
     if text.trim().is_empty() {
         return Ok(known);
     }
     match text.trim().parse() {
         Ok(level) if Level(level) >= Level::BASE => {
-            Ok(Spoken { level: known.level.min(Level(level)), ..known })
+            Ok(SupportedVersion { level: known.level.min(Level(level)), ..known })
         }
         _ => Err(format!(
             "TSK-1842: {HOLD_VARIABLE} is {text:?}, which is not a feature level: use a number from 1"
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_level_is_not_taken_for_none() {
+    fn an_invalid_level_is_not_treated_as_unset() {
         for text in ["0", "-1", "one", "1.0"] {
             assert!(held(text).unwrap_err().starts_with("TSK-1842"), "{text}");
         }

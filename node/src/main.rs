@@ -11,13 +11,13 @@ use clap::Parser as _;
 use tasuki::{config_builder, wiring, witness};
 use tasuki_app::stand_in;
 use tasuki_cli::{
-    args::{CommandLine, Word},
+    args::{CommandLine, TopCommand},
     lab,
 };
 use tasuki_probes::HELPER_COMMAND;
 use tasuki_system::{
     exec::{TRAMPOLINE_COMMAND, trampoline},
-    held::{HELD_COMMAND, become_held},
+    held::{HELD_COMMAND, exec_tethered},
     job::{SUPERVISOR_COMMAND, supervise},
     log,
 };
@@ -32,25 +32,25 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     match arguments.nth(1).as_deref().and_then(OsStr::to_str) {
         Some(TRAMPOLINE_COMMAND) => trampoline(arguments),
-        Some(HELD_COMMAND) => return become_held(arguments),
+        Some(HELD_COMMAND) => return exec_tethered(arguments),
         Some(SUPERVISOR_COMMAND) => return supervise(arguments),
-        Some(HELPER_COMMAND) => return tasuki_probes::play(arguments),
+        Some(HELPER_COMMAND) => return tasuki_probes::run_helper(arguments),
         _ => {}
     }
     let CommandLine { options, word } = CommandLine::parse_from(words());
     match word {
-        Word::Noun(noun) => tasuki_cli::run(options, noun, config_builder::run),
-        Word::Guard(arguments) => tasuki_cli::guard::run(&options, &arguments),
-        Word::Node(arguments) => {
+        TopCommand::Noun(noun) => tasuki_cli::run(options, noun, config_builder::run),
+        TopCommand::Guard(arguments) => tasuki_cli::guard::run(&options, &arguments),
+        TopCommand::Node(arguments) => {
             let _until_all_is_written = log_to_stderr();
             wiring::run(
                 &options.data,
                 &tasuki_cli::guard::run_folder(&options.data, arguments.run.as_deref()),
             )
         }
-        Word::WatchDatabase(arguments) => tasuki_cli::watch_database::run(&options, arguments),
-        Word::Lab(arguments) => lab::run(&options, arguments),
-        Word::Witness(arguments) => {
+        TopCommand::WatchDatabase(arguments) => tasuki_cli::watch_database::run(&options, arguments),
+        TopCommand::Lab(arguments) => lab::run(&options, arguments),
+        TopCommand::Witness(arguments) => {
             let _until_all_is_written = arguments.verb.is_none().then(log_to_stderr);
             tasuki_cli::witness::run(&options, arguments, witness::run)
         }
@@ -81,7 +81,7 @@ fn log_to_stderr() -> WorkerGuard {
     let (writer, writing) = lines.finish(std::io::stderr());
     tracing_subscriber::fmt()
         .with_env_filter(log::filter())
-        .with_writer(log::Weighed::new(writer))
+        .with_writer(log::JournalPriority::new(writer))
         .with_ansi(std::io::stderr().is_terminal())
         .with_target(false)
         .init();

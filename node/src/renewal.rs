@@ -4,14 +4,14 @@
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use tasuki_app::{AppError, certified::Certificates, keys::Collected, wall_now};
+use tasuki_app::{AppError, certified::Certificates, keys::KeyUpdate, wall_now};
 use tasuki_core::{
     config::ClusterConfig,
     ids::ServerName,
     registry::{
         State,
-        certified::Due,
-        keys::{Next, Stage},
+        certified::CertificateStep,
+        keys::{RotationStep, Stage},
     },
 };
 use tasuki_identity::{Identity, NextKey, explain_tls};
@@ -23,13 +23,13 @@ use tokio::{
 };
 
 /// The timeout for a connection, and for a reply.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The retry delay.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The polling interval of a member without a registry.
-const NOW_AND_THEN: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the certificate's expiry is checked.
-const LOOKS_EVERY: Duration = Duration::from_secs(3600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// By this time, connections with the previous key have ended, and the other members can forget it.
 const SETTLES: Duration = Duration::from_secs(10);
 
@@ -55,12 +55,12 @@ impl Renewal {
             let state = registry.borrow_and_update().clone();
             let next = state.next_with_keys(self.identity.server(), &self.identity.known_keys());
             let done = match next {
-                Next::Nothing => {
+                RotationStep::Nothing => {
                     match self.due(&state).filter(|_| look <= Instant::now()).zip(state.config()) {
                         None => {
                             // Wake up for the next check even if the registry does not change.
                             let next =
-                                if look > Instant::now() { look } else { Instant::now() + LOOKS_EVERY };
+                                if look > Instant::now() { look } else { Instant::now() + CHECK_INTERVAL };
                             if let Ok(Err(_)) = timeout_at(next, registry.changed()).await {
                                 return;
                             }
@@ -70,11 +70,11 @@ impl Renewal {
                             let certified = self.certify(&config).await;
                             // The two servers' clocks disagree about whether renewal is due. One of them may
                             // be set soon.
-                            let in_vain = due != Due::Say && matches!(certified, Ok(false));
-                            look = Instant::now() + if in_vain { LOOKS_EVERY } else { SETTLES };
+                            let in_vain = due != CertificateStep::Say && matches!(certified, Ok(false));
+                            look = Instant::now() + if in_vain { CHECK_INTERVAL } else { SETTLES };
                             match certified {
                                 // Registering the current certificate is not urgent.
-                                Err(error) if due == Due::Say => {
+                                Err(error) if due == CertificateStep::Say => {
                                     tracing::debug!(
                                         "the others do not know this member's certificate yet: {error}"
                                     );
@@ -85,14 +85,14 @@ impl Renewal {
                         }
                     }
                 }
-                Next::Go(stage) => self.go_on(stage),
-                Next::Take | Next::Say(_) => match state.config() {
+                RotationStep::Go(stage) => self.go_on(stage),
+                RotationStep::Take | RotationStep::Say(_) => match state.config() {
                     Some(config) => self.ask(&config).await.map(drop),
                     None => Ok(()),
                 },
             };
             match done {
-                Ok(()) if matches!(next, Next::Go(_)) => continue,
+                Ok(()) if matches!(next, RotationStep::Go(_)) => continue,
                 Ok(()) => {}
                 // A full disk or an unreachable server persists for a while: log it once.
                 Err(error) if error.to_string() == said => {}
@@ -102,7 +102,7 @@ impl Renewal {
                 }
             }
             // The effect of a request arrives as a registry change.
-            let _later = timeout(AGAIN, registry.changed()).await;
+            let _later = timeout(RETRY_DELAY, registry.changed()).await;
         }
     }
 
@@ -117,15 +117,15 @@ impl Renewal {
             if let Err(error) = self.certify(&config).await {
                 tracing::debug!("cannot renew the certificate: {error}");
             }
-            sleep(NOW_AND_THEN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// The action that is due for this member's certificate, if any.
-    fn due(&self, state: &State) -> Option<Due> {
+    fn due(&self, state: &State) -> Option<CertificateStep> {
         let (key, until) = self.identity.key().zip(self.identity.ends().ok())?;
         let due = state.certificate_due(self.identity.server(), &key, until, wall_now());
-        (due != Due::Nothing).then_some(due)
+        (due != CertificateStep::Nothing).then_some(due)
     }
 
     /// Requests the next certificate from each server in turn, and installs it. Returns whether one was
@@ -133,7 +133,7 @@ impl Renewal {
     async fn certify(&self, config: &ClusterConfig) -> Result<bool, AppError> {
         let next = NextKey::new()?;
         let (has, until, wants) = (self.identity.public_key()?, self.identity.ends()?, next.public_key());
-        let mut last = nobody();
+        let mut last = no_server();
         for (server, address) in self.servers(config) {
             let asked = self.reach(&server, address, async |client| {
                 client.keys_certify(has.clone(), until, wants.clone()).await
@@ -167,7 +167,7 @@ impl Renewal {
     /// Requests the next rotation step from each server in turn, and takes it. Returns whether another may
     /// follow.
     async fn ask(&self, config: &ClusterConfig) -> Result<bool, AppError> {
-        let mut last = nobody();
+        let mut last = no_server();
         for (server, address) in self.servers(config) {
             let held = self.identity.known_keys();
             let (key, (second, stage)) = (self.identity.public_key()?, held.second.unzip());
@@ -175,12 +175,12 @@ impl Renewal {
                 client.keys_collect(key.clone(), held.first.clone(), second.clone(), stage).await
             });
             match asked.await {
-                Ok(Collected { offer: Some(offer), .. }) => {
+                Ok(KeyUpdate { offer: Some(offer), .. }) => {
                     self.identity.take_keys(&self.data, offer)?;
                     tracing::info!("received the cluster's new keys from {server}");
                     return Ok(true);
                 }
-                Ok(Collected { stage: Some(stage), .. }) => return self.go_on(stage).map(|()| true),
+                Ok(KeyUpdate { stage: Some(stage), .. }) => return self.go_on(stage).map(|()| true),
                 Ok(_) => return Ok(false),
                 Err(error) => last = error,
             }
@@ -210,17 +210,17 @@ impl Renewal {
         ask: impl AsyncFnOnce(Client) -> Result<T, AppError>,
     ) -> Result<T, AppError> {
         let unreachable = |why: String| AppError::Unreachable(format!("{server} at {address}: {why}"));
-        let endpoint = self.identity.way_to(server, address, PATIENCE)?;
+        let endpoint = self.identity.way_to(server, address, CALL_TIMEOUT)?;
         let asked = async {
             let channel = endpoint.connect().await;
             let channel =
                 channel.map_err(|error| unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error))))?;
             ask(Client::over(channel)).await
         };
-        timeout(PATIENCE * 2, asked).await.unwrap_or_else(|_| Err(unreachable("no answer".to_owned())))
+        timeout(CALL_TIMEOUT * 2, asked).await.unwrap_or_else(|_| Err(unreachable("no answer".to_owned())))
     }
 }
 
-fn nobody() -> AppError {
+fn no_server() -> AppError {
     AppError::Unreachable("there is no server to ask".to_owned())
 }

@@ -44,7 +44,7 @@ pub struct Runtimes {
 
 /// Handles to the runtimes other than the registry's.
 #[derive(Clone, Debug)]
-pub struct Places {
+pub struct RuntimeHandles {
     /// Heartbeats and leases.
     pub sync: Handle,
     /// The liveness checks of `sync`.
@@ -55,7 +55,7 @@ pub struct Places {
     pub faces: Handle,
 }
 
-impl Places {
+impl RuntimeHandles {
     /// The handles for the actors, with the runtime of the probes.
     #[must_use]
     pub fn of_actors(&self, looks: Handle) -> Threads {
@@ -88,8 +88,8 @@ impl Runtimes {
     }
 
     /// Runs a node until it stops.
-    pub fn run<F: Future>(self, node: impl FnOnce(Places) -> F) -> F::Output {
-        let places = Places {
+    pub fn run<F: Future>(self, node: impl FnOnce(RuntimeHandles) -> F) -> F::Output {
+        let places = RuntimeHandles {
             sync: self.sync.clone(),
             sync_monitor: self.sync_monitor.clone(),
             work: self.work.handle().clone(),

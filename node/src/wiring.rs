@@ -24,13 +24,13 @@ use tasuki_app::{
     clocks::following,
     local::{
         backups,
-        profile::{self, FileKeeper, ProfileError},
+        profile::{self, ProfileError, ProfileFileStore},
         recover::{self, RecoverError},
         registry::{LocalError, LocalRegistry},
         witness::WitnessError,
     },
     wall_now,
-    web::Door,
+    web::LoginLinks,
 };
 use tasuki_core::{
     config::{ClusterConfig, OnHang},
@@ -58,7 +58,7 @@ use crate::{
         sync_agent,
     },
     renewal::Renewal,
-    threads::{Places, Runtimes},
+    threads::{RuntimeHandles, Runtimes},
 };
 
 /// The retry interval for binding a new address.
@@ -137,7 +137,7 @@ pub fn run(data: &Path, run: &Path) -> ExitCode {
 }
 
 /// Each component is created inside its runtime, so that the tasks that it spawns run there.
-async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError> {
+async fn serve(data: &Path, run: &Path, places: RuntimeHandles) -> Result<(), NodeError> {
     let guard = on(&places.sync, SystemGuard::connect).map(Arc::new)?;
     if recover::is_unfinished(data) {
         return Err(RecoverError::Unfinished(data.to_owned()).into());
@@ -198,7 +198,7 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
         text: bootstrap.text().map(str::to_owned),
         founder: matches!(bootstrap, Bootstrap::Found { .. }),
         store_exists: made.exists(),
-        speaks: level::spoken().map_err(NodeError::Level)?,
+        speaks: level::supported_version().map_err(NodeError::Level)?,
     };
     let slot = votes::slot_of(identity.raft_id().0);
     let files = Arc::new(votes::Files::new(identity.lineage().clone(), slot, timing.lease / 2));
@@ -217,7 +217,7 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
         )),
         voting_files: Arc::new(crate::ports::SystemVotingFiles::new(files.clone(), timing.detect)),
         fencer: Arc::new(SystemFencer::new(identity.server().clone(), identity.lineage().clone())),
-        profile: Arc::new(FileKeeper::new(data.to_owned(), identity.clone(), local, adopted)),
+        profile: Arc::new(ProfileFileStore::new(data.to_owned(), identity.clone(), local, adopted)),
         volumes: volumes.clone(),
     };
     let (node, mut ended) =
@@ -267,7 +267,8 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     let defence = places.work.spawn(clones::defend(node.clone(), identity.server().clone(), own));
     let teller = node.clone();
     let tell = move |kind: &str, text: &str| teller.tell(kind, "registry", text);
-    let backups = backups::keep_making(data.to_owned(), identity.server().clone(), node.watch(), tell);
+    let backups =
+        backups::run_backup_schedule(data.to_owned(), identity.server().clone(), node.watch(), tell);
     let backups = places.faces.spawn(backups);
     let keys = Renewal::new(data.to_owned(), identity.clone()).follow(node.watch());
     let keys = places.faces.spawn(keys);
@@ -277,7 +278,7 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
         config,
         node.clone(),
         links,
-        Timed { guard: guard.clone(), agent, volumes },
+        TimeoutUsers { guard: guard.clone(), agent, volumes },
     ));
 
     tokio::select! {
@@ -342,7 +343,7 @@ fn with_web_manager(
     };
     let shown = identity.clone();
     let fingerprint = move || shown.certificate_fingerprint();
-    let door = Door::new(settings.place(config, identity.server()), fingerprint).open(settings.always);
+    let door = LoginLinks::new(settings.place(config, identity.server()), fingerprint).open(settings.always);
     let door = Arc::new(door);
     let served = app.clone().with_web(door.clone());
     let web = Web::new(served.clone(), door, identity, settings);
@@ -416,13 +417,13 @@ fn sockets(config: &ClusterConfig, own: &BTreeMap<NetworkName, IpAddr>) -> Vec<S
 }
 
 /// The components that depend on the cluster's timeouts.
-struct Timed {
+struct TimeoutUsers {
     guard: Arc<SystemGuard>,
     agent: Arc<SystemAgent>,
     volumes: Arc<SystemVolumes>,
 }
 
-impl Timed {
+impl TimeoutUsers {
     fn set(&self, timing: &Timing, on_hang: OnHang) {
         self.guard.set_times(timing, on_hang);
         self.agent.set_two_leases(timing.lease * 2);
@@ -438,7 +439,7 @@ async fn follow_config(
     mut present: ClusterConfig,
     node: NodeHandle,
     links: Arc<HeartbeatPaths>,
-    timed: Timed,
+    timed: TimeoutUsers,
 ) {
     let mut registry = node.watch();
     let (mut seen, mut times) = (None, None);

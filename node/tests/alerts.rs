@@ -37,7 +37,7 @@ fn app(node: std::sync::Arc<FakeNode>) -> (App, tempfile::TempDir) {
 }
 
 #[tokio::test]
-async fn alerts_are_found_by_what_they_say_and_marked_as_seen() {
+async fn alerts_are_found_by_text_and_acknowledged() {
     let (app, _data) = app(FakeNode::new(registry(), true));
     let list = |filter| app.alert_list(&viewer(), Some(filter), None).unwrap();
     let texts = |alerts: &[Alert]| alerts.iter().map(|alert| alert.text.clone()).collect::<Vec<_>>();
@@ -65,7 +65,7 @@ async fn alerts_are_found_by_what_they_say_and_marked_as_seen() {
 }
 
 #[tokio::test]
-async fn events_go_on_from_a_revision_without_a_gap_or_say_that_there_is_one() {
+async fn events_resume_from_a_revision_without_a_gap_or_report_one() {
     let node = FakeNode::new(registry(), true);
     let (app, _data) = app(node.clone());
     let last = node.watch().borrow().revision;

@@ -113,7 +113,7 @@ async fn waiting_ends_when_the_time_is_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ctrl_c_leaves_the_work_going_on_and_says_so() {
+async fn ctrl_c_leaves_the_work_running_and_reports_that() {
     let node = FakeNode::new(Registry::running(), false);
     let (data, _stop) = served(app(node.clone(), willing())).await;
     let mut states = tasuki_app::Node::watch(&*node);
@@ -389,7 +389,7 @@ async fn remote_callers_have_the_role_of_their_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_made_on_a_server_is_all_that_somebody_elsewhere_needs() {
+async fn a_certificate_made_on_a_server_is_all_a_remote_client_needs() {
     let (data, address, _identity, _stop) = founder().await;
     let address = address.to_string();
     let made = |name: &'static str, role: &'static str| {

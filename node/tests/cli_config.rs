@@ -143,7 +143,7 @@ async fn a_file_from_before_undoes_nobodys_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_stops_is_said_before_anything_does() {
+async fn stops_are_announced_before_they_happen() {
     let served = Served::of(Registry::running()).await;
     let mut without = support::config();
     without.groups.clear();

@@ -281,7 +281,7 @@ async fn resources_and_monitors_have_their_commands() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_becomes_the_configuration_with_clpcfctrl_and_a_bad_file_changes_nothing() {
+async fn clpcfctrl_pushes_a_directory_and_a_bad_file_changes_nothing() {
     let cluster = Cluster::example().await;
     let folder = cluster.folder.path().join("conf");
     fs::create_dir(&folder).unwrap();
@@ -309,7 +309,7 @@ async fn a_folder_becomes_the_configuration_with_clpcfctrl_and_a_bad_file_change
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_has_no_meaning_here_says_what_to_use() {
+async fn unsupported_commands_name_the_alternative() {
     let cluster = Cluster::example().await;
     assert!(cluster.ok("clplcnsc -i key -p LE30").await.contains("no licence is needed"));
     assert!(cluster.ok("clplcnc -i key -p LE30").await.contains("no licence is needed"));

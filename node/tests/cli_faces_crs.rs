@@ -85,7 +85,7 @@ async fn session(cluster: &Cluster, lines: &[&str]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_they_print_is_what_scripts_look_for() {
+async fn output_matches_what_scripts_expect() {
     let cluster = cluster().await;
     let lines = [
         "crsctl status resource -t",
@@ -117,7 +117,7 @@ async fn what_they_print_is_what_scripts_look_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn resources_stop_start_and_move_and_the_lines_say_where() {
+async fn resources_stop_start_and_move_and_the_output_names_the_server() {
     let cluster = cluster().await;
     let stopped = cluster.ok("crsctl stop resource apps1 -n lala").await;
     assert_eq!(
@@ -172,7 +172,7 @@ async fn the_registry_is_checked_shown_and_goes_into_a_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_says_nothing_here_says_what_to_use() {
+async fn unsupported_crs_commands_name_the_alternative() {
     let cluster = cluster().await;
     for (line, remedy) in [
         ("ocrconfig -add +DATA", "every server has a copy"),

@@ -91,7 +91,7 @@ fn completion_scripts_know_the_verbs() {
 }
 
 #[test]
-fn the_demonstration_service_says_which_server_answers() {
+fn the_demonstration_service_names_the_answering_server() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mut child = Command::new(env!("CARGO_BIN_EXE_tasuki"))
         .args(["__demo-http", "--listen", &free.to_string()])

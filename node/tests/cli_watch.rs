@@ -81,7 +81,7 @@ fn watch(folder: &Path, id: &str, database: &Database) -> Child {
 }
 
 #[test]
-fn a_watch_writes_and_reads_until_the_database_is_gone_or_it_is_told_to_end() {
+fn a_watch_writes_and_reads_until_the_database_is_gone_or_it_is_stopped() {
     let folder = tempfile::tempdir().unwrap();
     let database = Database::start();
     let id = format!("watch-{}", std::process::id());
@@ -112,7 +112,7 @@ fn a_watch_writes_and_reads_until_the_database_is_gone_or_it_is_told_to_end() {
 }
 
 #[test]
-fn what_names_no_database_is_said_at_once() {
+fn an_invalid_database_name_is_reported_at_once() {
     for (words, said) in [
         (&["watch-database", "w", "-d", "orcl"][..], "postgresql://"),
         (&["watch-database", "w; DROP", "-d", "mysql://a"], "watcher name"),

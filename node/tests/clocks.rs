@@ -9,7 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_app::{App, Caller, Fleet, Role, clocks::Seen, ports::WallClock};
+use tasuki_app::{App, Caller, Fleet, Role, clocks::ClockSample, ports::WallClock};
 use tasuki_core::{ids::ServerName, wall_clock::RATE};
 use tokio::time::{Instant, sleep};
 
@@ -53,15 +53,15 @@ impl Fleet for Lala {
         Err("it is not asked".to_owned())
     }
 
-    async fn clock_there(&self, server: &ServerName, _: &[IpAddr], _: u16) -> Result<Seen, String> {
+    async fn clock_there(&self, server: &ServerName, _: &[IpAddr], _: u16) -> Result<ClockSample, String> {
         assert_eq!(server.as_str(), "lala");
         let kept_by = "chronyd".to_owned();
-        Ok(Seen { ahead_us: self.0.behind(), error_us: 200, kept_by, ..Seen::default() })
+        Ok(ClockSample { ahead_us: self.0.behind(), error_us: 200, kept_by, ..ClockSample::default() })
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_clock_is_led_to_one_that_is_kept_right_and_says_until_when() {
+async fn a_clock_follows_a_synchronised_one_and_reports_until_when() {
     let clock = Arc::new(Led(Mutex::new((1_000_000, 0, Instant::now()))));
     let node = FakeNode::new(Registry::running(), true);
     let fleet = Arc::new(Lala(clock.clone()));

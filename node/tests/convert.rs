@@ -16,7 +16,7 @@ use tasuki_core::{
     membership::view::{GossipState, PathState},
     registry::{
         Refusal,
-        command::{ModeWord, TokenRefusal},
+        command::{ClusterModeLabel, TokenRefusal},
         state::{AfterStop, ClusterMode, GroupState, ResourceState},
     },
 };
@@ -141,7 +141,7 @@ fn every_error_has_a_page_a_remedy_and_an_exit() {
         AppError::Refused(Refusal::NotAllowed { group: group(), server: "kiki".into() }),
         AppError::Refused(Refusal::NowhereToGo(group())),
         AppError::Refused(Refusal::NotJoined("kiki".into())),
-        AppError::Refused(Refusal::WrongMode(ModeWord(ClusterMode::Running))),
+        AppError::Refused(Refusal::WrongMode(ClusterModeLabel(ClusterMode::Running))),
         AppError::Refused(Refusal::OtherEpoch { group: group(), named: Epoch(1), current: Epoch(2) }),
         AppError::Refused(Refusal::ServerInUse("kiki".into())),
         AppError::Refused(Refusal::AlreadyInitialised),

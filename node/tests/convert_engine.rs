@@ -7,7 +7,7 @@ use tasuki_app::{
     AppError, Caller, Role,
     edits::NewAttribute,
     pools,
-    resources::{Acted, ResourceError, view as resources},
+    resources::{AffectedInstance, ResourceError, view as resources},
     status,
 };
 use tasuki_core::{
@@ -48,8 +48,18 @@ fn resources_come_back_as_they_went() {
 #[test]
 fn accepted_instances_come_back_as_they_went() {
     let acted = vec![
-        Acted { unit: "db#1".into(), revision: Revision(7), from: Some("kiki".into()), waits_for: None },
-        Acted { unit: "db#2".into(), revision: Revision(8), from: None, waits_for: Some("mimi".into()) },
+        AffectedInstance {
+            unit: "db#1".into(),
+            revision: Revision(7),
+            from: Some("kiki".into()),
+            waits_for: None,
+        },
+        AffectedInstance {
+            unit: "db#2".into(),
+            revision: Revision(8),
+            from: None,
+            waits_for: Some("mimi".into()),
+        },
     ];
     assert_eq!(there_and_back::<wire::ResourceActedResponse, _>(acted.clone()), Ok(acted));
 }

@@ -16,7 +16,7 @@ const MARK: &str = "<!-- What follows is written by `UPDATE=1 cargo test -p tasu
                     the .proto files. -->\n";
 
 #[test]
-fn the_page_says_what_the_proto_files_say() {
+fn the_page_matches_the_proto_files() {
     let page = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/grpc.md");
     let written = fs::read_to_string(&page).unwrap();
     let (head, _) = written.split_once(MARK).unwrap();

@@ -95,7 +95,7 @@ async fn every_call_is_for_the_role_that_its_comment_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strangers_request_is_refused_before_it_is_read() {
+async fn an_unauthenticated_request_is_refused_before_it_is_read() {
     let (_data, address, identity) = served().await;
     let nobody = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(identity.ca_pem()));
     let channel = connect(address, nobody).await;

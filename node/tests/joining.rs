@@ -22,7 +22,7 @@ use tasuki_core::{
 use tasuki_identity::{Identity, KeyRequest, Token, create_cluster};
 use tasuki_net::listen::{bind_tcp, serve_tcp};
 use tasuki_proto::v1::{JoinRequest, join_client::JoinClient};
-use tasuki_rpc::{client::Joining, server::routes};
+use tasuki_rpc::{client::JoinAttempt, server::routes};
 use tempfile::TempDir;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
@@ -148,7 +148,7 @@ impl Cluster {
     ) -> Result<(KeyRequest, Admission), AppError> {
         let (folder, server) = (self.data.path().join(folder), server.into());
         let key = KeyRequest::again(&folder, &server, token)?;
-        let joining = Joining { token, server: &server, key: &key, witness: false };
+        let joining = JoinAttempt { token, server: &server, key: &key, witness: false };
         let admission = joining.ask(&self.members, |_| {}).await?;
         Ok((key, admission))
     }
@@ -193,7 +193,7 @@ async fn a_join_that_was_cut_short_is_repeated_with_its_token_by_that_machine_on
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_refused_is_never_proposed() {
+async fn a_refused_join_is_never_proposed() {
     let cluster = Cluster::new(false).await;
     let nonsense = cluster.identity.new_token().unwrap();
     let open = cluster.token(None).await.unwrap();

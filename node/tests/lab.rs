@@ -249,7 +249,7 @@ fn without_rights_it_is_the_same() {
 }
 
 #[test]
-fn one_of_two_cables_is_not_missed() {
+fn losing_one_of_two_links_is_harmless() {
     let mut lab = Lab::up(None);
     let active = lab.active();
     lab.done(&["cut", &active, "interconnect"]);
@@ -266,7 +266,7 @@ fn one_of_two_cables_is_not_missed() {
 }
 
 #[test]
-fn what_a_killed_lab_left_is_taken_down() {
+fn leftovers_of_a_killed_lab_are_removed() {
     let mut lab = Lab::up(None);
     lab.signal(Signal::SIGKILL);
     lab.wait();
@@ -283,7 +283,7 @@ fn what_a_killed_lab_left_is_taken_down() {
 }
 
 #[test]
-fn a_folder_that_is_to_be_kept_outlives_the_lab_until_that_is_taken_down_again() {
+fn a_kept_directory_outlives_the_lab_until_it_is_taken_down_again() {
     let mut lab = Lab::up_with(None, &["--keep"]);
     assert!(lab.done(&["down"]).contains("is kept"));
     assert!(lab.wait().success());

@@ -8,7 +8,7 @@ use futures::{
 };
 use tasuki_app::{
     App, Caller, Role,
-    collected::{Found, Wanted},
+    collected::{CollectRequest, FileChunk},
     ports::Machine,
 };
 use tasuki_core::{
@@ -26,10 +26,11 @@ use crate::support::{
 struct Logs;
 
 impl Machine for Logs {
-    fn logs(&self, since: WallTime) -> BoxStream<'static, Found> {
+    fn logs(&self, since: WallTime) -> BoxStream<'static, FileChunk> {
         assert!(since > WallTime(0));
         let pieces = ["connects with hun", "ter2\n"];
-        stream::iter(pieces.map(|data| Found { file: "log/system.log".into(), data: data.into() })).boxed()
+        stream::iter(pieces.map(|data| FileChunk { file: "log/system.log".into(), data: data.into() }))
+            .boxed()
     }
 
     fn clock_keeper(&self) -> Option<String> {
@@ -103,8 +104,8 @@ async fn clocks_are_shown_with_what_keeps_them() {
 }
 
 #[tokio::test]
-async fn who_may_only_look_takes_no_logs_away() {
+async fn a_read_only_user_cannot_collect_logs() {
     let viewer = Caller { name: "mei".into(), role: Role::Viewer };
-    let refused = cluster().log_collect(&viewer, Wanted::default()).err();
+    let refused = cluster().log_collect(&viewer, CollectRequest::default()).err();
     assert_eq!(refused.map(|error| error.code().to_owned()), Some("TSK-1630".to_owned()));
 }

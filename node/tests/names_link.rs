@@ -170,7 +170,7 @@ fn avahi(neighbour: &mut Neighbour, folder: &Path) {
 }
 
 #[test]
-fn the_names_are_told_on_the_link_of_who_has_the_address() {
+fn names_are_announced_on_the_link_of_the_address_holder() {
     if !nix::unistd::geteuid().is_root()
         || !["python3", "ip", "nsenter", "unshare", "setpriv"].into_iter().all(is_there)
     {

@@ -58,7 +58,7 @@ async fn both_versions_of_reflection_list_every_service() {
 }
 
 #[tokio::test]
-async fn health_says_that_it_serves() {
+async fn health_reports_serving() {
     use tonic_health::pb::{
         HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
     };

@@ -62,7 +62,7 @@ fn json_has_the_same_values() {
 }
 
 #[test]
-fn one_word_for_what_an_owner_says() {
+fn one_state_word_for_each_owner_report() {
     let state_of = |registry: &Registry, name: &str, number: u32| {
         let view = resources::one(&registry.0, &ResourceName::new(name), LATER).unwrap();
         let instance = view.instances.into_iter().find(|instance| instance.number == number).unwrap();
@@ -93,7 +93,7 @@ fn one_word_for_what_an_owner_says() {
 }
 
 #[test]
-fn what_is_cleared_away_after_a_failure_says_so() {
+fn cleanup_after_a_failure_is_shown() {
     use tasuki_core::registry::state::{FailedResource, FailureKind, GroupReport, ResourceReport};
     let mut registry = engine();
     let ownership = registry.0.groups[&"db#1".into()].ownership.value.clone();
@@ -112,7 +112,7 @@ fn what_is_cleared_away_after_a_failure_says_so() {
 }
 
 #[test]
-fn what_a_lost_server_ran_is_offline_and_its_monitors_are_unknown() {
+fn resources_of_a_lost_server_are_offline_and_its_monitors_unknown() {
     let mut registry = engine();
     found(&mut registry, "ping", "lala", MonitorState::Error, "192.0.2.1 does not answer");
     let gone = Command::ServerGone { server: "lala".into(), incarnation: Incarnation(1) };

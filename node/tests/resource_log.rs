@@ -8,8 +8,8 @@ use std::{
 use async_trait::async_trait;
 use tasuki_app::{
     App, Caller, Role,
-    ports::{Brought, ResourceCheck},
-    resources::log::{Asked, Printed},
+    ports::{NewRequirements, ResourceCheck},
+    resources::log::{OutputRequest, ResourceOutput},
     types::AttributeView,
 };
 use tasuki_core::{
@@ -33,7 +33,7 @@ impl ResourceCheck for Prints {
         Vec::new()
     }
 
-    async fn lacks(&self, _: Brought) -> Vec<String> {
+    async fn lacks(&self, _: NewRequirements) -> Vec<String> {
         Vec::new()
     }
 
@@ -69,8 +69,8 @@ fn cluster() -> App {
     app(FakeNode::new(registry, true), Err("nobody".into())).with_resources(Arc::new(Prints))
 }
 
-fn asked(server: Option<&str>) -> Asked {
-    Asked {
+fn asked(server: Option<&str>) -> OutputRequest {
+    OutputRequest {
         name: "app".into(),
         server: server.map(Into::into),
         lines: None,
@@ -80,11 +80,11 @@ fn asked(server: Option<&str>) -> Asked {
 }
 
 #[tokio::test]
-async fn everybody_may_read_it_but_no_passwords() {
+async fn every_role_may_read_the_log_but_no_passwords() {
     let cluster = cluster();
     let seen = async |role| {
         let by = Caller { name: "mei".into(), role };
-        let Printed { lines, notes } = cluster.resource_log(&by, asked(None)).await.unwrap();
+        let ResourceOutput { lines, notes } = cluster.resource_log(&by, asked(None)).await.unwrap();
         assert_eq!(notes, ["any output on lala is missing: lala cannot be queried"]);
         assert!(lines.iter().all(|line| line.server.as_str() == "kiki" && line.unit.as_str() == "web"));
         lines.into_iter().map(|line| line.text).collect::<Vec<_>>()

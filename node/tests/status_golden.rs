@@ -1,14 +1,14 @@
 //! Golden status output for the important situations.
 
 use proptest::prelude::*;
-use tasuki_actors::handle::{NodeStatus, TieBreakSeen};
+use tasuki_actors::handle::{NodeStatus, TieBreakReading};
 use tasuki_app::{explain::explain, health::health, plan, status, times};
 use tasuki_cli::check;
 use tasuki_core::{
     config::{GroupConfig, Role as MemberRole, TieBreak},
     ids::{Epoch, Incarnation, RaftId},
     membership::{
-        punctuality::TooTight,
+        punctuality::JitterWarning,
         tie_break::{Mode, Record},
         view::PathState,
     },
@@ -53,7 +53,7 @@ proptest! {
 
     /// The first line of the status agrees with `plan --matrix`.
     #[test]
-    fn whether_one_more_server_may_be_lost_is_what_the_matrix_says(
+    fn tolerance_of_one_more_server_loss_matches_the_matrix(
         members in 1..=3_usize,
         silent in prop::option::weighted(0.3, 1..=2_usize),
         lists in prop::collection::vec((prop::sample::subsequence(vec![0, 1, 2], 1..=3), any::<usize>()), 0..4),
@@ -89,7 +89,7 @@ proptest! {
 }
 
 #[test]
-fn what_an_operator_said_stands_with_what_they_did() {
+fn an_operators_comment_is_shown_with_the_action() {
     let mut registry = Registry::running().at_newest_level();
     let stop = Command::StopGroup { group: "web".into(), force: false };
     registry.must(Author::Operator("aoi".into()), Reason::said("new disks".to_owned()), stop);
@@ -121,7 +121,7 @@ fn a_server_with_a_bad_path_is_up_with_caution_and_late_beats_are_warned_of() {
     (path.state, path.since) = (PathState::Error, Timestamp(1_000_000_000));
     let path = view.peers.get_mut(&"mimi".into()).unwrap().paths.get_mut(&"interconnect".into()).unwrap();
     path.jitter = ms(41);
-    path.tight = Some(TooTight { worst: ms(210), patience: ms(300), fits: ms(1400) });
+    path.tight = Some(JitterWarning { worst: ms(210), patience: ms(300), fits: ms(1400) });
     let value = status::cluster(&registry.0, &view, &node_status(&ALL), true);
     golden("status/caution.txt", &tasuki_render::cluster(&value, NOW, false));
     assert!(value.servers.iter().map(|server| server.caution).eq([false, true, false]));
@@ -166,7 +166,7 @@ fn a_witness_is_heard_or_not_and_never_down() {
     let noted = Command::NoteTieBreak { record, made: true, place: "witness mimi".into() };
     registry.must(Author::Leader("kiki".into()), None, noted);
     let seen = |problem: Option<&str>| {
-        let tie_break = TieBreakSeen {
+        let tie_break = TieBreakReading {
             place: "witness mimi".into(),
             record: problem.is_none().then(|| "number 3: stores 1 and 2 may claim".into()),
             problem: problem.map(ToOwned::to_owned),
@@ -180,7 +180,7 @@ fn a_witness_is_heard_or_not_and_never_down() {
 }
 
 #[test]
-fn without_a_quorum_nobody_leads() {
+fn without_a_quorum_there_is_no_leader() {
     let registry = Registry::running();
     golden("status/no_quorum.txt", &picture(&registry, &[], &ALL, false));
 }
@@ -191,7 +191,7 @@ fn a_cluster_of_one_survives_nothing() {
 }
 
 #[test]
-fn a_suspended_cluster_says_so() {
+fn a_suspended_cluster_is_shown_as_suspended() {
     let mut registry = Registry::running();
     registry.must(Author::Operator("aoi".into()), None, Command::SetMode { mode: ClusterMode::Suspended });
     golden("status/suspended.txt", &picture(&registry, &["lala"], &ALL, true));
@@ -252,7 +252,7 @@ fn a_server_that_leaves_takes_no_groups() {
 
 /// One line each, as monitoring gets it.
 #[test]
-fn monitoring_is_told_whether_all_is_well() {
+fn monitoring_output_reports_overall_health() {
     let told = |registry: &Registry, heard: &[&str], confirmed: bool| {
         let status = status::cluster(&registry.0, &view(heard), &node_status(&ALL), confirmed);
         check::line(&health(&status), false) + "\n"
@@ -270,7 +270,7 @@ fn monitoring_is_told_whether_all_is_well() {
 }
 
 #[test]
-fn a_server_on_standby_says_so_and_so_does_the_group_that_stays() {
+fn standby_is_shown_for_the_server_and_the_group_that_stays() {
     let mut registry = Registry::running().at_newest_level();
     for (server, until) in [("kiki", Some(WallTime(NOW.0 + 7_200_000))), ("lala", None)] {
         let standby = Command::ServerStandby { server: server.into(), until, force: false };

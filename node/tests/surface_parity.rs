@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::CommandFactory as _;
 use prost::Message;
-use tasuki_app::intentions::{self, Intention};
+use tasuki_app::intentions::{self, Operation};
 use tasuki_cli::args::CommandLine;
 use tasuki_rpc::server::calls;
 
@@ -16,24 +16,24 @@ const OTHER_SERVICES: &[&str] = &["TieBreak", "Peer", "Mirror"];
 /// Short forms of other commands.
 const SHORTCUTS: &[&str] = &["status"];
 
-fn all() -> Vec<Intention> {
+fn all() -> Vec<Operation> {
     intentions::all(&calls())
 }
 
 #[test]
-fn every_rpc_is_an_intention() {
+fn every_rpc_is_an_operation() {
     let listed: BTreeSet<String> = all().iter().filter_map(|i| i.rpc).map(str::to_owned).collect();
     assert_eq!(listed, rpcs());
 }
 
 #[test]
-fn every_verb_is_an_intention() {
+fn every_verb_is_an_operation() {
     let listed: BTreeSet<String> = all().into_iter().filter_map(|i| i.verb).collect();
     assert_eq!(listed, verbs());
 }
 
 #[test]
-fn what_a_face_lacks_has_a_reason() {
+fn every_gap_in_a_front_end_has_a_reason() {
     for intention in all() {
         assert_eq!(
             intention.rpc.is_none() || intention.verb.is_none(),

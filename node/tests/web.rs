@@ -6,10 +6,10 @@ use axum::{
     body::{Body, to_bytes},
     http::{Request, Response, StatusCode},
 };
-use tasuki_app::{App, AppError, Caller, Node as _, Role, web::Door};
+use tasuki_app::{App, AppError, Caller, Node as _, Role, web::LoginLinks};
 use tasuki_core::{
     ids::{Fingerprint, Incarnation, ServerName},
-    registry::{Author, Change, Command, access::Which},
+    registry::{Author, Change, Command, access::RevocationScope},
     time::WallTime,
 };
 use tasuki_identity::{Identity, create_cluster};
@@ -68,7 +68,7 @@ impl Server {
     }
 
     fn with(data: tempfile::TempDir, identity: Identity, node: Arc<FakeNode>) -> Self {
-        let door = Arc::new(Door::new(HERE.to_owned(), || "ab:cd".to_owned()));
+        let door = Arc::new(LoginLinks::new(HERE.to_owned(), || "ab:cd".to_owned()));
         let app = app_of(node.clone(), identity.clone()).with_web(door.clone());
         let web = Web::new(app.clone(), door, &identity, WebSettings::default()).unwrap();
         Self { _data: data, identity, node, app, web }
@@ -136,7 +136,7 @@ fn hidden<'a>(page: &'a str, name: &str) -> &'a str {
 }
 
 #[tokio::test]
-async fn every_page_says_who_answers_and_none_is_for_strangers() {
+async fn every_page_names_its_server_and_requires_a_login() {
     let server = Server::new();
     let cookie = server.log_in("mei", Role::Viewer, None).await;
     for path in [
@@ -184,7 +184,7 @@ async fn every_page_says_who_answers_and_none_is_for_strangers() {
 }
 
 #[tokio::test]
-async fn what_had_changed_until_some_time_is_shown() {
+async fn changes_up_to_a_given_time_are_shown() {
     let server = Server::new();
     let cookie = server.log_in("mei", Role::Viewer, None).await;
     let root = Caller { name: "root".into(), role: Role::Admin };
@@ -235,7 +235,7 @@ async fn text_of_others_stays_text() {
 }
 
 #[tokio::test]
-async fn a_plan_comes_before_its_deed_and_is_shown_again_when_it_has_changed() {
+async fn a_plan_precedes_its_action_and_is_shown_again_when_it_has_changed() {
     let server = Server::new();
     let cookie = server.log_in("aoi", Role::Operator, None).await;
     let form = |said: &str, page: &str| {
@@ -270,7 +270,7 @@ async fn a_plan_comes_before_its_deed_and_is_shown_again_when_it_has_changed() {
 }
 
 #[tokio::test]
-async fn monitors_are_suspended_for_a_while_and_look_again() {
+async fn monitors_are_suspended_for_a_while_and_probe_again() {
     let server = Server::before(engine::engine());
     let cookie = server.log_in("aoi", Role::Operator, None).await;
     let (_, page) = server.get("/monitors", &cookie).await;
@@ -294,7 +294,7 @@ async fn monitors_are_suspended_for_a_while_and_look_again() {
 }
 
 #[tokio::test]
-async fn a_resource_says_how_it_is_and_its_instances_are_started_and_stopped() {
+async fn a_resource_shows_its_state_and_its_instances_are_started_and_stopped() {
     let mut registry = engine::engine();
     engine::fail(&mut registry, "db#1");
     let server = Server::before(registry);
@@ -329,7 +329,7 @@ async fn the_configuration_gives_the_web_manager_an_address() {
     let data = tempfile::tempdir().unwrap();
     let identity = create_cluster(data.path(), "demo", &"kiki".into(), &[]).unwrap();
     let node = FakeNode::new(registry(&identity), true);
-    let door = Arc::new(Door::new(HERE.to_owned(), || "ab:cd".to_owned()).open(false));
+    let door = Arc::new(LoginLinks::new(HERE.to_owned(), || "ab:cd".to_owned()).open(false));
     let app = app_of(node.clone(), identity.clone()).with_web(door);
     let mei = Caller { name: "mei".into(), role: Role::Viewer };
     assert_eq!(app.web_login(&mei, None).unwrap_err().code(), "TSK-1685", "nobody has asked for it");
@@ -424,7 +424,7 @@ async fn a_session_counts_on_every_member_and_ends_with_the_certificate() {
     let mut other = cookie.clone();
     other.insert("__Host-tasuki=".len() + 4, 'A');
     assert_eq!(lala.get("/", &other).await.0, StatusCode::UNAUTHORIZED);
-    let revoke = Command::Revoke { which: Which::One(key) };
+    let revoke = Command::Revoke { which: RevocationScope::One(key) };
     kiki.node.propose(Author::Operator("root".into()), revoke, None, Vec::new()).await.unwrap();
     for server in [&kiki, &lala] {
         let (status, text) = server.get("/", &cookie).await;
@@ -535,7 +535,7 @@ async fn an_open_page_goes_on_at_another_server() {
 }
 
 #[tokio::test]
-async fn without_a_majority_the_page_says_so_and_changes_nothing() {
+async fn without_a_majority_the_page_reports_it_and_changes_nothing() {
     let data = tempfile::tempdir().unwrap();
     let identity = create_cluster(data.path(), "demo", &"kiki".into(), &[]).unwrap();
     let node = FakeNode::without_quorum(registry(&identity));

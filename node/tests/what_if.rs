@@ -18,7 +18,7 @@ use tasuki_actors::{
 };
 use tasuki_app::{
     App, Node,
-    plan::{self, Supposed},
+    plan::{self, PlanScenario},
     ports::LocalCheck,
 };
 use tasuki_cli::{history, plan as render};
@@ -27,7 +27,7 @@ use tasuki_core::{
     ids::{Revision, ServerName},
     membership::view::View,
     placement::{
-        forecast::Picture,
+        forecast::ClusterSnapshot,
         plan::{Input, decide},
     },
     reason::Reason,
@@ -53,54 +53,54 @@ fn registry() -> Registry {
     registry
 }
 
-fn planned(supposed: &Supposed) -> String {
-    let plan = plan::forecast(&Picture::of(registry().0), supposed, "aoi").unwrap();
+fn planned(supposed: &PlanScenario) -> String {
+    let plan = plan::forecast(&ClusterSnapshot::of(registry().0), supposed, "aoi").unwrap();
     render::steps(&plan, false) + "\n"
 }
 
 #[test]
 fn a_lost_server_as_a_plan() {
-    let supposed = Supposed { server_down: vec!["kiki".into()], ..Supposed::default() };
+    let supposed = PlanScenario { server_down: vec!["kiki".into()], ..PlanScenario::default() };
     golden("plan/server_down.txt", &planned(&supposed));
-    let plan = plan::forecast(&Picture::of(registry().0), &supposed, "aoi").unwrap();
+    let plan = plan::forecast(&ClusterSnapshot::of(registry().0), &supposed, "aoi").unwrap();
     golden("plan/server_down.json", &(serde_json::to_string_pretty(&plan).unwrap() + "\n"));
 }
 
 #[test]
 fn a_move_as_a_plan() {
     let moved = vec![("web".into(), Some("lala".into()))];
-    golden("plan/move.txt", &planned(&Supposed { moved, ..Supposed::default() }));
+    golden("plan/move.txt", &planned(&PlanScenario { moved, ..PlanScenario::default() }));
 }
 
 #[test]
 fn a_configuration_that_takes_a_server_away_as_a_plan() {
     let mut config = registry().0.config().unwrap();
     config.groups.get_mut(&"web".into()).unwrap().servers = vec!["lala".into()];
-    golden("plan/apply.txt", &planned(&Supposed { config: Some(config), ..Supposed::default() }));
+    golden("plan/apply.txt", &planned(&PlanScenario { config: Some(config), ..PlanScenario::default() }));
 }
 
 #[test]
 fn two_lost_servers_of_three_as_a_plan() {
     let server_down = vec!["kiki".into(), "lala".into()];
-    golden("plan/no_quorum.txt", &planned(&Supposed { server_down, ..Supposed::default() }));
+    golden("plan/no_quorum.txt", &planned(&PlanScenario { server_down, ..PlanScenario::default() }));
 }
 
 #[test]
 fn nothing_supposed_is_nothing_planned() {
-    golden("plan/nothing.txt", &planned(&Supposed::default()));
+    golden("plan/nothing.txt", &planned(&PlanScenario::default()));
 }
 
 #[test]
 fn each_single_loss_as_a_table() {
-    let rows = plan::matrix(&Picture::of(registry().0), &BTreeSet::new());
+    let rows = plan::matrix(&ClusterSnapshot::of(registry().0), &BTreeSet::new());
     golden("plan/matrix.txt", &render::matrix(&rows, false));
     let broken = BTreeSet::from([("lala".into(), "public".into())]);
-    let rows = plan::matrix(&Picture::of(registry().0), &broken);
+    let rows = plan::matrix(&ClusterSnapshot::of(registry().0), &broken);
     golden("plan/matrix_with_a_broken_cable.txt", &render::matrix(&rows, false));
 }
 
 /// As [`registry`], with a floating address that `web` needs, online on kiki.
-fn with_address() -> Picture {
+fn with_address() -> ClusterSnapshot {
     let mut registry = registry();
     let mut config = registry.0.config().unwrap();
     let floating = FloatingIpConfig {
@@ -120,13 +120,13 @@ fn with_address() -> Picture {
     registry.must(author, None, Registered::Report { group: "web".into(), report });
     let created = registry.0.revision;
     registry.0.level = Some(Item { value: level::KNOWN, created, modified: created, at: AT });
-    Picture::of(registry.0)
+    ClusterSnapshot::of(registry.0)
 }
 
 #[test]
-fn a_cut_cable_as_a_plan_and_each_single_loss_with_a_floating_address() {
+fn a_cut_link_as_a_plan_and_each_single_loss_with_a_floating_address() {
     let cable_cut = vec![("kiki".into(), "public".into())];
-    let supposed = Supposed { cable_cut, ..Supposed::default() };
+    let supposed = PlanScenario { cable_cut, ..PlanScenario::default() };
     let plan = plan::forecast(&with_address(), &supposed, "aoi").unwrap();
     golden("plan/cable_cut.txt", &(render::steps(&plan, false) + "\n"));
     let rows = plan::matrix(&with_address(), &BTreeSet::new());

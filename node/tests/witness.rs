@@ -170,7 +170,7 @@ async fn r14_of_many_claims_at_once_exactly_one_is_done() {
 }
 
 #[tokio::test]
-async fn r14_what_was_acknowledged_survives_kills_in_the_middle_of_swaps() {
+async fn r14_acknowledged_swaps_survive_kills_in_the_middle_of_swaps() {
     let (pair, folder) = (Pair::new("one"), TempDir::new().unwrap());
     pair.admit(folder.path());
     let (mut acknowledged, mut swaps, mut unclear): (Option<Record>, u64, u64) = (None, 0, 0);
@@ -208,7 +208,7 @@ async fn r14_what_was_acknowledged_survives_kills_in_the_middle_of_swaps() {
 }
 
 #[tokio::test]
-async fn r24_strangers_are_refused_with_the_reason() {
+async fn r24_unauthenticated_peers_are_refused_with_the_reason() {
     let (pair, other) = (Pair::new("one"), Pair::new("two"));
     let folder = TempDir::new().unwrap();
     pair.admit(folder.path());
@@ -314,7 +314,7 @@ async fn r17_a_damaged_record_is_no_blank_one_to_the_servers_either() {
 }
 
 #[test]
-fn a_servers_data_folder_is_no_witnesss_folder() {
+fn a_servers_data_directory_is_no_witness_directory() {
     let data = TempDir::new().unwrap();
     create_cluster(data.path(), "one", &"kiki".into(), &[]).unwrap();
     let refused = tasuki(data.path(), &["list"]);

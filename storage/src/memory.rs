@@ -1,7 +1,7 @@
 //! An in-memory registry store, for tests and simulations.
 //!
 //! A [`MemoryDisk`] outlives the node that uses it. Unsynced writes are visible to the next opener, like the
-//! page cache after a killed process, and are lost on [`MemoryDisk::lose_power`]. A [`Pace`] models sync
+//! page cache after a killed process, and are lost on [`MemoryDisk::lose_power`]. A [`DiskModel`] models sync
 //! latency and free space.
 
 use std::{
@@ -26,11 +26,11 @@ use crate::{
     StoreError,
     any_log::{AnyLog, OpenStore},
     raft_types::{Entry, LogId, Registry, Vote},
-    registry::{Flush, Shelf, StateMachine, indexes},
+    registry::{Flush, SnapshotStore, StateMachine, indexes},
 };
 
 /// The behaviour of a simulated disk.
-pub trait Pace: Send + Sync + 'static {
+pub trait DiskModel: Send + Sync + 'static {
     /// The duration of a sync that starts now.
     fn sync(&self) -> Duration {
         Duration::ZERO
@@ -54,13 +54,13 @@ pub trait Pace: Send + Sync + 'static {
 /// Syncs at once, and is never full.
 struct Ideal;
 
-impl Pace for Ideal {}
+impl DiskModel for Ideal {}
 
 /// A simulated server's disk, which survives restarts. Cheap to clone.
 #[derive(Clone)]
 pub struct MemoryDisk {
     log: MemoryLog,
-    shelf: Shelf,
+    shelf: SnapshotStore,
 }
 
 impl Default for MemoryDisk {
@@ -78,7 +78,7 @@ impl Debug for MemoryDisk {
 impl MemoryDisk {
     /// An empty disk with this behaviour.
     #[must_use]
-    pub fn paced(pace: Arc<dyn Pace>) -> Self {
+    pub fn paced(pace: Arc<dyn DiskModel>) -> Self {
         let log = MemoryLog {
             kept: Arc::default(),
             opener: 0,
@@ -86,7 +86,7 @@ impl MemoryDisk {
             syncing: Arc::default(),
             pace,
         };
-        Self { log, shelf: Shelf::in_memory() }
+        Self { log, shelf: SnapshotStore::in_memory() }
     }
 
     /// Opens the log and state machine for one run of a node. An earlier opener's pending writes have no
@@ -136,7 +136,7 @@ impl MemoryDisk {
     #[must_use]
     pub fn copied(&self) -> Self {
         let kept = self.log.kept();
-        let copy = Kept {
+        let copy = MemoryLogState {
             entries: kept.entries.clone(),
             vote: kept.vote,
             committed: kept.committed,
@@ -172,17 +172,17 @@ impl MemoryDisk {
 /// The log in memory. Clones share it.
 #[derive(Clone)]
 pub struct MemoryLog {
-    kept: Arc<Mutex<Kept>>,
+    kept: Arc<Mutex<MemoryLogState>>,
     /// This handle's generation: an older handle can no longer write.
     opener: u64,
     openers: Arc<AtomicU64>,
     /// One sync at a time.
     syncing: Arc<tokio::sync::Mutex<()>>,
-    pace: Arc<dyn Pace>,
+    pace: Arc<dyn DiskModel>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct MemoryLogState {
     entries: BTreeMap<u64, Entry>,
     vote: Option<Vote>,
     committed: Option<LogId>,
@@ -201,8 +201,8 @@ enum Undo {
     Truncate(BTreeMap<u64, Entry>),
 }
 
-impl Kept {
-    fn note(&mut self, undo: Undo) -> u64 {
+impl MemoryLogState {
+    fn record_undo(&mut self, undo: Undo) -> u64 {
         self.writes += 1;
         self.unsynced.push((self.writes, undo));
         self.writes
@@ -226,12 +226,12 @@ impl Kept {
 }
 
 impl MemoryLog {
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, MemoryLogState> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the state for a write; fails if the disk has been reopened since.
-    fn mine(&self) -> io::Result<MutexGuard<'_, Kept>> {
+    fn mine(&self) -> io::Result<MutexGuard<'_, MemoryLogState>> {
         if self.openers.load(Ordering::Relaxed) == self.opener || self.opener == 0 {
             return Ok(self.kept());
         }
@@ -296,7 +296,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
         let write = {
             let mut kept = self.mine()?;
             let before = kept.vote.replace(*vote);
-            kept.note(Undo::Vote(before))
+            kept.record_undo(Undo::Vote(before))
         };
         self.sync(write).await
     }
@@ -326,7 +326,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
                 added.push(entry.index());
                 kept.entries.insert(entry.index(), entry);
             }
-            kept.note(Undo::Append(added))
+            kept.record_undo(Undo::Append(added))
         };
         let log = self.clone();
         let sync = async move {
@@ -345,7 +345,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
         let write = {
             let mut kept = self.mine()?;
             let removed = kept.entries.split_off(&last.map_or(0, |last| last.index + 1));
-            kept.note(Undo::Truncate(removed))
+            kept.record_undo(Undo::Truncate(removed))
         };
         self.sync(write).await
     }
@@ -358,6 +358,10 @@ impl RaftLogStorage<Registry> for MemoryLog {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::DiskModel as Pace;
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -368,7 +372,7 @@ mod tests {
 
     struct Slow;
 
-    impl Pace for Slow {
+    impl DiskModel for Slow {
         fn sync(&self) -> Duration {
             Duration::from_millis(20)
         }
@@ -379,7 +383,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn r23_what_was_not_synced_is_gone_after_a_power_loss_and_what_was_is_not() {
+    async fn r23_only_synced_data_survives_a_power_loss() {
         let disk = MemoryDisk::paced(Arc::new(Slow));
         let (mut log, _machine) = disk.open().unwrap();
         log.blocking_append([entry(0), entry(1)]).await.unwrap();
@@ -392,7 +396,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_of_a_disk_goes_its_own_way() {
+    async fn a_cloned_disk_is_independent() {
         let disk = MemoryDisk::default();
         let (mut log, _machine) = disk.open().unwrap();
         log.blocking_append([entry(0)]).await.unwrap();

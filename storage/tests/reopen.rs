@@ -15,7 +15,7 @@ use tasuki_core::{
 use tasuki_storage::{
     OpenOptions, RegistryStore, StoreError, open,
     raft_types::{SnapshotMeta, Vote},
-    registry::{Expected, Identity, StateMachine, keys},
+    registry::{ExpectedIdentity, Identity, StateMachine, keys},
 };
 
 use crate::common::{append, entry, entry_of_size, log_id, proposal};
@@ -52,7 +52,7 @@ async fn snapshot(machine: &mut StateMachine) {
 }
 
 #[tokio::test]
-async fn a_second_opener_is_told_that_the_store_is_in_use() {
+async fn a_second_opener_gets_a_store_in_use_error() {
     let dir = tempfile::tempdir().unwrap();
     let store = reopen(dir.path()).unwrap();
     let why = refusal(dir.path(), &OpenOptions::default());
@@ -76,7 +76,7 @@ async fn the_store_of_another_server_is_refused() {
     drop(store);
 
     let wants = |server: &str, lineage: Option<&str>, raft_id: Option<u64>| OpenOptions {
-        expected: Some(Expected {
+        expected: Some(ExpectedIdentity {
             server: server.into(),
             lineage: lineage.map(Lineage::new),
             raft_id: raft_id.map(RaftId),
@@ -91,7 +91,7 @@ async fn the_store_of_another_server_is_refused() {
 }
 
 #[test]
-fn an_empty_folder_is_refused_to_a_server_that_has_voted() {
+fn an_empty_directory_is_refused_to_a_server_that_has_voted() {
     let dir = tempfile::tempdir().unwrap();
     let options = OpenOptions { must_exist: true, ..Default::default() };
     assert_eq!(refusal(dir.path(), &options).code(), "TSK-1207");

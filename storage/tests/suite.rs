@@ -42,6 +42,6 @@ async fn the_store_with_inline_flush_passes_the_suite_of_openraft() {
 }
 
 #[tokio::test]
-async fn the_twin_in_memory_passes_the_suite_of_openraft() {
+async fn the_in_memory_store_passes_the_suite_of_openraft() {
     Suite::test_all(InMemory).await.unwrap();
 }

@@ -64,7 +64,7 @@ fn a_missing_file_is_made_with_its_space() {
 }
 
 #[test]
-fn what_is_written_in_pieces_is_all_there_and_nothing_else() {
+fn piecewise_writes_are_complete_and_touch_nothing_else() {
     let work = tempfile::tempdir().unwrap();
     let area = FileArea::data(&work.path().join("data"), Some(1 << 20)).unwrap();
     let mut expected = vec![0; 1 << 20];
@@ -85,7 +85,7 @@ fn one_program_has_it() {
 }
 
 #[test]
-fn what_is_neither_a_file_nor_a_device_is_refused() {
+fn a_path_that_is_neither_file_nor_device_is_refused() {
     let work = tempfile::tempdir().unwrap();
     for path in [work.path(), Path::new("/dev/null")] {
         assert_eq!(FileArea::data(path, None).unwrap_err().code(), "TSK-1829");
@@ -133,7 +133,7 @@ fn zeroes_are_where_they_should_be(area: &FileArea) {
 }
 
 #[test]
-fn what_is_trimmed_or_made_zero_reads_as_zeroes_in_a_file() {
+fn trimmed_or_zeroed_ranges_read_as_zeroes_in_a_file() {
     use std::os::unix::fs::MetadataExt as _;
     let work = tempfile::tempdir().unwrap();
     let path = work.path().join("data");
@@ -146,7 +146,7 @@ fn what_is_trimmed_or_made_zero_reads_as_zeroes_in_a_file() {
 }
 
 #[test]
-fn what_is_trimmed_or_made_zero_reads_as_zeroes_in_a_device() {
+fn trimmed_or_zeroed_ranges_read_as_zeroes_in_a_device() {
     let work = tempfile::tempdir().unwrap();
     let image = work.path().join("disk.img");
     sparse(&image, 1 << 20);

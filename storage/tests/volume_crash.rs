@@ -58,7 +58,7 @@ impl Drop for Keeper {
 }
 
 #[test]
-fn what_was_durable_is_there_after_a_kill() {
+fn durable_data_survives_a_kill() {
     const ROUNDS: u64 = 40;
     let (began, work) = (Instant::now(), tempfile::tempdir().unwrap());
     let area = Arc::new(FileArea::management(&work.path().join("meta")).unwrap());

@@ -17,7 +17,7 @@ use tasuki_core::{
     },
 };
 use tasuki_storage::volume::{
-    Active, Area, AreaError, MANAGEMENT_LEAST, Management, MapFound, MapPage, MemoryArea, Owner,
+    ActiveRegions, Area, AreaError, MANAGEMENT_LEAST, Management, MapPage, MemoryArea, Owner, StoredDirtyMap,
     memory::Operation,
 };
 
@@ -60,7 +60,7 @@ fn block(area: &MemoryArea, at: u64) -> Vec<u8> {
 }
 
 #[test]
-fn what_was_stored_is_there_after_opening_again() {
+fn stored_data_survives_reopening() {
     let (area, management) = made();
     management.set_peers(&names(&["lala", "momo"])).unwrap();
     management.store_epoch(Epoch(7)).unwrap();
@@ -81,7 +81,7 @@ fn what_was_stored_is_there_after_opening_again() {
     let copy = again.copy();
     assert_eq!((copy.epoch, copy.disk, copy.crashed), (Epoch(7), DiskState::Inconsistent, true));
     assert_eq!(copy.history.generation(), Generation(3));
-    assert_eq!(again.active(), &Active::Regions(vec![3, 1, 200]));
+    assert_eq!(again.active(), &ActiveRegions::Regions(vec![3, 1, 200]));
     let map = again.read_map(&lala).unwrap();
     assert_eq!((map.words[0], map.dirty(), map.unsure.len()), (5, 2, 0));
     assert_eq!(map.words.len() as u64, geometry().extents() / 64);
@@ -131,7 +131,7 @@ fn r24_areas_of_another_lineage_volume_or_server_are_refused() {
 }
 
 #[test]
-fn what_is_no_management_area_is_refused_and_left_alone() {
+fn a_foreign_management_area_is_refused_and_left_alone() {
     for (at, mark, says) in [
         (1080, &b"\x53\xef"[..], "a file system (ext2)"),
         (0, b"XFSB", "a file system (xfs)"),
@@ -261,17 +261,17 @@ fn r29_a_torn_log_block_leaves_the_table_before() {
                 let torn = before.snapshot();
                 torn.write_at(&mixed, at).unwrap();
                 let expected = match (mixed == new, step) {
-                    (true, _) => Active::Regions(vec![step, step + 1]),
-                    (false, 1) => Active::None,
-                    (false, _) => Active::Regions(vec![step - 1, step]),
+                    (true, _) => ActiveRegions::Regions(vec![step, step + 1]),
+                    (false, 1) => ActiveRegions::None,
+                    (false, _) => ActiveRegions::Regions(vec![step - 1, step]),
                 };
                 assert_eq!(open(&torn).unwrap().active(), &expected, "step {step}, cut at {cut}");
             }
         }
-        assert_eq!(open(&area).unwrap().active(), &Active::Regions(vec![step, step + 1]));
+        assert_eq!(open(&area).unwrap().active(), &ActiveRegions::Regions(vec![step, step + 1]));
     }
     management.log(&[]).unwrap();
-    assert_eq!(open(&area).unwrap().active(), &Active::None);
+    assert_eq!(open(&area).unwrap().active(), &ActiveRegions::None);
 }
 
 #[test]
@@ -455,7 +455,7 @@ fn a_volume_grows_and_the_maps_with_it() {
         let (geometry, map) = (again.copy().geometry, again.read_map(&lala).unwrap());
         match (&resized, geometry == middle) {
             (Ok(()), _) => {
-                assert_eq!(map, MapFound { words: map.words.clone(), unsure: Vec::new() });
+                assert_eq!(map, StoredDirtyMap { words: map.words.clone(), unsure: Vec::new() });
                 assert_eq!((map.words[0], map.dirty()), (0b11, 2));
                 return;
             }

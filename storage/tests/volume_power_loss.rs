@@ -16,7 +16,7 @@ use tasuki_core::{
     mirror::geometry::{Geometry, MAP_PAGE_BITS},
 };
 use tasuki_storage::volume::{
-    Active, MANAGEMENT_LEAST, Management, MapPage, MemoryArea, Owner, memory::Operation,
+    ActiveRegions, MANAGEMENT_LEAST, Management, MapPage, MemoryArea, Owner, memory::Operation,
 };
 
 #[derive(Clone, Debug)]
@@ -104,9 +104,9 @@ fn perform(management: &Management, known: &Known, step: &Step) -> bool {
 fn found(management: &Management) -> Known {
     let superblock = management.superblock();
     let log = match management.active() {
-        Active::None => Vec::new(),
-        Active::Regions(regions) => regions.clone(),
-        Active::All { .. } => panic!("a lost power does not damage the log"),
+        ActiveRegions::None => Vec::new(),
+        ActiveRegions::Regions(regions) => regions.clone(),
+        ActiveRegions::All { .. } => panic!("a lost power does not damage the log"),
     };
     let mut known = Known {
         log,

@@ -15,7 +15,7 @@ use tasuki_core::{
     membership::tie_break::{Mode, Record},
     time::WallTime,
 };
-use tasuki_storage::votes::{Files, Overwrite, Owner, RegisterFailure, Swapped, create, examine, slot_of};
+use tasuki_storage::votes::{Files, Overwrite, Owner, RegisterFailure, SwapResult, create, examine, slot_of};
 
 /// The record's number at which everybody stops.
 const LAST: u64 = 40;
@@ -73,7 +73,7 @@ fn contender() {
                 _ => record(now.number + 1, Mode::Sole(RaftId(me))),
             };
             match register.swap(&files, Some(&now), &to).await {
-                Ok(Swapped::Done) if to.mode != PAIR => println!("won {}", to.number),
+                Ok(SwapResult::Done) if to.mode != PAIR => println!("won {}", to.number),
                 Ok(_) | Err(RegisterFailure::Unclear) => {}
                 Err(error) => panic!("{error}"),
             }
@@ -110,7 +110,7 @@ fn r14_two_processes_on_one_device_never_win_the_same_number() {
     let founder = Files::new(lineage(), slot_of(1), Duration::from_secs(20));
     let first = record(1, PAIR);
     let made = founder.swap(std::slice::from_ref(&device.0), None, &first);
-    assert_eq!(runtime.block_on(made).unwrap(), Swapped::Done);
+    assert_eq!(runtime.block_on(made).unwrap(), SwapResult::Done);
     drop(founder);
 
     let (mut one, mut two) = (contend(&device.0, 1, true), contend(&device.0, 2, false));

@@ -22,12 +22,12 @@ use std::{
 
 use tasuki_tests::{
     hosts::{
-        Cluster, Make, NAMES, SERVERS, beside,
+        Cluster, ClusterOptions, NAMES, SERVERS, beside,
         budget::{self, PARTS},
         cost::{self, Alarms, Busy},
         fault::Fault,
         sizes::{self, Idle, Size},
-        watched::Watched,
+        watched::ProbeTarget,
     },
     network::Lab,
     numbers::{Times, ms},
@@ -67,9 +67,10 @@ fn run() -> io::Result<()> {
             "monitors" => monitors()?,
             "sizes" => by_size(rounds)?,
             "joins" => joins(rounds)?,
-            "default" => by_itself(Make::automatic()?, rounds, busy, Duration::from_secs(1))?,
+            "default" => by_itself(ClusterOptions::automatic()?, rounds, busy, Duration::from_secs(1))?,
             "least" => {
-                let least = Make { least: Duration::from_millis(TIGHT[0]), ..Make::automatic()? };
+                let least =
+                    ClusterOptions { least: Duration::from_millis(TIGHT[0]), ..ClusterOptions::automatic()? };
                 by_itself(least, rounds, busy, Duration::from_millis(100))?;
             }
             "tight" => match tightest(busy)? {
@@ -103,7 +104,7 @@ fn number(variable: &str, default: u64) -> u64 {
 fn formation(rounds: u64) -> io::Result<()> {
     let mut all = Vec::new();
     for _ in 0..rounds {
-        all.push(Cluster::start(Make::automatic()?)?.formation().all);
+        all.push(Cluster::start(ClusterOptions::automatic()?)?.formation().all);
     }
     println!("\n### Three servers formed from nothing, ms\n\n| min | median | max |\n|---|---|---|");
     println!("| {} |", Times::new(all));
@@ -111,7 +112,7 @@ fn formation(rounds: u64) -> io::Result<()> {
 }
 
 fn costs() -> io::Result<()> {
-    let cluster = Cluster::start(Make::automatic()?)?;
+    let cluster = Cluster::start(ClusterOptions::automatic()?)?;
     let detect = cluster.await_least_detect()?;
     let idle = cost::idle(&cluster, IDLE)?;
     let (_, leader) = cluster.active_and_leader()?;
@@ -150,8 +151,8 @@ fn monitors() -> io::Result<()> {
         "| monitors | all of Tasuki there, % of a core, five times | looked | late, ms: min, median, max |\n|---|---|---|---|"
     );
     for count in [0, 1000] {
-        let cluster = Cluster::prepare(Make::automatic()?)?;
-        let watched = Watched::on(&cluster, 1)?;
+        let cluster = Cluster::prepare(ClusterOptions::automatic()?)?;
+        let watched = ProbeTarget::on(&cluster, 1)?;
         let mut config = OpenOptions::new().append(true).open(cluster.lab().folder().join("cluster.toml"))?;
         config.write_all(watched.monitors(count, INTERVAL, 1).as_bytes())?;
         let cluster = cluster.form()?;
@@ -218,7 +219,7 @@ fn joins(rounds: u64) -> io::Result<()> {
 }
 
 /// Measures a cluster whose automatic `detect` has settled, then keepalived with this interval.
-fn by_itself(make: Make, rounds: u64, busy: Duration, advert: Duration) -> io::Result<()> {
+fn by_itself(make: ClusterOptions, rounds: u64, busy: Duration, advert: Duration) -> io::Result<()> {
     let cluster = Cluster::start(make)?;
     cluster.await_least_detect()?;
     faults(&cluster, rounds)?;
@@ -304,7 +305,7 @@ fn faults(cluster: &Cluster, rounds: u64) -> io::Result<()> {
 fn tightest(span: Duration) -> io::Result<Option<Cluster>> {
     head_of_alarms(span);
     for detect in TIGHT.map(Duration::from_millis) {
-        let cluster = Cluster::start(Make::with_detect(detect)?)?;
+        let cluster = Cluster::start(ClusterOptions::with_detect(detect)?)?;
         if is_calm_when_busy(&cluster, span)? {
             return Ok(Some(cluster));
         }

@@ -48,14 +48,14 @@ pub fn debian(folder: &Path, name: &str, packages: &[&str]) -> Result<PathBuf, S
 
 /// A running container. Dropping it simulates a power loss.
 #[derive(Debug)]
-pub struct Booted {
+pub struct SystemdContainer {
     name: String,
     script: Child,
     /// The pid of its systemd.
     first: i32,
 }
 
-impl Booted {
+impl SystemdContainer {
     /// Boots `root`. Writes go to the directory `changes`, so reusing it reboots the same machine. `files`
     /// maps paths in the container to programs and devices of the host. Panics if the boot fails.
     pub fn boot(root: &Path, changes: &Path, name: &str, files: &[(&str, &Path)]) -> Result<Self, String> {
@@ -156,7 +156,7 @@ impl Booted {
     }
 }
 
-impl Drop for Booted {
+impl Drop for SystemdContainer {
     fn drop(&mut self) {
         let _ = kill(Pid::from_raw(self.first), Signal::SIGCONT);
         let _ = kill(Pid::from_raw(self.script.id().cast_signed()), Signal::SIGTERM);
@@ -173,3 +173,7 @@ fn run(mut command: Command, input: &str) -> Output {
     });
     done.unwrap_or_else(|error| panic!("{command:?}: {error}"))
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::SystemdContainer as Booted;

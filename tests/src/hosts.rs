@@ -32,7 +32,7 @@ use std::{
 use tasuki_core::timing::Timing;
 use tasuki_proto::v1 as wire;
 
-pub use self::make::{Groups, Make, Version, program, programs};
+pub use self::make::{ClusterOptions, Groups, Version, program, programs};
 pub(crate) use self::whole::missing;
 use self::{
     calls::Calls,
@@ -65,7 +65,7 @@ pub struct Formation {
 /// A cluster on lab machines.
 pub struct Cluster {
     lab: Arc<Lab>,
-    make: Make,
+    make: ClusterOptions,
     calls: Calls,
     guards: Mutex<Vec<Option<Child>>>,
     versions: Mutex<Vec<Version>>,
@@ -74,7 +74,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates a cluster and waits until it is healthy.
-    pub fn start(make: Make) -> io::Result<Self> {
+    pub fn start(make: ClusterOptions) -> io::Result<Self> {
         let began = Instant::now();
         let mut cluster = Self::prepare(make)?;
         let prepared = began.elapsed();
@@ -85,7 +85,7 @@ impl Cluster {
     }
 
     /// Creates the machines and the configuration without starting Tasuki.
-    pub fn prepare(make: Make) -> io::Result<Self> {
+    pub fn prepare(make: ClusterOptions) -> io::Result<Self> {
         let nobody = Duration::ZERO;
         let cluster = Self {
             guards: Mutex::new((0..make.servers).map(|_| None).collect()),
@@ -164,7 +164,7 @@ impl Cluster {
     }
 
     #[must_use]
-    pub fn make(&self) -> &Make {
+    pub fn make(&self) -> &ClusterOptions {
         &self.make
     }
 
@@ -442,3 +442,7 @@ fn read(path: &Path) -> String {
     let _ = File::open(path).and_then(|mut file| io::Read::read_to_end(&mut file, &mut text));
     String::from_utf8_lossy(&text).into_owned()
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ClusterOptions as Make;

@@ -26,7 +26,7 @@ use std::{
 
 pub use self::{
     machine::{Machine, Process},
-    parting::{Frames, Unheard},
+    parting::{DropRule, Frames},
 };
 
 /// One of the two switches. Its name is also the interface's name in every server.
@@ -381,3 +381,7 @@ fn await_true(what: &str, mut condition: impl FnMut() -> io::Result<bool>) -> io
     }
     Ok(())
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::DropRule as Unheard;

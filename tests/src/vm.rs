@@ -17,8 +17,8 @@ use std::{
 use nix::fcntl::{Flock, FlockArg};
 
 pub use self::{
-    live::{Live, Packed},
-    watch::{Ended, Seen},
+    live::{RunningVm, VmImage},
+    watch::{VmExit, VmRecording},
 };
 
 use self::watch::LIMIT;
@@ -102,7 +102,7 @@ impl Kit {
 
     /// Boots a machine with Tasuki and a scenario, and records it until it ends. Fails if it neither resets
     /// nor finishes.
-    pub fn run(&self, scenario: &str) -> Result<Seen, String> {
+    pub fn run(&self, scenario: &str) -> Result<VmRecording, String> {
         let programs = programs().map_err(|error| error.to_string())?;
         self.run_machine(&Machine {
             scenario: scenario.to_owned(),
@@ -114,7 +114,7 @@ impl Kit {
     }
 
     /// Like [`Kit::run`], for the given machine.
-    pub fn run_machine(&self, machine: &Machine) -> Result<Seen, String> {
+    pub fn run_machine(&self, machine: &Machine) -> Result<VmRecording, String> {
         self.run_and_tell(machine, &mut |_, _| {})
     }
 
@@ -123,7 +123,7 @@ impl Kit {
         &self,
         machine: &Machine,
         tell: &mut dyn FnMut(Duration, &str),
-    ) -> Result<Seen, String> {
+    ) -> Result<VmRecording, String> {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
         let first = self.pack(machine, folder.path())?;
         let began = Instant::now();
@@ -133,7 +133,7 @@ impl Kit {
 
     /// Like [`Kit::run_machine`], but the guest clock skips idle time, so long waits are quick. The machine
     /// has no network, because its clock is not the host's.
-    pub fn run_ahead(&self, machine: &Machine) -> Result<Seen, String> {
+    pub fn run_ahead(&self, machine: &Machine) -> Result<VmRecording, String> {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
         let first = self.pack(machine, folder.path())?;
         let ahead = ["-icount", "shift=1,sleep=off", "-rtc", "clock=vm"].map(ToOwned::to_owned);
@@ -210,3 +210,7 @@ fn is_there(program: &str) -> bool {
     let more = ["/usr/sbin", "/sbin"].map(PathBuf::from);
     std::env::split_paths(&path).chain(more).any(|folder| folder.join(program).exists())
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{RunningVm as Live, VmExit as Ended, VmImage as Packed, VmRecording as Seen};

@@ -11,7 +11,7 @@ use std::{
 };
 
 use tasuki_tests::{
-    booted::{Booted, debian},
+    booted::{SystemdContainer, debian},
     hosts::program,
     network::Machine,
     turn,
@@ -137,7 +137,7 @@ fn package(folder: &Path) -> PathBuf {
 
 /// The page's machines in their initial state, and the router to the clients.
 struct Stage {
-    machines: Vec<Option<Booted>>,
+    machines: Vec<Option<SystemdContainer>>,
     router: Machine,
     root: PathBuf,
     _disks: Vec<Partition>,
@@ -177,7 +177,7 @@ impl Stage {
                 }
             }
             let files: Vec<_> = files.iter().map(|(inside, here)| (*inside, here.as_path())).collect();
-            let machine = Booted::boot(&root, &own, name, &files)?;
+            let machine = SystemdContainer::boot(&root, &own, name, &files)?;
             let mut plugged = vec![("public", format!("10.1.0.{public}"))];
             plugged.extend(cable.map(|last| ("cable", format!("192.168.0.{last}"))));
             for (network, address) in plugged {
@@ -191,7 +191,7 @@ impl Stage {
         Ok(Self { machines, router, root, _disks: disks, _folder: folder })
     }
 
-    fn on(&self, name: &str) -> &Booted {
+    fn on(&self, name: &str) -> &SystemdContainer {
         let at = MACHINES.iter().position(|(known, ..)| *known == name).unwrap();
         self.machines[at].as_ref().expect("it is switched on")
     }
@@ -276,7 +276,7 @@ impl Stage {
 }
 
 #[test]
-fn whoever_types_what_the_page_says_has_a_database_that_outlives_its_server() {
+fn following_the_page_gives_a_database_that_outlives_its_server() {
     let _turn = turn::alone();
     let mut stage = match Stage::set() {
         Ok(stage) => stage,

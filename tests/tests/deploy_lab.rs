@@ -93,7 +93,7 @@ fn the_lab_runs_the_worked_example_with_other_addresses_and_paths_and_nothing_el
 }
 
 #[test]
-fn the_worked_example_is_told_with_the_file_that_is_shipped() {
+fn the_worked_example_uses_the_shipped_file() {
     let document = text(&deploy().join("../docs/example-postgres.md"));
     let (_, told) = document.split_once("```toml\n").unwrap();
     let (told, _) = told.split_once("```").unwrap();
@@ -130,7 +130,7 @@ fn tour_without(what: &str) -> (bool, String) {
 }
 
 #[test]
-fn the_tour_says_aloud_why_it_is_skipped_and_fails_where_a_lab_is_in_its_way() {
+fn the_tour_reports_why_it_is_skipped_and_fails_if_a_lab_is_in_its_way() {
     for (lacking, why) in [
         ("engine", "skipped, because no Docker engine answers"),
         ("compose", "skipped, because neither 'docker compose' nor docker-compose is installed"),

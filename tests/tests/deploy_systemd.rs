@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::signal::Signal;
 use tasuki_tests::{
-    booted::{Booted, debian},
+    booted::{SystemdContainer, debian},
     hosts::programs,
     turn,
 };
@@ -69,30 +69,30 @@ WantedBy=multi-user.target
 const DROP_IN: &str = "/run/systemd/system/db.service.d/50-tasuki.conf";
 
 /// The service's first process.
-fn main_of(machine: &Booted) -> String {
+fn main_of(machine: &SystemdContainer) -> String {
     machine.sh("systemctl show -p MainPID --value db").unwrap()
 }
 
 /// Whether the service is ready under a pid other than `before`.
-fn serves_by_another_than(machine: &Booted, before: &str) -> bool {
+fn serves_by_another_than(machine: &SystemdContainer, before: &str) -> bool {
     machine.is("systemctl is-active db") && !["0", before].contains(&main_of(machine).as_str())
 }
 
 /// The node's pid, as recorded by the guard.
-fn node_of(machine: &Booted) -> String {
+fn node_of(machine: &SystemdContainer) -> String {
     machine.sh(r#"sed 's/.*"pid":\([0-9]*\).*/\1/' /run/tasuki/node"#).unwrap()
 }
 
 /// A running single-server cluster, or `None` after reporting a skip.
-fn cluster_of_one(changes: &Path) -> Option<Booted> {
+fn cluster_of_one(changes: &Path) -> Option<SystemdContainer> {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let programs = programs().unwrap();
     let inside: Vec<String> =
         programs.iter().map(|file| format!("usr/bin/{}", file.file_name().unwrap().display())).collect();
     let files: Vec<(&str, &Path)> =
         inside.iter().map(String::as_str).zip(programs.iter().map(PathBuf::as_path)).collect();
-    let booted =
-        debian(folder, "systemd-root", &[]).and_then(|root| Booted::boot(&root, changes, "kiki", &files));
+    let booted = debian(folder, "systemd-root", &[])
+        .and_then(|root| SystemdContainer::boot(&root, changes, "kiki", &files));
     let machine = match booted {
         Ok(machine) => machine,
         Err(why) => {
@@ -111,7 +111,7 @@ fn cluster_of_one(changes: &Path) -> Option<Booted> {
 }
 
 #[test]
-fn what_runs_is_in_the_services_own_control_group_and_outlives_its_guard() {
+fn resources_run_in_the_service_cgroup_and_outlive_their_guard() {
     let _turn = turn::beside();
     let changes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let Some(machine) = cluster_of_one(changes.path()) else { return };

@@ -71,7 +71,7 @@ fn every_code_has_a_page_and_every_page_a_code() {
 }
 
 #[test]
-fn every_page_says_what_happened_and_what_to_do() {
+fn every_page_gives_the_cause_and_the_remedy() {
     for (code, page) in pages() {
         assert!(page.starts_with(&format!("# {code}: ")), "{code}: its title");
         for part in ["\n## What happened\n\n", "\n## What to do\n\n"] {

@@ -9,7 +9,7 @@ use std::{
 
 use tasuki_tests::{
     client::{Client, Pace},
-    hosts::{Cluster, GROUP, LIMIT, Make, SERVERS, await_some, await_true},
+    hosts::{Cluster, ClusterOptions, GROUP, LIMIT, SERVERS, await_some, await_true},
     network::{Lab, Network, floating_v4},
     turn,
 };
@@ -22,8 +22,8 @@ fn possible() -> bool {
     why.is_none()
 }
 
-fn default() -> Make {
-    Make::with_detect(std::time::Duration::from_secs(2)).unwrap()
+fn default() -> ClusterOptions {
+    ClusterOptions::with_detect(std::time::Duration::from_secs(2)).unwrap()
 }
 
 fn has(cluster: &Cluster, server: usize, address: IpAddr) -> bool {
@@ -71,7 +71,7 @@ fn an_address_that_another_host_answers_for_is_left_to_it() {
 }
 
 #[test]
-fn r36_a_failover_takes_no_address_from_a_stranger_while_no_server_is_lost() {
+fn r36_a_failover_takes_no_address_from_a_foreign_host_while_no_server_is_lost() {
     let _turn = turn::beside();
     if !possible() {
         return;
@@ -104,7 +104,7 @@ fn an_address_that_a_server_had_before_is_neither_used_nor_removed() {
     }
     // Keep the group where it failed, so that its status can be read however long the joins take.
     let group = "failover = \"manual\"".to_owned();
-    let lab = Cluster::prepare(Make { group, ..default() }).unwrap();
+    let lab = Cluster::prepare(ClusterOptions { group, ..default() }).unwrap();
     let line = format!("addr add {}/24 dev public\n", lab.address());
     lab.lab().with_machine(0, |machine| machine.ip(&line)).unwrap().unwrap();
     let cluster = lab.form().unwrap();

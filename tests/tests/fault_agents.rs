@@ -11,7 +11,7 @@ use std::{
 
 use nix::sys::signal::Signal;
 use tasuki_tests::{
-    hosts::{Cluster, Make, SERVERS, await_some, shared_disk::SharedDisk},
+    hosts::{Cluster, ClusterOptions, SERVERS, await_some, shared_disk::SharedDisk},
     network::{Lab, Network},
     turn,
 };
@@ -44,8 +44,10 @@ fn r36_an_agents_address_is_taken_over_once_the_guard_has_had_it_dropped() {
         println!("skipped, because {why}");
         return;
     }
-    let cluster =
-        Cluster::prepare(Make::with_detect(Duration::from_secs(2)).unwrap()).unwrap().form().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
+        .unwrap()
+        .form()
+        .unwrap();
     cluster.await_whole().unwrap();
 
     let refused = add(&cluster, &format!("parameters.ipp={ADDRESS}"));
@@ -157,7 +159,7 @@ fn a_database_and_a_page_that_agents_run_move_with_the_disk_that_an_agent_mounts
     );
     fs::write(path("nginx.conf"), nginx).unwrap();
 
-    let mut make = Make::with_detect(Duration::from_secs(2)).unwrap();
+    let mut make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
     make.cluster = format!(
         "fence = \"outlet\"\n\n[[fence]]\nname = \"outlet\"\nkind = \"script\"\nprogram = \"{outlet}\"\n"
     );

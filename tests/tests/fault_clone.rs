@@ -7,7 +7,7 @@ use std::{
 };
 
 use tasuki_tests::{
-    hosts::{Cluster, GROUP, Make, await_true},
+    hosts::{Cluster, ClusterOptions, GROUP, await_true},
     network::{Lab, Network},
     turn,
 };
@@ -17,7 +17,7 @@ fn three(detect: Duration) -> Option<Cluster> {
         println!("skipped, because {why}");
         return None;
     }
-    Some(Cluster::start(Make::with_detect(detect).unwrap()).unwrap())
+    Some(Cluster::start(ClusterOptions::with_detect(detect).unwrap()).unwrap())
 }
 
 fn alerts(cluster: &Cluster) -> String {

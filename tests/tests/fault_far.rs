@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
-    hosts::{Cluster, Make, await_true},
+    hosts::{Cluster, ClusterOptions, await_true},
     network::Lab,
     turn,
 };
@@ -17,7 +17,7 @@ fn three() -> Option<Cluster> {
         println!("skipped, because {why}");
         return None;
     }
-    Some(Cluster::start(Make::with_detect(DETECT).unwrap()).unwrap())
+    Some(Cluster::start(ClusterOptions::with_detect(DETECT).unwrap()).unwrap())
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use tasuki_tests::{
-    hosts::{Cluster, GROUP, Make, SERVERS, await_some, await_true, floating},
+    hosts::{Cluster, ClusterOptions, GROUP, SERVERS, await_some, await_true, floating},
     network::{Lab, Network},
     turn,
 };
@@ -42,7 +42,7 @@ fn r42_a_server_that_cannot_stop_a_resource_rejoins_and_only_that_group_is_kept_
     let link = |server: usize| directory.path().join(SERVERS[server]);
     let parameters =
         |server| format!("parameters = {{ link = \"{}\", target = \"/\" }}", link(server).display());
-    let mut make = Make::with_detect(Duration::from_secs(2)).unwrap();
+    let mut make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
     make.group = format!(
         "[[group.resource]]\nname = \"link\"\ntype = \"ocf:heartbeat:symlink\"\ncheck_interval = \"1h\"\n{}\n\
          per_server = {{ {} = {{ {} }}, {} = {{ {} }} }}\n",
@@ -80,7 +80,7 @@ fn r42_a_server_keeps_its_routes_when_a_group_with_ipsrcaddr_leaves_it() {
     if is_skipped("IPsrcaddr") {
         return;
     }
-    let mut make = Make::with_detect(Duration::from_secs(2)).unwrap();
+    let mut make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
     // Less than the agent's stop takes.
     make.cluster = "timing = { guard_budget = \"20ms\" }\n".into();
     make.group = format!(

@@ -8,7 +8,7 @@
 use std::{env, time::Duration};
 
 use tasuki_tests::{
-    hosts::{Cluster, Make, fault::Fault},
+    hosts::{Cluster, ClusterOptions, fault::Fault},
     network::Lab,
     turn,
 };
@@ -27,7 +27,7 @@ fn a_service_survives_every_fault() {
     }
     let rounds = number("TASUKI_ROUNDS", 1);
     let detect = Duration::from_millis(number("TASUKI_DETECT", 3000));
-    let cluster = Cluster::start(Make::with_detect(detect).unwrap()).unwrap();
+    let cluster = Cluster::start(ClusterOptions::with_detect(detect).unwrap()).unwrap();
     println!("three servers formed from nothing: {:?}", cluster.formation());
     let mut failed = Vec::new();
     for fault in Fault::wanted() {

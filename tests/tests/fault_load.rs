@@ -16,7 +16,7 @@ use std::{
 
 use tasuki_proto::v1::RunState;
 use tasuki_tests::{
-    hosts::{Cluster, Make, await_some, await_true},
+    hosts::{Cluster, ClusterOptions, await_some, await_true},
     network::Lab,
     turn,
 };
@@ -103,7 +103,7 @@ impl Running {
     fn start() -> Self {
         // A stalled disk ends leases, so the writes of earlier tests must not be flushed in the middle of this one.
         nix::unistd::sync();
-        let cluster = Cluster::start(Make::with_detect(Duration::from_secs(1)).unwrap()).unwrap();
+        let cluster = Cluster::start(ClusterOptions::with_detect(Duration::from_secs(1)).unwrap()).unwrap();
         cluster.await_whole().unwrap();
         let (active, _) = cluster.active_and_leader().unwrap();
         let (lives, service) = (lives(&cluster), cluster.service(active).unwrap().pid);

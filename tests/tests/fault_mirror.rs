@@ -12,7 +12,7 @@ use std::{
 
 use nix::sys::signal::Signal;
 use tasuki_tests::{
-    hosts::{mirrored::Mirrored, witness::Witness},
+    hosts::{mirrored::MirroredCluster, witness::Witness},
     ledger::Writer,
     network::Network,
     turn,
@@ -28,14 +28,14 @@ fn number(variable: &str, default: u64) -> u64 {
 #[test]
 fn nothing_that_was_acknowledged_is_lost() {
     let _turn = turn::beside();
-    if let Some(why) = Mirrored::impossible() {
+    if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
     }
     let detect = Duration::from_millis(number("TASUKI_DETECT", 2000));
     let ledger = tasuki_tests::ledger::program();
     let stage =
-        Mirrored::form(detect, 64, |mount| Ok(format!("{ledger} {}", mount.join("ledger").display())));
+        MirroredCluster::form(detect, 64, |mount| Ok(format!("{ledger} {}", mount.join("ledger").display())));
     let stage = stage.unwrap_or_else(|error| panic!("{error}"));
     let _witness = Witness::join(&stage.cluster).unwrap();
     done(stage.await_whole());
@@ -59,7 +59,7 @@ fn say(what: &str, writer: &Writer, since: Instant) {
 }
 
 /// Asserts that every acknowledged write is on the mounted disk.
-fn check(stage: &Mirrored, writer: &Writer, after: &str) {
+fn check(stage: &MirroredCluster, writer: &Writer, after: &str) {
     let file = stage.mount.join("ledger").display().to_string();
     let acknowledged = writer.count();
     let read = stage.cluster.lab().run(done(stage.active()), &["cat", &file]).unwrap();
@@ -69,7 +69,7 @@ fn check(stage: &Mirrored, writer: &Writer, after: &str) {
 }
 
 /// The active server loses its power; the other goes on, and the one that returns is brought up to date.
-fn lose_power(stage: &Mirrored, writer: &Writer) {
+fn lose_power(stage: &MirroredCluster, writer: &Writer) {
     let lost = done(stage.active());
     let struck = Instant::now();
     stage.cluster.power_off(lost).unwrap();
@@ -88,7 +88,7 @@ fn lose_power(stage: &Mirrored, writer: &Writer) {
 }
 
 /// The node of the active server is killed: its device goes with it, and the group is started again.
-fn lose_the_node(stage: &Mirrored, writer: &Writer) {
+fn lose_the_node(stage: &MirroredCluster, writer: &Writer) {
     let struck = Instant::now();
     stage.cluster.node(done(stage.active())).unwrap().signal(Signal::SIGKILL).unwrap();
     done(stage.await_lines(writer, SOME));
@@ -98,7 +98,7 @@ fn lose_the_node(stage: &Mirrored, writer: &Writer) {
 }
 
 /// Cuts only the replication link: the group stays, and the peer is outdated until the link returns.
-fn cut_the_mirror(stage: &Mirrored, writer: &Writer) {
+fn cut_the_mirror(stage: &MirroredCluster, writer: &Writer) {
     let active = done(stage.active());
     let struck = Instant::now();
     stage.cluster.lab().cut(active, &[Network::Interconnect]).unwrap();

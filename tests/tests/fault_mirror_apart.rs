@@ -16,7 +16,7 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::{
         NAMES, await_some, await_true,
-        mirrored::{DISK, Mirrored},
+        mirrored::{DISK, MirroredCluster},
         witness::Witness,
     },
     turn,
@@ -34,15 +34,15 @@ fn done<T>(outcome: io::Result<T>) -> T {
 }
 
 /// Runs a test on a pair with manual resync.
-fn on_a_pair(keys: &str, mebibytes: u32, story: impl FnOnce(&Mirrored, usize)) {
-    if let Some(why) = Mirrored::impossible() {
+fn on_a_pair(keys: &str, mebibytes: u32, story: impl FnOnce(&MirroredCluster, usize)) {
+    if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
     }
     let ledger = tasuki_tests::ledger::program();
     let keys = format!("automatic = false\n{keys}");
     let service = |mount: &Path| Ok(format!("{ledger} {}", mount.join("ledger").display()));
-    let stage = done(Mirrored::form_with(DETECT, mebibytes, &keys, |_| Ok(()), service));
+    let stage = done(MirroredCluster::form_with(DETECT, mebibytes, &keys, |_| Ok(()), service));
     let _witness = Witness::join(&stage.cluster).unwrap();
     // The group runs on the first server before the second one has started.
     done(stage.told(stage.cluster.await_servers()));
@@ -55,14 +55,14 @@ fn on_a_pair(keys: &str, mebibytes: u32, story: impl FnOnce(&Mirrored, usize)) {
 }
 
 #[test]
-fn t2_c19_copies_that_went_apart_are_shown_and_the_loser_is_saved_before_it_is_overwritten() {
+fn split_brain_is_shown_and_the_loser_is_saved_before_it_is_overwritten() {
     let _turn = turn::beside();
     on_a_pair("", 24, |stage, _| go_apart(stage));
 }
 
 #[test]
 #[ignore = "a minute of slow checks and rebuilds: just mirror-apart"]
-fn c19_checks_find_and_mend_and_rebuilds_rest_and_end() {
+fn checks_find_and_repair_and_rebuilds_pause_and_end() {
     let _turn = turn::beside();
     on_a_pair("resync = { floor = \"8 MiB\", ceiling = \"8 MiB\" }", MEBIBYTES, |stage, active| {
         verify(stage, active, 1 - active);
@@ -71,7 +71,7 @@ fn c19_checks_find_and_mend_and_rebuilds_rest_and_end() {
 }
 
 /// One verification is stopped, one finds the injected difference, and one repairs it.
-fn verify(stage: &Mirrored, active: usize, other: usize) {
+fn verify(stage: &MirroredCluster, active: usize, other: usize) {
     let say = |words: &[&str]| done(stage.said(active, &[&["mirror"], words].concat()));
     let (ok, text) = say(&["stop", DISK]);
     assert!(!ok && text.contains("TSK-1863"), "nothing is under way: {text}");
@@ -107,7 +107,7 @@ fn verify(stage: &Mirrored, active: usize, other: usize) {
 }
 
 /// Pauses, resumes and stops a resync.
-fn rest_and_stop(stage: &Mirrored, active: usize, other: usize) {
+fn rest_and_stop(stage: &MirroredCluster, active: usize, other: usize) {
     let say = |words: &[&str]| done(stage.said(active, &[&["mirror"], words].concat()));
     let link = |wanted: &'static str| move |disk: &Value| disk["copies"][other]["link"] == wanted;
     assert!(say(&["rebuild", DISK, "--full", "--no-wait"]).0);
@@ -132,7 +132,7 @@ fn rest_and_stop(stage: &Mirrored, active: usize, other: usize) {
     done(stage.await_whole());
 }
 
-fn go_apart(stage: &Mirrored) {
+fn go_apart(stage: &MirroredCluster) {
     let (kiki, lala) = (done(stage.active()), 1 - done(stage.active()));
     let (loser, winner) = (NAMES[kiki], NAMES[lala]);
     // The peer stays outdated, so only one side gets the next writes.
@@ -187,7 +187,7 @@ fn go_apart(stage: &Mirrored) {
 }
 
 /// The history and the disk's status record who forced it, and which replicas were in sync then.
-fn is_recorded(stage: &Mirrored, on: usize, winner: &str, loser: &str) {
+fn is_recorded(stage: &MirroredCluster, on: usize, winner: &str, loser: &str) {
     let (ok, history) = done(stage.said(on, &["history", DISK]));
     let words = format!("the copy on {winner} is the good one by an operator's word");
     assert!(ok && history.contains(&words), "{history}");
@@ -200,7 +200,7 @@ fn is_recorded(stage: &Mirrored, on: usize, winner: &str, loser: &str) {
 }
 
 /// A copy of the image that the loser saved.
-fn saved(stage: &Mirrored, server: usize) -> std::path::PathBuf {
+fn saved(stage: &MirroredCluster, server: usize) -> std::path::PathBuf {
     let folder = stage.cluster.data(server).join("saved");
     let names: Vec<_> = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     let images: Vec<_> = names.iter().filter(|path| path.extension().is_some_and(|it| it == "img")).collect();

@@ -20,7 +20,7 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::{
         NAMES, await_some, await_true,
-        mirrored::{DISK, Mirrored},
+        mirrored::{DISK, MirroredCluster},
         witness::Witness,
     },
     ledger::Writer,
@@ -38,7 +38,7 @@ fn done<T>(outcome: io::Result<T>) -> T {
 }
 
 /// Asserts that every acknowledged write is on the disk.
-fn check(stage: &Mirrored, writer: &Writer) {
+fn check(stage: &MirroredCluster, writer: &Writer) {
     let acknowledged = writer.count();
     let text = done(stage.on_disk(done(stage.active()), "cat ledger"));
     let missing = writer.missing(&text, acknowledged);
@@ -47,15 +47,15 @@ fn check(stage: &Mirrored, writer: &Writer) {
 }
 
 #[test]
-fn c5_what_cannot_be_an_area_is_named_and_left_alone_and_the_service_goes_on() {
+fn an_unusable_area_is_named_and_left_alone_and_the_service_continues() {
     let _turn = turn::beside();
-    if let Some(why) = Mirrored::impossible() {
+    if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
     }
     let ledger = tasuki_tests::ledger::program();
     let service = |mount: &Path| Ok(format!("{ledger} {}", mount.join("ledger").display()));
-    let stage = done(Mirrored::form(DETECT, 32, service));
+    let stage = done(MirroredCluster::form(DETECT, 32, service));
     let _witness = Witness::join(&stage.cluster).unwrap();
     done(stage.await_whole());
     let writer = Writer::start(stage.cluster.lab().clone(), stage.cluster.target());
@@ -125,7 +125,7 @@ fn c5_what_cannot_be_an_area_is_named_and_left_alone_and_the_service_goes_on() {
 
 /// Asserts that the replicas are equal. Retries if an overloaded host causes a node restart, which aborts the
 /// verification.
-fn compare(stage: &Mirrored, on: usize) {
+fn compare(stage: &MirroredCluster, on: usize) {
     let compared = await_some("a check of the copies", || {
         let (_, text) = stage.said(on, &["mirror", "verify", DISK])?;
         Ok((text.contains("no difference") || text.contains(" differ, ")).then_some(text))
@@ -135,7 +135,7 @@ fn compare(stage: &Mirrored, on: usize) {
 }
 
 /// The counters of `mirror detail` match the kernel's. Retries if the device was reopened in between.
-fn counts(stage: &Mirrored, active: usize) {
+fn counts(stage: &MirroredCluster, active: usize) {
     let device = done(stage.on_disk(active, "readlink -f /dev/tasuki/md"));
     let device = device.trim().trim_start_matches("/dev/").to_owned();
     let at_device = || {
@@ -164,7 +164,7 @@ fn counts(stage: &Mirrored, active: usize) {
 
 /// Grows the data areas, the volume and its file system while in use. A reopened replica keeps the new size,
 /// whatever the configured initial size.
-fn grows(stage: &Mirrored, active: usize) {
+fn grows(stage: &MirroredCluster, active: usize) {
     let size = |server: usize| done(stage.disk())["copies"][server]["here"]["size"].as_u64();
     let (ok, text) = done(stage.said(active, &["mirror", "resize", DISK]));
     assert!(ok && text.contains("32.0 MiB"), "no area has grown: {text}");
@@ -229,9 +229,9 @@ impl Drop for Small {
 const DISK_MEBIBYTES: u32 = 48;
 
 #[test]
-fn r27_a_disk_that_is_full_under_its_copy_is_failed_and_the_service_goes_on_through_the_other_server() {
+fn r27_a_full_replica_disk_fails_and_the_service_continues_through_the_peer() {
     let _turn = turn::beside();
-    if let Some(why) = Mirrored::impossible() {
+    if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
     }
@@ -244,7 +244,7 @@ fn r27_a_disk_that_is_full_under_its_copy_is_failed_and_the_service_goes_on_thro
         *small.borrow_mut() = Some(Small(folder));
         Ok(())
     };
-    let stage = done(Mirrored::form_with(DETECT, DISK_MEBIBYTES, "", prepare, service));
+    let stage = done(MirroredCluster::form_with(DETECT, DISK_MEBIBYTES, "", prepare, service));
     let _witness = Witness::join(&stage.cluster).unwrap();
     done(stage.await_whole());
     done(stage.told(stage.cluster.move_to(0)));
@@ -275,7 +275,7 @@ fn r27_a_disk_that_is_full_under_its_copy_is_failed_and_the_service_goes_on_thro
 }
 
 /// A disk failure survives a node restart, until an operator re-enables the disk.
-fn comes_back(stage: &Mirrored) {
+fn comes_back(stage: &MirroredCluster) {
     let failed = |disk: &Value| {
         let here = &disk["copies"][0]["here"];
         let problem = here["problem"].as_str().unwrap_or_default();
@@ -339,9 +339,9 @@ impl Drop for Held {
 }
 
 #[test]
-fn c5_a_copy_whose_disk_hangs_is_put_out_with_a_word_and_comes_back_by_itself() {
+fn a_replica_with_a_hung_disk_is_evicted_with_a_message_and_rejoins() {
     let _turn = turn::beside();
-    if let Some(why) = Mirrored::impossible() {
+    if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
     }
@@ -352,7 +352,7 @@ fn c5_a_copy_whose_disk_hangs_is_put_out_with_a_word_and_comes_back_by_itself() 
         *held.borrow_mut() = Some(Held::under(&areas.join(NAMES[0]), areas.join("disk"))?);
         Ok(())
     };
-    let stage = done(Mirrored::form_with(DETECT, 32, "peer_timeout = \"1s\"", prepare, service));
+    let stage = done(MirroredCluster::form_with(DETECT, 32, "peer_timeout = \"1s\"", prepare, service));
     let held = held.into_inner().unwrap();
     let _witness = Witness::join(&stage.cluster).unwrap();
     done(stage.await_whole());

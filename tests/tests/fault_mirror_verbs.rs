@@ -14,7 +14,7 @@ use serde_json::Value;
 use tasuki_tests::{
     hosts::{
         GROUP, NAMES, await_some, await_true,
-        mirrored::{DISK, Mirrored},
+        mirrored::{DISK, MirroredCluster},
         witness::Witness,
     },
     network::Network,
@@ -45,16 +45,16 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
-fn c5_c21_an_operators_words_on_mirrored_disks_do_what_they_say() {
+fn operator_commands_on_mirrored_disks_work_as_described() {
     let _turn = turn::beside();
-    if let Some(why) = Mirrored::impossible() {
+    if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
     }
     let ledger = tasuki_tests::ledger::program();
     let service = |mount: &Path| Ok(format!("{ledger} {}", mount.join("ledger").display()));
     let keys = format!("export_port = {PORT}");
-    let stage = done(Mirrored::form_with(DETECT, 32, &keys, |_| Ok(()), service));
+    let stage = done(MirroredCluster::form_with(DETECT, 32, &keys, |_| Ok(()), service));
     let _witness = Witness::join(&stage.cluster).unwrap();
     done(stage.await_whole());
     let active = done(stage.active());
@@ -69,7 +69,7 @@ fn c5_c21_an_operators_words_on_mirrored_disks_do_what_they_say() {
 }
 
 /// A resync of equal replicas needs confirmation, and is refused without it.
-fn nothing_differs(stage: &Mirrored, active: usize) {
+fn nothing_differs(stage: &MirroredCluster, active: usize) {
     let (ok, said) = done(stage.said(active, &["mirror", "rebuild", DISK]));
     assert!(!ok && said.contains("TSK-1817") && said.contains("--full"), "{said}");
     if !is_there("script") {
@@ -99,7 +99,7 @@ fn nothing_differs(stage: &Mirrored, active: usize) {
 }
 
 /// The same through the CLUSTERPRO commands, called and parsed as its users' scripts do.
-fn by_other_names(stage: &Mirrored, active: usize) {
+fn by_other_names(stage: &MirroredCluster, active: usize) {
     let commands = stage.areas.path().join("commands").display().to_string();
     let (ok, said) = done(stage.said(active, &["faces", "install", &commands]));
     assert!(ok && said.contains("clpmdctrl"), "{said}");
@@ -150,7 +150,7 @@ fn by_other_names(stage: &Mirrored, active: usize) {
 }
 
 /// A certificate directory in the layout that GnuTLS expects.
-fn certificate(stage: &Mirrored, active: usize, role: &str) -> PathBuf {
+fn certificate(stage: &MirroredCluster, active: usize, role: &str) -> PathBuf {
     let folder = stage.areas.path().join(role);
     let out = folder.display().to_string();
     let words = ["cluster", "certificate", "probe", "--role", role, "--out", &out];
@@ -165,7 +165,7 @@ fn certificate(stage: &Mirrored, active: usize, role: &str) -> PathBuf {
 }
 
 /// NBD over TLS, from the other server: libnbd's programs, and QEMU's.
-fn others_use_it(stage: &Mirrored, active: usize) {
+fn others_use_it(stage: &MirroredCluster, active: usize) {
     let folder = certificate(stage, active, "admin");
     let keys = folder.display().to_string();
     let other = 1 - active;
@@ -237,14 +237,14 @@ fn python() -> Option<&'static str> {
 }
 
 /// What a server has sent to the other one so far, in bytes.
-fn sent(stage: &Mirrored, server: usize) -> u64 {
+fn sent(stage: &MirroredCluster, server: usize) -> u64 {
     let table = text(&stage.cluster.lab().run(server, &["cat", "/proc/net/dev"]).unwrap());
     let line = table.lines().find_map(|line| line.trim().strip_prefix("interconnect:"));
     line.and_then(|line| line.split_whitespace().nth(8)?.parse().ok()).unwrap()
 }
 
 /// Compression applies from the next opening after it is enabled.
-fn presses(stage: &Mirrored) {
+fn presses(stage: &MirroredCluster) {
     const BYTES: u64 = 6_000_000;
     let write = |name: &str| {
         let active = done(stage.active());
@@ -267,7 +267,7 @@ fn presses(stage: &Mirrored) {
 }
 
 /// A second disk over areas that hold a file system is refused, unless the overwrite is confirmed.
-fn create(stage: &Mirrored) {
+fn create(stage: &MirroredCluster) {
     const NEW: &str = "second";
     let active = done(stage.active());
     for server in 0..2 {
@@ -338,7 +338,7 @@ fn create(stage: &Mirrored) {
 }
 
 /// Many long writes at once, for the figures of memory.
-fn load(stage: &Mirrored, active: usize) {
+fn load(stage: &MirroredCluster, active: usize) {
     if is_there("fio") {
         let job = "--rw=write --bs=1M --iodepth=64 --ioengine=libaio --direct=1 --size=16m --loops=8";
         let script = format!("fio --name=load {job} --filename=load >/dev/null; rm load; sync -f .");
@@ -347,7 +347,7 @@ fn load(stage: &Mirrored, active: usize) {
 }
 
 /// What the nodes hold in memory.
-fn memory(stage: &Mirrored, when: &str) {
+fn memory(stage: &MirroredCluster, when: &str) {
     for (server, name) in NAMES.iter().enumerate().take(2) {
         let pid = done(stage.cluster.node(server)).pid;
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();

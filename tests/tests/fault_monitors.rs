@@ -9,7 +9,7 @@ use std::{
 
 use tasuki_proto::v1::MonitorState;
 use tasuki_tests::{
-    hosts::{Cluster, GROUP, Make, SERVERS, await_some, await_true, program},
+    hosts::{Cluster, ClusterOptions, GROUP, SERVERS, await_some, await_true, program},
     network::{Lab, Network},
     turn,
 };
@@ -35,7 +35,7 @@ fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
     if let Some(why) = Lab::impossible() {
         return println!("skipped, because {why}");
     }
-    let cluster = Cluster::prepare(Make::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
     let folder = cluster.lab().folder();
     let file = folder.join("file");
     fs::write(&file, vec![7; 1 << 16]).unwrap();
@@ -83,13 +83,13 @@ fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
 
 /// The monitor's interval is an hour, so any earlier reaction comes from a kernel notification.
 #[test]
-fn a_lost_carrier_is_acted_on_when_the_kernel_tells_of_it() {
+fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
     const ROUNDS: usize = 9;
     let _turn = turn::beside();
     if let Some(why) = Lab::impossible() {
         return println!("skipped, because {why}");
     }
-    let cluster = Cluster::prepare(Make::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
     // A link that carries nothing else.
     let cable = |line: &str| cluster.lab().with_machine(0, |machine| machine.ip(line)).unwrap().unwrap();
     cable("link add cable type veth peer name socket\nlink set cable up\nlink set socket up\n");

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command, t
 
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
-    hosts::{Cluster, Make, SERVERS, await_some, await_true},
+    hosts::{Cluster, ClusterOptions, SERVERS, await_some, await_true},
     network::Lab,
     turn,
 };
@@ -97,8 +97,10 @@ END
             ),
         );
         made.unwrap();
-        let cluster =
-            Cluster::prepare(Make::with_detect(Duration::from_secs(2)).unwrap()).unwrap().form().unwrap();
+        let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
+            .unwrap()
+            .form()
+            .unwrap();
         cluster.await_whole().unwrap();
         let file = folder.path().join("cluster.toml");
         fs::write(&file, cluster.config() + &config(folder.path())).unwrap();

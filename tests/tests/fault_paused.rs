@@ -16,7 +16,7 @@ use std::{
 };
 
 use tasuki_tests::{
-    hosts::{Cluster, GROUP, Groups, Make, await_some, await_true},
+    hosts::{Cluster, ClusterOptions, GROUP, Groups, await_some, await_true},
     network::{Lab, Network},
     turn,
 };
@@ -144,8 +144,8 @@ fn frozen_and_thawed(checks: bool, silent: bool) -> Vec<(u64, u64)> {
     fs::write(&script, SERVICE).unwrap();
     let shared = Shared::start(&socket, checks);
     let service = format!("python3 {} {}", script.display(), socket.display());
-    let make = Make::with_detect(Duration::from_secs(2)).unwrap();
-    let cluster = Cluster::start(Make { service: Some(service), ..make }).unwrap();
+    let make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
+    let cluster = Cluster::start(ClusterOptions { service: Some(service), ..make }).unwrap();
     let (active, _) = await_some("an active server", || Ok(cluster.active_and_leader().ok())).unwrap();
     let pause = cluster.lab().can_pause(active).unwrap();
     let stop = Arc::new(AtomicBool::new(false));
@@ -199,7 +199,7 @@ fn frozen_and_thawed(checks: bool, silent: bool) -> Vec<(u64, u64)> {
 
 /// R36: a shared resource that checks fencing tokens accepts nothing more from the old owner.
 #[test]
-fn r36_what_a_frozen_owner_had_begun_does_not_come_between_after_its_thaw() {
+fn r36_operations_of_a_frozen_owner_do_not_interfere_after_its_thaw() {
     let _turn = turn::beside();
     if possible(&["python3"]) {
         assert_eq!(interleaved(&frozen_and_thawed(true, true)), 0);
@@ -210,7 +210,7 @@ fn r36_what_a_frozen_owner_had_begun_does_not_come_between_after_its_thaw() {
 /// Without fencing tokens or fencing, R36 makes no promise: measured, not asserted.
 #[test]
 #[ignore = "a measurement: just pictures"]
-fn what_a_frozen_owner_still_writes_where_nobody_checks() {
+fn a_frozen_owner_still_writes_where_nothing_checks() {
     let _turn = turn::beside();
     if possible(&["python3"]) {
         frozen_and_thawed(false, true);
@@ -242,8 +242,8 @@ fn cores() -> usize {
 
 /// A group on every server, with Tasuki started at the lowest CPU priority.
 fn unimportant(detect: Duration) -> Cluster {
-    let make = Make::with_detect(detect).unwrap();
-    Cluster::start(Make { groups: Groups::OnEveryServer, nice: 19, ..make }).unwrap()
+    let make = ClusterOptions::with_detect(detect).unwrap();
+    Cluster::start(ClusterOptions { groups: Groups::OnEveryServer, nice: 19, ..make }).unwrap()
 }
 
 /// Whether every server's node lives through this many seconds beside busy loops, and in how many terms.

@@ -14,8 +14,8 @@ use std::{
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{
-        Cluster, Groups, Make, await_true, parted::Parted, pictures::Picture, shared_disk::SharedDisk,
-        witness::Witness,
+        Cluster, ClusterOptions, Groups, await_true, parted::PartitionResult, pictures::PartitionPattern,
+        shared_disk::SharedDisk, witness::Witness,
     },
     network::{Lab, presence::control_group},
     turn,
@@ -29,22 +29,22 @@ fn possible() -> bool {
     why.is_none()
 }
 
-fn make(servers: usize) -> Make {
+fn make(servers: usize) -> ClusterOptions {
     let detect = std::env::var("TASUKI_DETECT").map_or(3000, |text| text.parse().unwrap());
-    let make = Make::with_detect(Duration::from_millis(detect)).unwrap();
-    Make { servers, groups: Groups::OnEveryServer, ..make }
+    let make = ClusterOptions::with_detect(Duration::from_millis(detect)).unwrap();
+    ClusterOptions { servers, groups: Groups::OnEveryServer, ..make }
 }
 
 /// One cluster takes all patterns in turn, which also tests that it recovers fully each time.
-fn suffer(make: Make, pictures: Vec<Picture>) {
+fn suffer(make: ClusterOptions, pictures: Vec<PartitionPattern>) {
     let cluster = Cluster::start(make).unwrap();
     println!("{} servers formed in {:?}", cluster.size(), cluster.formation().all);
     suffer_on(&cluster, pictures);
 }
 
-fn suffer_on(cluster: &Cluster, pictures: Vec<Picture>) {
+fn suffer_on(cluster: &Cluster, pictures: Vec<PartitionPattern>) {
     let began = Instant::now();
-    println!("{}", Parted::head());
+    println!("{}", PartitionResult::head());
     let mut failed = Vec::new();
     for picture in pictures {
         match cluster.fall_apart(&picture) {
@@ -60,8 +60,9 @@ fn suffer_on(cluster: &Cluster, pictures: Vec<Picture>) {
 }
 
 /// Selects the most informative patterns.
-fn some(all: Vec<Picture>, drawings: &[&str]) -> Vec<Picture> {
-    let some: Vec<Picture> = all.into_iter().filter(|it| drawings.contains(&it.name.as_str())).collect();
+fn some(all: Vec<PartitionPattern>, drawings: &[&str]) -> Vec<PartitionPattern> {
+    let some: Vec<PartitionPattern> =
+        all.into_iter().filter(|it| drawings.contains(&it.name.as_str())).collect();
     assert_eq!(some.len(), drawings.len());
     some
 }
@@ -71,12 +72,12 @@ fn two_with_a_witness(kind: &str) {
     if !possible() {
         return;
     }
-    let make = Make { cluster: Witness::section(kind), ..make(2) };
+    let make = ClusterOptions { cluster: Witness::section(kind), ..make(2) };
     let cluster = Cluster::prepare(make).unwrap().form().unwrap();
     let _witness = Witness::join(&cluster).unwrap();
     cluster.await_whole().unwrap();
     println!("two servers and a witness ({kind})");
-    suffer_on(&cluster, Picture::wanted(Picture::of_two()));
+    suffer_on(&cluster, PartitionPattern::wanted(PartitionPattern::of_two()));
 }
 
 #[test]
@@ -106,9 +107,9 @@ fn two_servers_with_a_voting_file_fall_apart() {
         }
     };
     let cluster = format!("\nvoting_file = \"{}\"\n", shared.path().display());
-    let cluster = Cluster::start(Make { cluster, ..make(2) }).unwrap();
+    let cluster = Cluster::start(ClusterOptions { cluster, ..make(2) }).unwrap();
     println!("two servers and a voting file");
-    suffer_on(&cluster, Picture::wanted(Picture::of_two()));
+    suffer_on(&cluster, PartitionPattern::wanted(PartitionPattern::of_two()));
 }
 
 #[test]
@@ -117,7 +118,7 @@ fn three_servers_fall_apart() {
     if possible() {
         suffer(
             make(3),
-            some(Picture::of_three(), &["L | B C", "L -/- B", "L deaf", "B lets no heartbeats in"]),
+            some(PartitionPattern::of_three(), &["L | B C", "L -/- B", "L deaf", "B lets no heartbeats in"]),
         );
     }
 }
@@ -126,7 +127,7 @@ fn three_servers_fall_apart() {
 fn five_servers_fall_apart() {
     let _turn = turn::beside();
     if possible() {
-        suffer(make(5), some(Picture::of_five(), &["L B | C D E", "L | B C | D E"]));
+        suffer(make(5), some(PartitionPattern::of_five(), &["L B | C D E", "L | B C | D E"]));
     }
 }
 
@@ -142,12 +143,12 @@ fn service(cluster: &Cluster, server: usize) -> Option<(i32, bool)> {
 /// `on_quorum_loss = "freeze"`: without any quorum, all processes freeze and later resume. If only one of
 /// three is cut off, its frozen processes are killed, because another server has owned the group meanwhile.
 #[test]
-fn frozen_groups_go_on_where_they_stood_unless_somebody_else_owned_them() {
+fn frozen_groups_resume_unless_another_server_owned_them() {
     let _turn = turn::beside();
     if !possible() {
         return;
     }
-    let make = Make { group: "on_quorum_loss = \"freeze\"".to_owned(), ..make(3) };
+    let make = ClusterOptions { group: "on_quorum_loss = \"freeze\"".to_owned(), ..make(3) };
     let cluster = Cluster::start(make).unwrap();
     let all = |still: bool| -> Vec<Option<i32>> {
         let one = |server| service(&cluster, server).filter(|it| it.1 == still).map(|it| it.0);
@@ -155,14 +156,14 @@ fn frozen_groups_go_on_where_they_stood_unless_somebody_else_owned_them() {
     };
     let before = all(false);
     assert!(before.iter().all(Option::is_some), "{before:?}");
-    cluster.lab().part(&Picture::split("L | B | C").placed(&[0, 1, 2])).unwrap();
+    cluster.lab().part(&PartitionPattern::split("L | B | C").placed(&[0, 1, 2])).unwrap();
     await_true("that everything stands still", || Ok(all(true) == before)).unwrap();
     cluster.lab().part(&[]).unwrap();
     // The registry shows them as online throughout, because it got no other report.
     await_true("that the same processes go on", || Ok(all(false) == before)).unwrap();
     cluster.await_whole().unwrap();
 
-    cluster.lab().part(&Picture::split("L B | C").placed(&[0, 1, 2])).unwrap();
+    cluster.lab().part(&PartitionPattern::split("L B | C").placed(&[0, 1, 2])).unwrap();
     await_true("that the third one's service stands still", || Ok(all(true)[2] == before[2])).unwrap();
     await_true("its group on another server", || {
         let status = cluster.status().ok();
@@ -183,7 +184,7 @@ fn frozen_groups_go_on_where_they_stood_unless_somebody_else_owned_them() {
 fn three_servers_fall_apart_in_every_way() {
     let _turn = turn::beside();
     if possible() {
-        suffer(make(3), Picture::wanted(Picture::of_three()));
+        suffer(make(3), PartitionPattern::wanted(PartitionPattern::of_three()));
     }
 }
 
@@ -192,6 +193,6 @@ fn three_servers_fall_apart_in_every_way() {
 fn five_servers_fall_apart_in_every_way() {
     let _turn = turn::beside();
     if possible() {
-        suffer(make(5), Picture::wanted(Picture::of_five()));
+        suffer(make(5), PartitionPattern::wanted(PartitionPattern::of_five()));
     }
 }

@@ -10,7 +10,10 @@ use std::{
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasuki_tests::{
-    hosts::{Cluster, GROUP, Make, NAMES, await_some, await_true, mirrored::Mirrored, witness::Witness},
+    hosts::{
+        Cluster, ClusterOptions, GROUP, NAMES, await_some, await_true, mirrored::MirroredCluster,
+        witness::Witness,
+    },
     ledger::Writer,
     network::{Lab, Network},
     process::succeeded,
@@ -103,7 +106,8 @@ fn one_of_three_and_one_of_five_go_on_and_become_a_full_cluster_again() {
         return;
     }
     for servers in [3, 5] {
-        let cluster = done(Cluster::start(Make { servers, ..Make::with_detect(DETECT).unwrap() }));
+        let cluster =
+            done(Cluster::start(ClusterOptions { servers, ..ClusterOptions::with_detect(DETECT).unwrap() }));
         let left = servers - 1;
         let config = |text: String| text.lines().skip(1).map(str::to_owned).collect::<Vec<_>>();
         let before = config(said(&cluster, left, &["config", "show"]));
@@ -127,13 +131,13 @@ fn one_of_three_and_one_of_five_go_on_and_become_a_full_cluster_again() {
 #[test]
 fn one_of_two_goes_on_with_everything_that_was_acknowledged() {
     let _turn = turn::beside();
-    if let Some(why) = Mirrored::impossible() {
+    if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
     }
     let ledger = tasuki_tests::ledger::program();
     let service = |mount: &Path| Ok(format!("{ledger} {}", mount.join("ledger").display()));
-    let stage = done(Mirrored::form(DETECT, 64, service));
+    let stage = done(MirroredCluster::form(DETECT, 64, service));
     let mut witness = Witness::join(&stage.cluster).unwrap();
     done(stage.await_whole());
     let writer = Writer::start(stage.cluster.lab().clone(), stage.cluster.target());

@@ -10,7 +10,7 @@ use std::{
 
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
-    hosts::{Cluster, Make, SERVERS, await_some, await_true},
+    hosts::{Cluster, ClusterOptions, SERVERS, await_some, await_true},
     network::{Lab, Network},
     turn,
 };
@@ -70,7 +70,7 @@ check_interval = "1s"
 }
 
 #[test]
-fn a_redis_is_promoted_where_the_cluster_says_and_the_others_follow_it() {
+fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
     let _turn = turn::beside();
     let needed = ["/usr/lib/ocf/resource.d/heartbeat/redis", "/usr/bin/redis-server"];
     let missing = needed.into_iter().find(|path| !Path::new(path).exists());
@@ -89,8 +89,10 @@ fn a_redis_is_promoted_where_the_cluster_says_and_the_others_follow_it() {
     }
     // A replica finds the promoted one by the name of its server.
     let names = names(folder.path());
-    let cluster =
-        Cluster::prepare(Make::with_detect(Duration::from_secs(2)).unwrap()).unwrap().form().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
+        .unwrap()
+        .form()
+        .unwrap();
     (0..SERVERS.len()).for_each(|server| know(&cluster, server, &names));
     cluster.await_whole().unwrap();
     let config = folder.path().join("cluster.toml");
@@ -235,8 +237,10 @@ fn a_replica_of_a_database_is_promoted_when_the_server_with_the_first_is_lost() 
     let folder = tempfile::Builder::new().prefix("tasuki-pg-").tempdir().unwrap();
     fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
     new_databases(folder.path());
-    let cluster =
-        Cluster::prepare(Make::with_detect(Duration::from_secs(2)).unwrap()).unwrap().form().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
+        .unwrap()
+        .form()
+        .unwrap();
     cluster.await_whole().unwrap();
     let config = folder.path().join("cluster.toml");
     fs::write(&config, cluster.config() + &databases(folder.path())).unwrap();
@@ -347,8 +351,10 @@ fn every_instance_of_a_galera_is_promoted_and_a_lost_one_comes_back_with_what_th
     run("cp -a kiki/data lala/ && cp -a kiki/data mimi/ && chown mysql kiki lala mimi");
     run("install -d -o mysql /run/mysqld kiki/run lala/run mimi/run");
     let names = names(folder.path());
-    let cluster =
-        Cluster::prepare(Make::with_detect(Duration::from_secs(2)).unwrap()).unwrap().form().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
+        .unwrap()
+        .form()
+        .unwrap();
     // The agent looks for the database where its client program does.
     let prepare = |server: usize| {
         know(&cluster, server, &names);

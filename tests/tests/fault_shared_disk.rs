@@ -15,7 +15,7 @@ use std::{
 };
 
 use tasuki_tests::{
-    hosts::{Cluster, Make, await_some, mirrored::Mirrored, shared_disk::SharedDisk},
+    hosts::{Cluster, ClusterOptions, await_some, mirrored::MirroredCluster, shared_disk::SharedDisk},
     ledger::Writer,
     network::{Lab, Network},
     turn,
@@ -97,7 +97,7 @@ fn is_mounted(lab: &Lab, server: usize, mount: &str) -> bool {
 #[test]
 fn r37_a_shared_disk_follows_its_group_and_is_never_mounted_twice() {
     let _turn = turn::beside();
-    if let Some(why) = Mirrored::impossible() {
+    if let Some(why) = MirroredCluster::impossible() {
         println!("skipped, because {why}");
         return;
     }
@@ -116,7 +116,7 @@ fn r37_a_shared_disk_follows_its_group_and_is_never_mounted_twice() {
     fs::write(&outlet, OUTLET).unwrap();
     fs::set_permissions(&outlet, fs::Permissions::from_mode(0o755)).unwrap();
 
-    let mut make = Make::with_detect(Duration::from_secs(2)).unwrap();
+    let mut make = ClusterOptions::with_detect(Duration::from_secs(2)).unwrap();
     make.cluster = format!(
         "fence = \"outlet\"\n\n[[fence]]\nname = \"outlet\"\nkind = \"script\"\nprogram = \"{}\"\ntimeout = \"10s\"\n",
         outlet.display()

@@ -17,7 +17,10 @@ use tasuki_core::registry::level::KNOWN;
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     client::{Client, Pace},
-    hosts::{Cluster, GROUP, LIMIT, Make, NAMES, Version, await_some, await_true, program, witness::Witness},
+    hosts::{
+        Cluster, ClusterOptions, GROUP, LIMIT, NAMES, Version, await_some, await_true, program,
+        witness::Witness,
+    },
     network::Lab,
     turn,
 };
@@ -91,7 +94,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     // A long `detect`, so that the single move can be asserted on a busy host.
     let detect = env::var("TASUKI_DETECT").map_or(5000, |text| text.parse().unwrap());
     let Versions { older, newer } = versions();
-    let mut make = Make::with_detect(Duration::from_millis(detect)).unwrap();
+    let mut make = ClusterOptions::with_detect(Duration::from_millis(detect)).unwrap();
     (make.program, make.hold, make.servers) = (older.program.clone(), older.hold, 2);
     make.cluster = Witness::section("voter");
     println!("older: {older:?}; newer: {newer:?}");

@@ -3,7 +3,7 @@
 use std::{fs, path::Path, process::Output, time::Duration};
 
 use tasuki_tests::{
-    hosts::{Cluster, Make},
+    hosts::{Cluster, ClusterOptions},
     network::Lab,
     turn,
 };
@@ -30,7 +30,7 @@ fn a_voting_file_that_not_every_server_finds_is_refused_and_taken_out_of_use_aga
     if let Some(why) = Lab::impossible() {
         return println!("skipped, because {why}");
     }
-    let cluster = Cluster::start(Make::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
+    let cluster = Cluster::start(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
     let folder = cluster.lab().folder().join("votes");
     fs::create_dir(&folder).unwrap();
     let (folder, file) = (folder.to_str().unwrap().to_owned(), folder.join("a").to_str().unwrap().to_owned());

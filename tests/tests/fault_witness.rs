@@ -11,7 +11,7 @@ use std::{
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     client::{Client, Pace},
-    hosts::{Cluster, LIMIT, Make, fault::Fault, witness::Witness},
+    hosts::{Cluster, ClusterOptions, LIMIT, fault::Fault, witness::Witness},
     network::Lab,
     turn,
 };
@@ -64,7 +64,7 @@ fn two_servers_and_a_witness(kind: &str) {
         println!("skipped, because {why}");
         return;
     }
-    let mut make = Make::with_detect(detect()).unwrap();
+    let mut make = ClusterOptions::with_detect(detect()).unwrap();
     make.servers = 2;
     make.cluster = Witness::section(kind);
     let cluster = Cluster::prepare(make).unwrap().form().unwrap();
@@ -96,6 +96,6 @@ fn three_servers_survive_the_same() {
         println!("skipped, because {why}");
         return;
     }
-    let cluster = Cluster::start(Make::with_detect(detect()).unwrap()).unwrap();
+    let cluster = Cluster::start(ClusterOptions::with_detect(detect()).unwrap()).unwrap();
     suffer_all(&cluster, "three servers");
 }

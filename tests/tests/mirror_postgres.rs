@@ -21,7 +21,7 @@ use std::{
 use tasuki_tests::{
     hosts::{
         GROUP, NAMES, await_some,
-        mirrored::{DISK, Mirrored},
+        mirrored::{DISK, MirroredCluster},
         pgbench::{Bench, succeeded},
         witness::Witness,
     },
@@ -47,7 +47,7 @@ fn impossible() -> Option<String> {
         (!found).then(|| format!("{program} is missing"))
     };
     let all = || ["psql", "pgbench"].iter().find_map(lacks);
-    Mirrored::impossible().or_else(no_postgres).or_else(all)
+    MirroredCluster::impossible().or_else(no_postgres).or_else(all)
 }
 
 /// Makes the database at the very first start, and runs it in the foreground. Each start writes a log of
@@ -123,7 +123,7 @@ fn is_clean(start: &str) {
 
 /// The fsck output after offset `before` of a server's log. Only a journal replay and orphaned inodes are
 /// acceptable.
-fn file_system(stage: &Mirrored, server: usize, before: usize) -> String {
+fn file_system(stage: &MirroredCluster, server: usize, before: usize) -> String {
     let log = fs::read(stage.cluster.log(server)).unwrap();
     let log = String::from_utf8_lossy(&log[before.min(log.len())..]).into_owned();
     let line = log.lines().rev().find(|line| line.contains("fsck.ext4")).map(str::to_owned);
@@ -173,7 +173,7 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
     let bin = programs().unwrap();
     let start = script(tools.path(), &bin).unwrap();
     let command = |mount: &Path| Ok(format!("{} {}", start.display(), mount.display()));
-    let stage = done(Mirrored::form(detect, 256, command));
+    let stage = done(MirroredCluster::form(detect, 256, command));
     let _witness = Witness::join(&stage.cluster).unwrap();
     done(stage.await_whole());
     let lab = stage.cluster.lab();
@@ -225,7 +225,7 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
 }
 
 /// Retries while the database is starting or failing over.
-fn await_ready<T>(stage: &Mirrored, mut what: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn await_ready<T>(stage: &MirroredCluster, mut what: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let (began, mut said) = (Instant::now(), None);
     let tried = await_some("an answer of the database", || match what() {
         Ok(answer) => Ok(Some(answer)),
@@ -240,7 +240,7 @@ fn await_ready<T>(stage: &Mirrored, mut what: impl FnMut() -> io::Result<T>) -> 
 
 /// The copies are equal; once the group has stopped, the file system of each has no fault, and no page of
 /// the database has a wrong checksum.
-fn both_copies(stage: &Mirrored, bin: &Path) {
+fn both_copies(stage: &MirroredCluster, bin: &Path) {
     let active = done(stage.active());
     let (ok, text) = done(stage.said(active, &["mirror", "verify", DISK]));
     assert!(ok && text.contains("no difference"), "{text}");

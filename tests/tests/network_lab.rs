@@ -173,7 +173,7 @@ fn a_power_loss_leaves_nothing_but_the_disk() {
 }
 
 #[test]
-fn cables_and_switches_fail_on_their_own() {
+fn links_and_switches_fail_independently() {
     let _turn = turn::beside();
     let Some(lab) = lab(&["kiki", "lala"]) else { return };
     let carrier = |network: Network| {

@@ -61,7 +61,7 @@ fn every_file_of_tests_is_named_by_a_program() {
 }
 
 #[test]
-fn what_says_that_it_has_no_tests_has_none() {
+fn targets_declared_without_tests_have_none() {
     let mut silent = Vec::new();
     for target in packages().into_iter().flat_map(|package| package.targets) {
         let library = target.kind.iter().any(|kind| kind == "lib");

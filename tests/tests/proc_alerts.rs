@@ -97,7 +97,7 @@ fn json(server: &Server, words: &[&str]) -> Value {
 }
 
 #[test]
-fn people_are_told_once_of_a_lost_server_also_when_it_was_the_one_that_led() {
+fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
     let _turn = turn::beside();
     let (post, site) = (Mock::open(mail), Mock::open(request));
     let mut trio = Trio::new().unwrap();

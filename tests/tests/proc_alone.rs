@@ -12,7 +12,7 @@ use tasuki_tests::{
 const UNREACHABLE: Option<i32> = Some(5);
 
 #[test]
-fn who_is_alone_does_not_show_what_it_has_stopped_as_online() {
+fn an_isolated_server_does_not_show_stopped_resources_as_online() {
     let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("alone", &web(trio.subnet).unwrap());

@@ -60,7 +60,7 @@ fn lose(server: &mut Server) {
 }
 
 #[test]
-fn what_was_wanted_comes_back_while_all_runs_and_after_all_is_lost() {
+fn desired_state_is_restored_on_a_running_cluster_and_after_total_loss() {
     let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
     let secret = "environment = { APP_PASSWORD = \"hunter2\" }\n";

@@ -52,7 +52,7 @@ fn a_port_in_use_is_named_and_the_node_comes_up_when_it_is_free() {
 }
 
 #[test]
-fn a_folder_of_another_server_is_left_as_it_is() {
+fn a_directory_of_another_server_is_left_unchanged() {
     let _turn = turn::beside();
     let (mut trio, config) = trio();
     trio.found(&config).unwrap();
@@ -148,7 +148,7 @@ fn now_ms() -> u64 {
 }
 
 #[test]
-fn who_has_no_certificate_of_this_cluster_gets_nothing() {
+fn a_client_without_a_cluster_certificate_gets_nothing() {
     let _turn = turn::beside();
     let (mut trio, config) = trio();
     trio.found(&config).unwrap();
@@ -202,7 +202,7 @@ async fn without_certificate(identity: &Path, member: &str) -> Result<(), tonic:
 }
 
 #[test]
-fn a_second_cluster_on_the_same_network_disturbs_nobody() {
+fn a_second_cluster_on_the_same_network_does_not_interfere() {
     let _turn = turn::beside();
     let (mut trio, config) = trio();
     trio.found_all(&config).unwrap();

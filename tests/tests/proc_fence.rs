@@ -112,7 +112,7 @@ fn a_server_that_hangs_with_its_guard_is_switched_off_and_taken_over() {
 }
 
 #[test]
-fn what_operators_say_about_fencing() {
+fn operator_commands_for_fencing() {
     let _turn = turn::beside();
     let trio = on_an_outlet();
     let kiki = &trio.servers[0];

@@ -120,7 +120,7 @@ impl Drop for Watch {
 }
 
 #[test]
-fn a_client_from_outside_looks_watches_and_moves_a_group() {
+fn an_external_client_reads_watches_and_moves_a_group() {
     let _turn = turn::beside();
     if Command::new("grpcurl").arg("-version").output().is_err() {
         println!("skipped, because grpcurl is not here (conda-forge has it)");

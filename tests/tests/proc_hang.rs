@@ -32,7 +32,7 @@ fn policy(process: Pid, thread: Pid) -> Option<u32> {
 }
 
 #[test]
-fn o9_a_watcher_that_hangs_alone_ends_its_node_within_misscount() {
+fn a_watcher_that_hangs_alone_ends_its_node_within_misscount() {
     let _turn = turn::alone();
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("ours", "");

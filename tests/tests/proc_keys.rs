@@ -12,7 +12,7 @@ use std::{
 use serde_json::Value;
 use tasuki_core::{
     ids::{Incarnation, Lineage, ServerName},
-    registry::{Author, Command, Level, Proposal, Reply, State, apply, level::Spoken},
+    registry::{Author, Command, Level, Proposal, Reply, State, apply, level::SupportedVersion},
     time::WallTime,
 };
 use tasuki_identity::{Identity, NextKey};
@@ -124,7 +124,7 @@ fn new_keys_while_everything_runs() {
 fn of_before(config: &str) -> State {
     let config = tasuki_config::parse(config, "before.toml").unwrap().config;
     let mut state = State::default();
-    let speaks = Spoken { level: Level::SHARED, version: "0.1.0".into() };
+    let speaks = SupportedVersion { level: Level::SHARED, version: "0.1.0".into() };
     let (founder, lineage) = (ServerName::new("kiki"), Lineage::new("before"));
     for (command, lineage) in [
         (

@@ -81,7 +81,7 @@ fn helper(node: Pid) -> Option<Pid> {
 }
 
 #[test]
-fn what_the_web_server_says_is_shown_and_a_killed_helper_costs_nothing() {
+fn the_web_server_response_is_shown_and_a_killed_helper_costs_nothing() {
     let _turn = turn::beside();
     let site = Site::open().unwrap();
     let mut trio = Trio::new().unwrap();

@@ -15,7 +15,7 @@ use nix::{
 };
 use serde_json::Value;
 use tasuki_core::{ids::Lineage, time::WallTime};
-use tasuki_storage::votes::{Examined, Overwrite, Owner, create, examine};
+use tasuki_storage::votes::{FileInspection, Overwrite, Owner, create, examine};
 use tasuki_tests::{
     client::{Client, Pace},
     hosts::{LIMIT, await_some, await_true},
@@ -80,7 +80,7 @@ fn voting_files_of_a_running_cluster() {
     let kiki = &trio.servers[0];
     let files = until_online(kiki, 1);
     println!("{}", succeeded(&say(kiki, &["vote", "list"])).unwrap());
-    let Examined::Voting(header) = examine(&a).unwrap() else { panic!("{a:?} is no voting file") };
+    let FileInspection::Voting(header) = examine(&a).unwrap() else { panic!("{a:?} is no voting file") };
     assert_eq!(files[0]["id"], header.id.to_string());
     assert_eq!((&files[0]["number"], &files[0]["path"]), (&Value::from(1), &Value::from(ta.clone())));
 
@@ -132,7 +132,7 @@ fn voting_files_of_a_running_cluster() {
     let lala = &trio.servers[1];
     refused(&say(lala, &["vote", "remove", &tb]), &["TSK-1740"]);
     succeeded(&say(lala, &["vote", "replace", &tb, &td])).unwrap();
-    let Examined::Voting(header) = examine(&b).unwrap() else { panic!("{b:?} is no voting file") };
+    let FileInspection::Voting(header) = examine(&b).unwrap() else { panic!("{b:?} is no voting file") };
     assert!(header.retired);
     let paths: Vec<Value> = until_online(kiki, 3).iter().map(|file| file["path"].clone()).collect();
     assert_eq!(paths, [ta.clone(), tc.clone(), td.clone()]);

@@ -70,7 +70,7 @@ fn lacks_for_a_disk() -> Option<String> {
 }
 
 #[test]
-fn c21_both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
+fn both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
     if let Some(why) = lacks_for_a_disk() {
         println!("skipped, because {why}");
         return;

@@ -12,7 +12,7 @@ use std::{
 
 use serde_json::{Value, json};
 use tasuki_tests::{
-    hosts::{await_true, mirrored::Mirrored, program},
+    hosts::{await_true, mirrored::MirroredCluster, program},
     network::machine::Machine,
     process::succeeded,
     turn,
@@ -48,7 +48,9 @@ impl Opened {
     /// Starts the servers of an archive and waits for their groups. `None` if the test has to be skipped.
     fn start(release: &str) -> Option<Self> {
         let unpacks = Command::new("zstd").arg("--version").output().is_ok();
-        if let Some(why) = Mirrored::impossible().or((!unpacks).then(|| "zstd is not installed".to_owned())) {
+        if let Some(why) =
+            MirroredCluster::impossible().or((!unpacks).then(|| "zstd is not installed".to_owned()))
+        {
             println!("skipped, because {why}");
             return None;
         }
@@ -222,7 +224,7 @@ fn missed(cluster: &Opened) -> (usize, Vec<String>) {
 }
 
 #[test]
-fn what_0_1_0_left_opens_whole() {
+fn data_of_0_1_0_opens_completely() {
     let _turn = turn::beside();
     let Some(cluster) = Opened::start("0.1.0") else { return };
 

@@ -15,7 +15,7 @@ fn run(script: &str, event: &str, disk: &str, server: &str) -> (Vec<String>, i32
 }
 
 #[test]
-fn every_branch_of_the_generic_pair_says_the_words_of_the_reference() {
+fn every_branch_of_the_generic_pair_prints_the_expected_messages() {
     let cases: [(&str, &str, &str, &[&str], i32); 7] = [
         ("START", "SUCCESS", "HOME", &["NORMAL1", "NORMAL2", "EXIT"], 0),
         ("START", "SUCCESS", "OTHER", &["NORMAL1", "ON_OTHER1", "EXIT"], 0),

@@ -11,7 +11,7 @@ use tasuki_core::wall_clock::RATE;
 use tasuki_tests::{
     hosts::program,
     turn,
-    vm::{Ended, Kit, Machine, Seen},
+    vm::{Kit, Machine, VmExit, VmRecording},
 };
 
 /// Between two marks there are commands too.
@@ -28,7 +28,7 @@ fn compiled(folder: &Path, source: &str, to: &str, more: &[&str]) -> Result<Path
     Ok(program)
 }
 
-fn run(folder: &Path) -> Result<Seen, String> {
+fn run(folder: &Path) -> Result<VmRecording, String> {
     let kit = Kit::new(Path::new(env!("CARGO_TARGET_TMPDIR")))?;
     let programs = vec![
         program().map_err(|error| error.to_string())?,
@@ -63,7 +63,7 @@ fn a_clock_is_led_by_the_kernel_and_left_alone_when_something_else_keeps_it() {
         let (clocks, _) = said.rsplit_once(' ').unwrap();
         serde_json::from_str::<Vec<ServerClock>>(clocks).unwrap().remove(1)
     };
-    assert_eq!(seen.ended, Ended::InOrder, "{}", seen.console());
+    assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
     let (waits, led, kept) = (pace("MARK waits"), pace("MARK led"), pace("MARK kept"));
     let (before, after) = (lala("MARK before"), lala("MARK after"));
     println!(

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tasuki_tests::{
     turn,
-    vm::{Ended, Kit},
+    vm::{Kit, VmExit},
 };
 
 #[test]
@@ -15,7 +15,7 @@ fn a_program_gets_no_more_memory_and_no_more_of_a_processor_than_it_may_have() {
         Err(why) => return println!("skipped, because {why}"),
     };
     let seen = kit.run("limits").unwrap();
-    assert_eq!(seen.ended, Ended::InOrder, "{}", seen.console());
+    assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
     let said = |mark: &str| match seen.mark(mark) {
         Some((_, said)) => said.to_owned(),
         None => panic!("no {mark}:\n{}", seen.console()),

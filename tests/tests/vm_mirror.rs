@@ -11,7 +11,7 @@ use std::{
 
 use tasuki_tests::{
     turn,
-    vm::{Kit, Live, Machine, Packed},
+    vm::{Kit, Machine, RunningVm, VmImage},
 };
 use tempfile::TempDir;
 
@@ -29,7 +29,7 @@ struct Bench {
     kit: Kit,
     program: PathBuf,
     folder: TempDir,
-    packed: [Packed; 2],
+    packed: [VmImage; 2],
 }
 
 impl Bench {
@@ -62,7 +62,7 @@ impl Bench {
     }
 
     /// Boots one.
-    fn boot(&self, number: usize) -> Live {
+    fn boot(&self, number: usize) -> RunningVm {
         let live = self.packed[number].boot(NAMES[number]).unwrap();
         live.until(0, "MARK up", 1).unwrap();
         live
@@ -76,7 +76,7 @@ impl Bench {
 
     /// Stops the writes and cuts the power of both. Both replicas must be intact and equal, with all earlier
     /// writes and those of this opening.
-    fn both_have(&self, mut primary: Live, other: Live, before: &[(u64, u64)], from: u64) {
+    fn both_have(&self, mut primary: RunningVm, other: RunningVm, before: &[(u64, u64)], from: u64) {
         primary.order("stop").unwrap();
         let (_, last) = primary.until(0, "MARK stopped", 1).unwrap();
         drop((primary, other));
@@ -95,7 +95,7 @@ fn disks(folder: &TempDir, number: usize) -> [PathBuf; 2] {
     ["meta", "data"].map(|name| area(folder, name, number))
 }
 
-fn pack(kit: &Kit, program: &Path, folder: &TempDir, number: usize, patience: u64, rate: u64) -> Packed {
+fn pack(kit: &Kit, program: &Path, folder: &TempDir, number: usize, patience: u64, rate: u64) -> VmImage {
     let machine = Machine {
         scenario: "mirror".to_owned(),
         programs: vec![program.to_owned()],
@@ -123,7 +123,7 @@ fn last(lines: &[String], begin: &str) -> u64 {
 }
 
 /// Both are up, and the first one writes; the number of a line from where on it does.
-fn begun(bench: &Bench) -> (Live, Live) {
+fn begun(bench: &Bench) -> (RunningVm, RunningVm) {
     let lala = bench.boot(1);
     let mut kiki = bench.boot(0);
     kiki.order(&format!("open 1 1 {SEED} both")).unwrap();
@@ -132,7 +132,7 @@ fn begun(bench: &Bench) -> (Live, Live) {
 }
 
 /// Cuts the peer's power; returns the console line from which the primary writes alone.
-fn left_alone(kiki: &Live, lala: Live) -> usize {
+fn left_alone(kiki: &RunningVm, lala: RunningVm) -> usize {
     let (cut, _) = kiki.until(0, "MARK flushed", 8).unwrap();
     drop(lala);
     // On a busy host the peer may have been dropped earlier for being slow; only continued writes matter.
@@ -163,7 +163,7 @@ fn r29_r30_a_secondary_that_loses_its_power_amid_writes_and_amid_a_resync_has_al
 /// The primary's power goes; the secondary has every write that was answered, and goes on; the old primary
 /// comes back.
 #[test]
-fn r29_r30_what_a_primary_that_lost_its_power_answered_is_with_the_secondary_and_it_comes_back() {
+fn r29_r30_acked_writes_survive_on_the_secondary_and_the_reset_primary_returns() {
     let _turn = turn::beside();
     let Some(bench) = Bench::new(0, 1 << 30) else { return };
     let (kiki, mut lala) = begun(&bench);
@@ -211,7 +211,7 @@ fn r29_r30_a_primary_that_loses_its_power_amid_a_resync_has_what_was_flushed_and
 /// Both lose their power amid writes, one after the other, and the one that was secondary is opened.
 #[test]
 #[ignore = "more of two machines: just vm-mirror"]
-fn r29_r32_what_was_flushed_is_on_either_after_both_lost_their_power() {
+fn r29_r32_flushed_data_is_on_both_replicas_after_both_lose_power() {
     let _turn = turn::beside();
     let Some(bench) = Bench::new(0, 1 << 30) else { return };
     let (kiki, lala) = begun(&bench);

@@ -13,11 +13,11 @@ use std::{
 
 use tasuki_actors::ports::DiskBeat;
 use tasuki_core::{ids::Incarnation, timing::Timing};
-use tasuki_storage::votes::{Examined, VotingFile, examine};
+use tasuki_storage::votes::{FileInspection, VotingFile, examine};
 use tasuki_tests::{
     hosts::programs,
     turn,
-    vm::{Ended, Kit, Machine, Seen},
+    vm::{Kit, Machine, VmExit, VmRecording},
 };
 use tempfile::TempDir;
 
@@ -64,13 +64,15 @@ fn disks() -> io::Result<(TempDir, [PathBuf; 2])> {
 /// The voting file on a machine's disk, as the server of this number has it.
 fn voting_file(disk: &Path, number: u32) -> io::Result<VotingFile> {
     match examine(disk).map_err(io::Error::other)? {
-        Examined::Voting(header) => VotingFile::open(disk, &header.lineage, number).map_err(io::Error::other),
+        FileInspection::Voting(header) => {
+            VotingFile::open(disk, &header.lineage, number).map_err(io::Error::other)
+        }
         other => Err(io::Error::other(format!("no voting file: {other:?}"))),
     }
 }
 
 /// Boots a pair with a scenario; also returns the survivor's disk heartbeat, which lists its evictions.
-fn pair(scenario: &str) -> Option<([Seen; 2], DiskBeat)> {
+fn pair(scenario: &str) -> Option<([VmRecording; 2], DiskBeat)> {
     with_kit(scenario, |kit| {
         let (_folder, disks) = disks()?;
         let seen = kit.run_pair(scenario, &programs()?, &disks).map_err(io::Error::other)?;
@@ -80,15 +82,15 @@ fn pair(scenario: &str) -> Option<([Seen; 2], DiskBeat)> {
     })
 }
 
-fn consoles([kiki, lala]: &[Seen; 2]) -> String {
+fn consoles([kiki, lala]: &[VmRecording; 2]) -> String {
     format!("kiki:\n{}\nlala:\n{}", kiki.console(), lala.console())
 }
 
 /// R10: asserts that the second machine's watchdog reset it in time, before the service started on the first.
 /// Returns the time from the fault to the reset.
-fn reset_before_the_service_began(seen: &[Seen; 2]) -> Duration {
+fn reset_before_the_service_began(seen: &[VmRecording; 2]) -> Duration {
     let [kiki, lala] = seen;
-    assert_eq!((kiki.ended, lala.ended), (Ended::InOrder, Ended::Reset), "{}", consoles(seen));
+    assert_eq!((kiki.ended, lala.ended), (VmExit::InOrder, VmExit::Reset), "{}", consoles(seen));
     let by_softdog = lala.lines.iter().any(|(_, line)| line.contains("softdog: Initiating system reboot"));
     assert!(by_softdog, "{}", consoles(seen));
     let both = seen.iter().any(|machine| machine.mark("MARK both run").is_some());
@@ -147,7 +149,7 @@ fn r21_a_server_that_reads_its_eviction_in_the_voting_file_stops_at_once() {
     }) else {
         return;
     };
-    assert_eq!(seen.ended, Ended::InOrder, "{}", seen.console());
+    assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
     let (Some((stopped, _)), Some((_, why))) = (seen.mark("MARK stopped"), seen.mark("MARK why: ")) else {
         panic!("{}", seen.console())
     };
@@ -181,10 +183,10 @@ fn r36_a_fence_by_watchdog_confirms_a_server_whose_guard_was_killed() {
 
 #[test]
 #[ignore = "two machines that need the processor for themselves: just vm-pair"]
-fn a_server_whose_clock_is_wrong_by_years_joins_and_serves_and_says_so() {
+fn a_server_whose_clock_is_wrong_by_years_joins_serves_and_reports_it() {
     let _turn = turn::alone();
     let Some((seen, _)) = pair("clocks") else { return };
-    let said = |machine: &Seen, mark: &str| machine.mark(mark).map(|(_, said)| said.to_owned());
+    let said = |machine: &VmRecording, mark: &str| machine.mark(mark).map(|(_, said)| said.to_owned());
     let [kiki, lala] = &seen;
     let whole = [kiki, lala].map(|machine| said(machine, "MARK whole").unwrap_or_default());
     println!("{whole:?}");

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tasuki_tests::{
     turn,
-    vm::{Ended, Kit},
+    vm::{Kit, VmExit},
 };
 
 #[test]
@@ -16,7 +16,7 @@ fn a_server_writes_over_every_path_to_a_shared_disk_also_over_one_that_comes_lat
         Err(why) => return println!("skipped, because {why}"),
     };
     let seen = kit.run("disk_paths").unwrap();
-    assert_eq!(seen.ended, Ended::InOrder, "{}", seen.console());
+    assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
     let said = |mark: &str| match seen.mark(mark) {
         Some((_, said)) => said.to_owned(),
         None => panic!("no {mark}:\n{}", seen.console()),

@@ -12,7 +12,7 @@ use std::{
 
 use tasuki_tests::{
     turn,
-    vm::{Ended, Kit, Machine, Seen},
+    vm::{Kit, Machine, VmExit, VmRecording},
 };
 
 use crate::pair;
@@ -39,7 +39,13 @@ fn parts() -> Option<&'static (Kit, PathBuf, PathBuf)> {
 }
 
 /// As many machines as there are threads for tests: nothing here is timed.
-fn run(disks: &[&Path], rule: &str, seed: u64, writes: u64, cut: Option<(&str, usize)>) -> Option<Seen> {
+fn run(
+    disks: &[&Path],
+    rule: &str,
+    seed: u64,
+    writes: u64,
+    cut: Option<(&str, usize)>,
+) -> Option<VmRecording> {
     let (kit, pair, dmsetup) = parts()?;
     let machine = Machine {
         scenario: "power".to_owned(),
@@ -77,13 +83,13 @@ fn check(words: &[&str]) -> Result<String, String> {
 
 /// Resets a machine at the `count`th console line with the prefix `at`; returns the console and the replicas'
 /// state.
-fn reset(seed: u64, at: &str, count: usize) -> Option<(Seen, String)> {
+fn reset(seed: u64, at: &str, count: usize) -> Option<(VmRecording, String)> {
     let (_, pair, _) = parts()?;
     let work = tempfile::tempdir().unwrap();
     let disk = work.path().join("disk");
     sparse(&disk, size(pair));
     let seen = run(&[&disk], "all", seed, u64::MAX, Some((at, count))).unwrap();
-    assert_eq!(seen.ended, Ended::Cut, "{}", seen.console());
+    assert_eq!(seen.ended, VmExit::Cut, "{}", seen.console());
     let flushed = last(&seen, "MARK flushed ").map_or(0, |(_, rest)| rest.parse::<u64>().unwrap());
     let said = check(&["check", disk.to_str().unwrap(), &seed.to_string(), &flushed.to_string()]).unwrap();
     println!("reset at {at:?}, after {flushed} flushed writes: {said}");
@@ -91,7 +97,7 @@ fn reset(seed: u64, at: &str, count: usize) -> Option<(Seen, String)> {
 }
 
 /// The last line that begins so: which it is, and the rest of it.
-fn last<'a>(seen: &'a Seen, begin: &str) -> Option<(usize, &'a str)> {
+fn last<'a>(seen: &'a VmRecording, begin: &str) -> Option<(usize, &'a str)> {
     let lines = seen.lines.iter().enumerate();
     lines.filter_map(|(at, (_, line))| Some((at, line.strip_prefix(begin)?))).next_back()
 }
@@ -103,7 +109,7 @@ fn regions(said: &str) -> u64 {
 }
 
 #[test]
-fn r29_r30_what_was_flushed_survives_a_reset_amid_a_resync_beside_writes() {
+fn r29_r30_flushed_data_survives_a_reset_during_a_resync_with_writes() {
     let _turn = turn::beside();
     let Some((seen, said)) = reset(1, "MARK amid", 2) else { return };
     let [resync, back, flushed] =
@@ -114,7 +120,7 @@ fn r29_r30_what_was_flushed_survives_a_reset_amid_a_resync_beside_writes() {
 
 #[test]
 #[ignore = "one more machine: just vm-mirror"]
-fn r29_r32_what_was_flushed_survives_a_reset_while_regions_leave_a_full_activity_log() {
+fn r29_r32_flushed_data_survives_a_reset_while_regions_leave_a_full_activity_log() {
     let _turn = turn::beside();
     let Some((seen, said)) = reset(2, "MARK evicted", 3) else { return };
     assert!(last(&seen, "MARK round").is_some(), "{}", seen.console());
@@ -122,7 +128,7 @@ fn r29_r32_what_was_flushed_survives_a_reset_while_regions_leave_a_full_activity
 }
 
 #[test]
-fn r29_what_was_flushed_survives_a_reset_while_a_map_is_written_because_the_log_is_full() {
+fn r29_flushed_data_survives_a_reset_while_a_full_log_forces_a_map_write() {
     let _turn = turn::beside();
     let Some((seen, said)) = reset(0, "MARK map full", 2) else { return };
     assert!(last(&seen, "MARK out") > last(&seen, "MARK back"), "{}", seen.console());
@@ -134,7 +140,7 @@ fn r29_what_was_flushed_survives_a_reset_while_a_map_is_written_because_the_log_
 /// At any moment, and again and again.
 #[test]
 #[ignore = "a dozen machines: just vm-mirror"]
-fn r29_r32_what_was_flushed_survives_a_reset_at_any_moment_and_what_differs_is_named() {
+fn r29_r32_flushed_data_survives_a_reset_at_any_moment_and_differences_are_named() {
     let _turn = turn::beside();
     for seed in 10..14 {
         let few = usize::try_from(seed).unwrap() - 8;
@@ -157,7 +163,7 @@ fn replay(rule: &str, writes: u64) -> Option<Result<String, String>> {
     sparse(&disk, size(pair));
     sparse(&log, 2 << 30);
     let seen = run(&[&disk, &log], rule, 5, writes, None)?;
-    assert_eq!(seen.ended, Ended::InOrder, "{}", seen.console());
+    assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
     assert!(seen.mark("MARK written").is_some(), "{}", seen.console());
     Some(check(&["replay", log.to_str().unwrap(), "5"]))
 }

@@ -5,7 +5,7 @@ use std::{path::Path, sync::OnceLock, time::Duration};
 use tasuki_core::timing::Timing;
 use tasuki_tests::{
     turn,
-    vm::{Ended, Kit, Seen},
+    vm::{Kit, VmExit, VmRecording},
 };
 
 /// What the scenarios configure.
@@ -21,7 +21,7 @@ fn timing() -> Timing {
 }
 
 /// Boots one machine at a time with a scenario. `None` after reporting a skip.
-fn run(scenario: &str) -> Option<Seen> {
+fn run(scenario: &str) -> Option<VmRecording> {
     static KIT: OnceLock<Result<Kit, String>> = OnceLock::new();
     match KIT.get_or_init(|| Kit::new(Path::new(env!("CARGO_TARGET_TMPDIR")))) {
         Ok(kit) => Some(kit.run(scenario).unwrap_or_else(|error| panic!("{scenario}: {error}"))),
@@ -38,8 +38,8 @@ fn inside(rest: &str) -> f64 {
 }
 
 /// The machine was reset, and in time: the other servers wait no longer than this.
-fn reset_in_time(seen: &Seen, by: &str) {
-    assert_eq!(seen.ended, Ended::Reset, "{}", seen.console());
+fn reset_in_time(seen: &VmRecording, by: &str) {
+    assert_eq!(seen.ended, VmExit::Reset, "{}", seen.console());
     let Some((now, _)) = seen.mark("MARK now") else { panic!("nothing was done:\n{}", seen.console()) };
     let took = seen.at - now;
     let wait = timing().takeover_wait();
@@ -47,7 +47,7 @@ fn reset_in_time(seen: &Seen, by: &str) {
     assert!(took <= wait + SLACK, "{took:?} after {by}:\n{}", seen.console());
 }
 
-fn by_the_watchdog(seen: &Seen) {
+fn by_the_watchdog(seen: &VmRecording) {
     let said = seen.lines.iter().any(|(_, line)| line.contains("softdog: Initiating system reboot"));
     assert!(said, "{}", seen.console());
 }
@@ -85,7 +85,7 @@ fn a_final_action_resets_the_machine_through_the_kernels_key() {
 fn a_machine_whose_guard_lives_or_ends_in_order_is_not_reset() {
     let _turn = turn::alone();
     let Some(seen) = run("no_reset") else { return };
-    assert_eq!(seen.ended, Ended::InOrder, "{}", seen.console());
+    assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
     // Fencing by watchdog needs the timeout that the driver accepted.
     let told = seen.mark("MARK told").is_some_and(|(_, told)| told.contains("\"secs\":5}"));
     assert!(told, "{}", seen.console());

@@ -122,7 +122,7 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
 
 /// `cargo install --git` needs no package name only if a single package has binaries.
 #[test]
-fn who_installs_it_gets_the_program_and_its_guard() {
+fn installing_gives_the_program_and_its_guard() {
     let is_program = |target: &&Target| target.kind.iter().any(|kind| kind == "bin");
     let packages = packages();
     let programs = packages.iter().flat_map(|package| package.targets.iter().filter(is_program));

@@ -40,7 +40,9 @@ fn config(resources: usize, servers: usize) -> ClusterConfig {
             (member(n), ResourceConfig { depends_on, ..exec() })
         });
         // A third of the groups depend on an earlier one.
-        let on = |dice: &mut Dice| Named::Resource(ResourceName::new(format!("r{}-0", dice.below(group))));
+        let on = |dice: &mut Dice| {
+            DependencyTarget::Resource(ResourceName::new(format!("r{}-0", dice.below(group))))
+        };
         let start = match group % 9 {
             0 if group > 0 => {
                 let kind = StartKind::Hard { intermediate: false, global: true };
@@ -134,7 +136,7 @@ fn as_cib(config: &ClusterConfig) -> String {
         }
         cib.push_str("</group>");
         for need in &group.start {
-            let Named::Resource(on) = &need.on else { continue };
+            let DependencyTarget::Resource(on) = &need.on else { continue };
             let _ = match need.kind {
                 StartKind::Attraction { .. } => write!(
                     constraints,

@@ -24,8 +24,8 @@ impl Format {
     ///
     /// # Errors
     /// If it is newer than this build supports.
-    pub fn read(mark: u32) -> Result<Self, Newer> {
-        if mark > KNOWN { Err(Newer(mark)) } else { Ok(Self::default()) }
+    pub fn read(mark: u32) -> Result<Self, NewerFormatError> {
+        if mark > KNOWN { Err(NewerFormatError(mark)) } else { Ok(Self::default()) }
     }
 
     #[must_use]
@@ -37,7 +37,7 @@ impl Format {
 /// The data has a newer format than this build supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a newer version of Tasuki wrote it, in format {0}; this one reads formats up to {KNOWN}")]
-pub struct Newer(u32);
+pub struct NewerFormatError(u32);
 
 impl<'de> Deserialize<'de> for Format {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
@@ -66,12 +66,16 @@ impl<'a, T> Marked<'a, T> {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::NewerFormatError as Newer;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_mark_is_read_and_what_is_newer_says_so() {
+    fn unmarked_data_is_read_and_a_newer_format_is_reported() {
         for mark in [0, KNOWN] {
             assert_eq!(Format::read(mark), Ok(Format::default()));
         }

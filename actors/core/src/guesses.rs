@@ -13,12 +13,12 @@ const FORGOTTEN: Duration = Duration::from_secs(15 * 60);
 
 /// The failed attempts from one source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Guesses {
+pub struct LoginThrottle {
     wrong: u32,
     last: Timestamp,
 }
 
-impl Guesses {
+impl LoginThrottle {
     /// The time until the next attempt is accepted.
     #[must_use]
     pub fn wait(&self, now: Timestamp) -> Duration {
@@ -48,6 +48,10 @@ impl Guesses {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::LoginThrottle as Guesses;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -57,8 +61,8 @@ mod tests {
     }
 
     #[test]
-    fn whoever_guesses_waits_longer_each_time() {
-        let mut guesses = Guesses::default();
+    fn each_failed_login_increases_the_delay() {
+        let mut guesses = LoginThrottle::default();
         let mut waits = Vec::new();
         for _ in 0..11 {
             waits.push(guesses.wait(at(0)).as_secs());
@@ -69,8 +73,8 @@ mod tests {
     }
 
     #[test]
-    fn what_was_wrong_is_forgotten() {
-        let mut guesses = (0..9).fold(Guesses::default(), |guesses, _| guesses.and_one(at(0)));
+    fn failed_logins_are_forgotten() {
+        let mut guesses = (0..9).fold(LoginThrottle::default(), |guesses, _| guesses.and_one(at(0)));
         assert!(!guesses.are_forgotten(at(899)) && guesses.are_forgotten(at(900)));
         guesses = guesses.and_one(at(900));
         assert_eq!(guesses.wait(at(900)), Duration::ZERO, "that was the first one");
@@ -78,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_million_of_them_cost_as_much_as_some() {
-        let guesses = Guesses { wrong: u32::MAX, last: at(0) };
+        let guesses = LoginThrottle { wrong: u32::MAX, last: at(0) };
         assert_eq!(guesses.and_one(at(0)).wait(at(0)), LONGEST);
     }
 }

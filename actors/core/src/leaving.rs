@@ -29,14 +29,14 @@ pub enum Leave {
     /// It is not stopping.
     Stays,
     /// It is stopping, and waits for groups or claims to be released.
-    Waits(Farewell),
+    Waits(ExitAction),
     /// It may exit now.
-    Goes(Farewell),
+    Goes(ExitAction),
 }
 
 /// What happens to a server after it exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Farewell {
+pub enum ExitAction {
     /// It stays down until it is started again.
     Away(AfterStop),
     /// A failure caused the stop. It restarts as soon as everything has stopped.
@@ -49,9 +49,9 @@ pub enum Farewell {
 pub fn decide(state: &State, server: &ServerName) -> Leave {
     let Some(farewell) = farewell(state, server) else { return Leave::Stays };
     let goes = match farewell {
-        Farewell::Reset => true,
-        Farewell::Back => has_stopped(state, server),
-        Farewell::Away(_) => {
+        ExitAction::Reset => true,
+        ExitAction::Back => has_stopped(state, server),
+        ExitAction::Away(_) => {
             let mut together = state.servers.keys().filter(|other| leaves(state, other));
             has_stopped(state, server) && together.all(|other| has_stopped(state, other))
         }
@@ -79,21 +79,21 @@ pub fn all_leave(state: &State, server: &ServerName) -> Option<BTreeSet<ServerNa
 
 /// Whether a server is up and will stay away. One that is fenced runs nothing, whatever it owns.
 fn leaves(state: &State, server: &ServerName) -> bool {
-    matches!(farewell(state, server), Some(Farewell::Away(_))) && !is_withheld(state, server)
+    matches!(farewell(state, server), Some(ExitAction::Away(_))) && !is_withheld(state, server)
 }
 
-fn farewell(state: &State, server: &ServerName) -> Option<Farewell> {
+fn farewell(state: &State, server: &ServerName) -> Option<ExitAction> {
     let presence = state.presence(server).filter(|presence| presence.up)?;
     let with_cluster = state.stops_with_cluster(server);
     match presence.mode {
-        ServerMode::Active => with_cluster.map(Farewell::Away),
-        ServerMode::Leaving(AfterStop::Reset) => Some(Farewell::Reset),
-        ServerMode::Leaving(after) if !is_over_failure(state, server) => Some(Farewell::Away(after)),
+        ServerMode::Active => with_cluster.map(ExitAction::Away),
+        ServerMode::Leaving(AfterStop::Reset) => Some(ExitAction::Reset),
+        ServerMode::Leaving(after) if !is_over_failure(state, server) => Some(ExitAction::Away(after)),
         // A cluster shutdown also applies to a server that is stopping after a failure.
         ServerMode::Leaving(after) => Some(match (with_cluster, after) {
-            (Some(after), _) => Farewell::Away(after),
-            (None, AfterStop::Nothing) => Farewell::Back,
-            (None, after) => Farewell::Away(after),
+            (Some(after), _) => ExitAction::Away(after),
+            (None, AfterStop::Nothing) => ExitAction::Back,
+            (None, after) => ExitAction::Away(after),
         }),
     }
 }
@@ -128,3 +128,7 @@ fn does_not_stop(state: &State, name: &GroupName, seen: &mut BTreeSet<GroupName>
 
 #[cfg(test)]
 pub(crate) mod tests;
+
+// Former names.
+#[doc(hidden)]
+pub use self::ExitAction as Farewell;

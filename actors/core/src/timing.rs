@@ -161,27 +161,30 @@ impl Timing {
         // A longer lease lowers `watchdog_cost`, but not for a guard that uses the other set: the margin
         // makes up for it.
         let stop = |times: &Self| times.guard_budget + times.watchdog_cost();
-        let held = mixed.held().max(mixed.lease + stop(self).max(stop(other)));
-        Self { clock_margin: mixed.clock_margin.max(least_margin(held)) + (held - mixed.held()), ..mixed }
+        let held = mixed.holder_duration().max(mixed.lease + stop(self).max(stop(other)));
+        Self {
+            clock_margin: mixed.clock_margin.max(least_margin(held)) + (held - mixed.holder_duration()),
+            ..mixed
+        }
     }
 
     /// The time that the holder measures on its own clock, from sending a request until nothing can still
     /// run.
-    fn held(&self) -> Duration {
+    fn holder_duration(&self) -> Duration {
         self.lease + self.guard_budget + self.watchdog_cost()
     }
 
     /// The least clock margin for these times, rounded up to whole milliseconds (R9; see the module).
     #[must_use]
     pub fn least_clock_margin(&self) -> Duration {
-        least_margin(self.held())
+        least_margin(self.holder_duration())
     }
 
     /// The time from a server's last grant until its groups may start elsewhere without confirmation that it
     /// stopped.
     #[must_use]
     pub fn takeover_wait(&self) -> Duration {
-        self.held() + self.clock_margin
+        self.holder_duration() + self.clock_margin
     }
 
     /// The watchdog's share of the takeover wait (R9). If the guard fails, the reset comes at most one
@@ -304,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn r9_what_is_set_automatically_leaves_time_for_a_round_an_election_and_a_second_candidate() {
+    fn r9_automatic_timing_leaves_room_for_a_round_an_election_and_a_second_candidate() {
         for ms in [500u64, 700, 1000, 2000, 10_000] {
             let times = Timing::automatic(Duration::from_millis(ms), Duration::ZERO);
             let (round, ask) = (times.beat * 2, times.beat);

@@ -37,7 +37,7 @@ pub struct Clock {
 
 /// One sample of all clocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Look {
+pub struct ClockSurvey {
     pub me: ServerName,
     /// The name of whatever already synchronises this server's clock.
     pub keeper: Option<String>,
@@ -47,7 +47,7 @@ pub struct Look {
 
 /// The synchronisation state of this server's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ClockSyncState {
     /// Something else synchronises it, so it is only observed.
     Kept(String),
     /// It has only recently become unsynchronised, or the reference has too few samples.
@@ -62,7 +62,7 @@ pub enum Standing {
     Far(ServerName, i64),
 }
 
-impl Standing {
+impl ClockSyncState {
     /// The reference server that this clock follows.
     #[must_use]
     pub fn follows(&self) -> Option<&ServerName> {
@@ -104,15 +104,15 @@ pub struct Follower {
 }
 
 impl Follower {
-    pub fn on_look(&mut self, look: Look, now: Timestamp) -> Standing {
+    pub fn on_look(&mut self, look: ClockSurvey, now: Timestamp) -> ClockSyncState {
         if let Some(keeper) = look.keeper {
             *self = Self::default();
-            return Standing::Kept(keeper);
+            return ClockSyncState::Kept(keeper);
         }
         let since = *self.unkept_since.get_or_insert(now);
         let Some(clock) = reference(&look.clocks) else {
             self.last = None;
-            return Standing::Waits;
+            return ClockSyncState::Waits;
         };
         let agrees = |last: &Clock, at: Timestamp| {
             last.server == clock.server && !has_jumped(last, clock, now.since(at))
@@ -123,18 +123,18 @@ impl Follower {
         };
         self.last = Some((clock.clone(), now, looks));
         if clock.server == look.me {
-            return Standing::Reference;
+            return ClockSyncState::Reference;
         }
         if looks < LOOKS || now.since(since) < UNKEPT {
-            return Standing::Waits;
+            return ClockSyncState::Waits;
         }
         let (server, off) = (clock.server.clone(), clock.ahead_us.unsigned_abs());
         if off > FAR_US {
-            Standing::Far(server, clock.ahead_us)
+            ClockSyncState::Far(server, clock.ahead_us)
         } else if off <= NEAR_US.saturating_add(clock.error_us) {
-            Standing::Right(server)
+            ClockSyncState::Right(server)
         } else {
-            Standing::Led(server, clock.ahead_us)
+            ClockSyncState::Led(server, clock.ahead_us)
         }
     }
 }
@@ -153,6 +153,10 @@ fn has_jumped(last: &Clock, now: &Clock, passed: Duration) -> bool {
     last.ahead_us.abs_diff(now.ahead_us) > known.saturating_add(drifted)
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{ClockSurvey as Look, ClockSyncState as Standing};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -163,49 +167,49 @@ mod tests {
         Clock { server: server.into(), ahead_us, error_us: 300, is_kept: false, follows: false }
     }
 
-    fn look(clocks: Vec<Clock>) -> Look {
-        Look { me: "lala".into(), keeper: None, clocks }
+    fn look(clocks: Vec<Clock>) -> ClockSurvey {
+        ClockSurvey { me: "lala".into(), keeper: None, clocks }
     }
 
     /// Samples until the initial wait is over, and returns the state then.
-    fn settled(clocks: &[Clock]) -> (Follower, Timestamp, Standing) {
+    fn settled(clocks: &[Clock]) -> (Follower, Timestamp, ClockSyncState) {
         let (mut follower, mut now) = (Follower::default(), Timestamp(1));
         loop {
             let standing = follower.on_look(look(clocks.to_vec()), now);
             if now.since(Timestamp(1)) >= UNKEPT {
                 return (follower, now, standing);
             }
-            assert!(matches!(standing, Standing::Waits | Standing::Reference), "{standing:?}");
+            assert!(matches!(standing, ClockSyncState::Waits | ClockSyncState::Reference), "{standing:?}");
             now = now + EVERY;
         }
     }
 
     #[test]
-    fn it_is_led_to_the_first_server_and_says_until_when() {
+    fn the_clock_follows_the_first_server_and_reports_until_when() {
         let (.., standing) = settled(&[clock("kiki", 1_000_000), clock("lala", 0)]);
-        assert_eq!(standing, Standing::Led("kiki".into(), 1_000_000));
+        assert_eq!(standing, ClockSyncState::Led("kiki".into(), 1_000_000));
         assert_eq!((standing.takes(), standing.step_us()), (Duration::from_secs(2000), 300_000));
         let (.., standing) = settled(&[clock("kiki", -2_200), clock("lala", 0)]);
-        assert_eq!(standing, Standing::Right("kiki".into()), "nobody notices that");
+        assert_eq!(standing, ClockSyncState::Right("kiki".into()), "nobody notices that");
         let (.., standing) = settled(&[clock("lala", 0), clock("mimi", 5_000_000)]);
-        assert_eq!(standing, Standing::Reference);
+        assert_eq!(standing, ClockSyncState::Reference);
     }
 
     #[test]
     fn a_clock_that_is_kept_right_comes_before_a_lower_number() {
         let kept = Clock { is_kept: true, ..clock("mimi", -9_000) };
         let (.., standing) = settled(&[clock("kiki", 1_000_000), clock("lala", 0), kept]);
-        assert_eq!(standing, Standing::Led("mimi".into(), -9_000));
+        assert_eq!(standing, ClockSyncState::Led("mimi".into(), -9_000));
     }
 
     #[test]
-    fn what_keeps_it_already_is_never_disturbed_and_may_come_back() {
+    fn an_existing_time_service_is_never_disturbed_and_may_return() {
         let all = [clock("kiki", 1_000_000), clock("lala", 0)];
         let (mut follower, now, _) = settled(&all);
-        let kept = Look { keeper: Some("chronyd".to_owned()), ..look(all.to_vec()) };
-        assert_eq!(follower.on_look(kept, now + EVERY), Standing::Kept("chronyd".to_owned()));
+        let kept = ClockSurvey { keeper: Some("chronyd".to_owned()), ..look(all.to_vec()) };
+        assert_eq!(follower.on_look(kept, now + EVERY), ClockSyncState::Kept("chronyd".to_owned()));
         let standing = follower.on_look(look(all.to_vec()), now + EVERY * 2);
-        assert_eq!(standing, Standing::Waits, "it may only be started anew");
+        assert_eq!(standing, ClockSyncState::Waits, "it may only be started anew");
     }
 
     #[test]
@@ -216,14 +220,14 @@ mod tests {
             .into_iter()
             .zip(1..)
             .map(|(ahead_us, n)| follower.on_look(at(ahead_us), now + EVERY * n));
-        assert!(standings.by_ref().take(5).all(|standing| standing == Standing::Waits));
-        assert_eq!(standings.next(), Some(Standing::Led("kiki".into(), 7_000_100)));
+        assert!(standings.by_ref().take(5).all(|standing| standing == ClockSyncState::Waits));
+        assert_eq!(standings.next(), Some(ClockSyncState::Led("kiki".into(), 7_000_100)));
     }
 
     #[test]
-    fn what_is_too_far_is_left_to_people() {
+    fn a_large_offset_is_left_to_the_operator() {
         let (.., standing) = settled(&[clock("kiki", -61_000_000), clock("lala", 0)]);
-        assert_eq!(standing, Standing::Far("kiki".into(), -61_000_000));
+        assert_eq!(standing, ClockSyncState::Far("kiki".into(), -61_000_000));
         assert_eq!((standing.follows(), standing.takes()), (None, Duration::ZERO));
     }
 
@@ -231,10 +235,10 @@ mod tests {
     fn without_its_reference_it_is_led_no_further_until_another_is_known_well() {
         let (mut follower, now, _) = settled(&[clock("kiki", 900_000), clock("lala", 0)]);
         let alone = look(vec![clock("lala", 0)]);
-        assert_eq!(follower.on_look(alone, now + EVERY), Standing::Reference);
+        assert_eq!(follower.on_look(alone, now + EVERY), ClockSyncState::Reference);
         let back = look(vec![clock("kiki", 900_000), clock("lala", 0)]);
-        assert_eq!(follower.on_look(back, now + EVERY * 2), Standing::Waits);
-        assert_eq!(follower.on_look(look(Vec::new()), now + EVERY * 3), Standing::Waits);
+        assert_eq!(follower.on_look(back, now + EVERY * 2), ClockSyncState::Waits);
+        assert_eq!(follower.on_look(look(Vec::new()), now + EVERY * 3), ClockSyncState::Waits);
     }
 
     /// Each of two servers takes the other's clock for one that is kept right, at first; both believe so again and again.
@@ -253,10 +257,10 @@ mod tests {
                     follows: n != me && before[n],
                     ..clock(names[n].as_str(), offsets[n] - offsets[me])
                 });
-                let look = Look { me: names[me].clone(), keeper: None, clocks: clocks.collect() };
+                let look = ClockSurvey { me: names[me].clone(), keeper: None, clocks: clocks.collect() };
                 let standing = followers[me].on_look(look, now);
                 follows[me] = standing.follows().is_some();
-                if let Standing::Led(_, by_us) = standing {
+                if let ClockSyncState::Led(_, by_us) = standing {
                     let most = i64::try_from(EVERY.as_secs() * RATE).unwrap_or_default();
                     offsets[me] += by_us.clamp(-most, most);
                 }

@@ -11,7 +11,7 @@ use tasuki_core::{
     group::{
         changes::{ResourceChange, changes},
         lifecycle::{Action, Event, Lifecycle},
-        order::Order,
+        order::GroupOrder,
     },
     ids::ResourceName,
     registry::state::{Failures, GroupState},
@@ -76,8 +76,8 @@ fn settle(life: &mut Lifecycle, first: Event) -> Vec<Action> {
 
 proptest! {
     #[test]
-    fn what_follows_a_push_is_what_was_said(old in group(), new in group()) {
-        prop_assume!(Order::of(&old).circle().is_none() && Order::of(&new).circle().is_none());
+    fn the_effects_of_a_push_match_its_plan(old in group(), new in group()) {
+        prop_assume!(GroupOrder::of(&old).circle().is_none() && GroupOrder::of(&new).circle().is_none());
         let mut life = Lifecycle::new(old.clone(), &"kiki".into(), &Failures::default(), Timestamp(0));
         settle(&mut life, Event::Begin { running: BTreeSet::new() });
         prop_assert_eq!(life.state(), GroupState::Online);

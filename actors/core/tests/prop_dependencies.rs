@@ -14,7 +14,7 @@ use tasuki_core::{
     placement::{
         dependency::waits_for,
         plan::Input,
-        report::{Idle, Place, Standing, report},
+        report::{CandidateStatus, UnitLocation, UnplacedReason, report},
     },
     registry::{
         Author, Command,
@@ -71,9 +71,9 @@ fn kind(number: u8, [a, b, c]: [bool; 3]) -> StartKind {
 }
 
 /// An earlier resource, by number or type, so that there is no cycle.
-fn named(index: usize, on: usize, by_type: bool) -> Option<Named> {
-    let by_name = (on < index).then(|| Named::Resource(ResourceName::new(format!("r{on}"))));
-    if by_type { Some(Named::Type(TYPES[on % 3].into())).filter(|_| index > 2) } else { by_name }
+fn named(index: usize, on: usize, by_type: bool) -> Option<DependencyTarget> {
+    let by_name = (on < index).then(|| DependencyTarget::Resource(ResourceName::new(format!("r{on}"))));
+    if by_type { Some(DependencyTarget::Type(TYPES[on % 3].into())).filter(|_| index > 2) } else { by_name }
 }
 
 fn config(units: &[Unit]) -> ClusterConfig {
@@ -296,19 +296,19 @@ fn agree(plain: &Plain) {
         let said = report(&input, unit).unwrap();
         let owner = &entry.ownership.value.owner;
         match &said.place {
-            Place::Owned { server, because } => {
+            UnitLocation::Owned { server, because } => {
                 assert_eq!(Some(server), owner.as_ref());
                 assert!(!because.to_string().is_empty());
             }
-            Place::Nowhere { because } => {
+            UnitLocation::Nowhere { because } => {
                 assert_eq!(owner, &None);
                 let lasts = matches!(
                     because,
-                    Idle::NotWanted
-                        | Idle::StoppedWith { .. }
-                        | Idle::NoServer
-                        | Idle::WaitsForCopy { .. }
-                        | Idle::Needs { .. }
+                    UnplacedReason::NotWanted
+                        | UnplacedReason::StoppedWith { .. }
+                        | UnplacedReason::NoServer
+                        | UnplacedReason::WaitsForCopy { .. }
+                        | UnplacedReason::Needs { .. }
                 ) || plain.state.cluster_mode() == ClusterMode::Suspended;
                 assert!(lasts, "{unit} is at rest, and waits: {because}");
             }
@@ -317,14 +317,14 @@ fn agree(plain: &Plain) {
         assert_eq!(said.servers.len(), SERVERS);
         for (server, standing) in &said.servers {
             assert!(!standing.to_string().is_empty());
-            assert_eq!(*standing == Standing::Owner, owner.as_ref() == Some(server));
+            assert_eq!(*standing == CandidateStatus::Owner, owner.as_ref() == Some(server));
         }
     }
 }
 
 proptest! {
     #[test]
-    fn it_comes_to_rest_and_says_why(units in prop::collection::vec(unit(), 1..=6), steps in steps()) {
+    fn placement_converges_and_gives_reasons(units in prop::collection::vec(unit(), 1..=6), steps in steps()) {
         let mut plain = Plain::up(config(&units));
         rest(&mut plain);
         for step in &steps {
@@ -338,7 +338,7 @@ proptest! {
 /// A regression: the dependant that stops first was pulled up again before the other's owner had obeyed, and
 /// so restarted for ever.
 #[test]
-fn what_stops_first_is_not_pulled_up_while_the_other_is_stopping() {
+fn a_unit_that_stops_first_is_not_pulled_up_while_the_other_is_stopping() {
     let unit = |shape, host, wanted| Unit {
         shape,
         hosts: vec![host],

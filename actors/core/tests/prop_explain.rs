@@ -11,9 +11,9 @@ use tasuki_core::{
     config::*,
     ids::*,
     placement::{
-        forecast::{Change, Ended, Picture, forecast},
+        forecast::{Change, ClusterSnapshot, ForecastOutcome, forecast},
         plan::{Decision, Input},
-        report::{Place, Rejection, Report, Standing, report},
+        report::{CandidateStatus, Rejection, Report, UnitLocation, report},
     },
     registry::{
         Author, Command,
@@ -74,7 +74,7 @@ fn config(servers: usize, units: &[Unit]) -> ClusterConfig {
         let hosts: Vec<ServerName> = hosts.into_iter().map(server_name).collect();
         // Depend only on earlier units, so that there is no cycle.
         let needs = unit.needs.iter().filter(|(on, _)| *on < index);
-        let on = |on: &usize| Named::Resource(ResourceName::new(format!("r{on}")));
+        let on = |on: &usize| DependencyTarget::Resource(ResourceName::new(format!("r{on}")));
         let start: Vec<_> =
             needs.clone().map(|(of, number)| StartDependency { on: on(of), kind: kind(*number) }).collect();
         let hard = needs.filter(|(_, number)| matches!(kind(*number), StartKind::Hard { .. }));
@@ -208,18 +208,18 @@ fn check(plain: &Plain, unit: &GroupName, said: &Report) {
         .find(|decision| matches!(&decision.command, Command::Release { group, .. } if group == unit));
     assert!(!said.place.to_string().is_empty());
     match &said.place {
-        Place::Owned { server, .. } => {
+        UnitLocation::Owned { server, .. } => {
             assert_eq!(ownership.owner.as_ref(), Some(server), "{unit}");
             assert!(released.is_none() && ownership.release.is_none(), "{unit} leaves: {released:?}");
         }
-        Place::Leaves { server, because } => {
+        UnitLocation::Leaves { server, because } => {
             assert_eq!(ownership.owner.as_ref(), Some(server), "{unit}");
             let why = ownership.release.as_ref().map(|release| &release.reason);
             let why = why.or(released.map(|decision| &decision.reason));
             assert_eq!(why, Some(because), "{unit}");
         }
-        Place::Goes { server } => assert_eq!(assigned, Some(server), "{unit}"),
-        Place::Nowhere { because } => {
+        UnitLocation::Goes { server } => assert_eq!(assigned, Some(server), "{unit}"),
+        UnitLocation::Nowhere { because } => {
             assert_eq!((&ownership.owner, assigned), (&None, None), "{unit}: {because}");
             assert!(!because.to_string().is_empty());
         }
@@ -236,8 +236,8 @@ fn check(plain: &Plain, unit: &GroupName, said: &Report) {
         let pool = members.and_then(|members| members.get(server)).cloned().unwrap_or("Free".into());
         let pooled = config.is_some_and(|config| config.pools.is_empty() || config.pools.contains(&pool));
         match standing {
-            Standing::Owner => assert_eq!(ownership.owner.as_ref(), Some(server), "{unit}"),
-            Standing::Rejected { why } => {
+            CandidateStatus::Owner => assert_eq!(ownership.owner.as_ref(), Some(server), "{unit}"),
+            CandidateStatus::Rejected { why } => {
                 assert!(!why.to_string().is_empty());
                 let shared = |name: &GroupName| {
                     let other = &plain.state.groups[name];
@@ -279,11 +279,11 @@ fn check(plain: &Plain, unit: &GroupName, said: &Report) {
                 assert!(holds, "{unit} on {server}: {why} is not so");
                 assert_ne!(Some(server), assigned, "{unit} goes to {server}, which is rejected: {why}");
             }
-            Standing::Best { .. } | Standing::Worse { .. } | Standing::Stays { .. } => {
+            CandidateStatus::Best { .. } | CandidateStatus::Worse { .. } | CandidateStatus::Stays { .. } => {
                 assert!(listed && up && active && pooled, "{unit} could not run on {server}: {standing:?}");
             }
         }
-        if let Standing::Worse { than, .. } = standing {
+        if let CandidateStatus::Worse { than, .. } = standing {
             assert_ne!(than, server);
             assert!(assigned.is_none_or(|assigned| assigned != server), "{unit}: {than} is better");
         }
@@ -295,10 +295,10 @@ fn is_up(
     plain: &Plain,
     decisions: &[Decision],
     unit: &GroupName,
-    named: &Named,
+    named: &DependencyTarget,
     on: Option<&ServerName>,
 ) -> bool {
-    let Named::Resource(resource) = named else { panic!("no types here") };
+    let DependencyTarget::Resource(resource) = named else { panic!("no types here") };
     plain.state.groups.iter().any(|(name, entry)| {
         let owner = entry.ownership.value.owner.as_ref();
         let has = entry.config.as_ref().is_some_and(|c| c.value.resources.contains_key(resource));
@@ -349,7 +349,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_forecast_is_what_happens(
+    fn the_forecast_matches_the_outcome(
         servers in 2..=4usize,
         units in prop::collection::vec(unit(), 1..=5),
         lost in 1..=4usize,
@@ -360,11 +360,11 @@ proptest! {
         let before = plain.state.clone();
         // The lost one has no vote, so that two servers are enough.
         let voters = plain.fit.iter().filter(|name| **name != server).cloned().collect();
-        let picture = Picture { voters, ..Picture::of(plain.state.clone()) };
+        let picture = ClusterSnapshot { voters, ..ClusterSnapshot::of(plain.state.clone()) };
         let what_if = [Change::ServerDown { server: server.clone() }];
         let said = forecast(&picture, &what_if, "root").unwrap();
         prop_assert_eq!(&picture.state, &before, "a forecast changes nothing");
-        prop_assert_eq!(&said.ended, &Ended::Settled, "{:#?}", said.steps);
+        prop_assert_eq!(&said.ended, &ForecastOutcome::Settled, "{:#?}", said.steps);
         plain.lose(&server);
         settle_as_starts_take_time(&mut plain);
         let down: Vec<GroupName> = plain

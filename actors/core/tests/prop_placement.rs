@@ -77,14 +77,14 @@ pub fn config(servers: usize, units: &[Unit]) -> ClusterConfig {
             unit.needs.iter().filter(|(on, _)| *on < index).map(|(on, k)| (*on, kind(*k))).collect();
         let start = needs
             .iter()
-            .map(|(on, kind)| StartDependency { on: Named::Resource(name(*on)), kind: *kind })
+            .map(|(on, kind)| StartDependency { on: DependencyTarget::Resource(name(*on)), kind: *kind })
             .collect();
         let stop = needs
             .iter()
             .filter(|_| unit.stop)
             .filter_map(|(on, kind)| {
                 let StartKind::Hard { intermediate, global } = kind else { return None };
-                let on = Named::Resource(name(*on));
+                let on = DependencyTarget::Resource(name(*on));
                 Some(StopDependency { on, intermediate: *intermediate, global: *global, shutdown: false })
             })
             .collect();
@@ -202,7 +202,7 @@ pub fn check(plain: &Plain, units: &[Unit]) {
 }
 
 #[test]
-fn what_was_down_between_two_looks_of_the_leader_was_lost_all_the_same() {
+fn an_outage_between_two_leader_passes_still_counts() {
     let unit = |needs: &[(usize, u8)], stop| Unit {
         exclusive: None,
         hosts: vec![1],
@@ -223,7 +223,7 @@ fn what_was_down_between_two_looks_of_the_leader_was_lost_all_the_same() {
 }
 
 #[test]
-fn what_nobody_was_to_stop_for_goes_on_when_the_rules_change() {
+fn units_not_due_to_stop_keep_running_when_the_rules_change() {
     let unit = |needs: &[(usize, u8)], stop| Unit {
         exclusive: None,
         hosts: vec![1],
@@ -306,7 +306,7 @@ pub fn take(plain: &mut Plain, servers: usize, units: &[Unit], step: &Step) {
 }
 
 #[test]
-fn what_stops_with_another_leaves_a_server_on_standby_with_it() {
+fn units_that_stop_together_leave_a_standby_server_together() {
     let unit = |needs: &[(usize, u8)], stop| Unit {
         exclusive: None,
         hosts: vec![1],
@@ -410,7 +410,7 @@ proptest! {
 #[test]
 fn a_stop_dependency_is_kept_when_what_it_names_is_up_elsewhere_already() {
     let mut config = cluster(2);
-    let on = || Named::Resource("r2".into());
+    let on = || DependencyTarget::Resource("r2".into());
     let start =
         vec![StartDependency { on: on(), kind: StartKind::Hard { intermediate: false, global: false } }];
     let stop = vec![StopDependency { on: on(), intermediate: false, global: false, shutdown: false }];

@@ -371,7 +371,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_rung_is_skipped_and_everything_comes_to_rest(
+    fn no_escalation_step_is_skipped_and_recovery_converges(
         rules in prop::collection::vec(rules(), 1..5),
         steps in steps(),
     ) {

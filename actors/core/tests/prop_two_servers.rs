@@ -13,8 +13,8 @@ use tasuki_core::{
     membership::{
         alone::{in_every_quorum, other_of_two},
         fencing::may_break_tie,
-        gate::{Call, Gate, Standing},
-        roster::{Found, Input, Step as Roster, next_step},
+        gate::{MembershipPosition, RaftAdmission, RaftCallKind},
+        roster::{Input, RecordReading, Step as Roster, next_step},
         tie_break::{Mode, OwnLog, Record, claim},
     },
     registry::fencing::TieBreakNote,
@@ -61,8 +61,8 @@ struct Server {
     log: Vec<Entry>,
     commit: usize,
     matched: BTreeMap<RaftId, usize>,
-    gate: Gate,
-    reading: Option<(Found, u64)>,
+    gate: RaftAdmission,
+    reading: Option<(RecordReading, u64)>,
     /// A record to write once the note at this index is committed.
     write: Option<(usize, Option<Record>, Record)>,
     /// It may go on alone from this number on.
@@ -115,7 +115,7 @@ impl Server {
             log: Vec::new(),
             commit: 0,
             matched: BTreeMap::new(),
-            gate: Gate::new(me),
+            gate: RaftAdmission::new(me),
             reading: None,
             write: None,
             won: None,
@@ -138,7 +138,7 @@ impl Server {
         OwnLog { lineage: lineage(), me: self.me, number, configs }
     }
 
-    fn standing(&mut self) -> Standing {
+    fn standing(&mut self) -> MembershipPosition {
         let (configs, number, at) = self.members();
         let known = self.gate.standing().committed;
         let committed = if self.commit >= at { number } else { known.min(number) };
@@ -260,7 +260,8 @@ impl World {
             }
             let other = &mut self.servers[j];
             other.standing();
-            if other.gate.admit(Call::Vote, from).is_ok() && other.term < term && last >= other.last() {
+            if other.gate.admit(RaftCallKind::Vote, from).is_ok() && other.term < term && last >= other.last()
+            {
                 other.term = term;
                 other.steps_down();
                 have.insert(other.me);
@@ -285,7 +286,7 @@ impl World {
             return Ok(());
         }
         self.servers[j].standing();
-        if self.servers[j].gate.admit(Call::Append, from).is_err() {
+        if self.servers[j].gate.admit(RaftCallKind::Append, from).is_err() {
             return Ok(());
         }
         let (term, log, commit) = (self.servers[i].term, self.servers[i].log.clone(), self.servers[i].commit);
@@ -334,7 +335,7 @@ impl World {
         }
         let (configs, number, at) = server.members();
         let known = server.reading.clone().filter(|(_, term)| *term == server.term);
-        let found = known.map_or(Found::NotRead, |(found, _)| found);
+        let found = known.map_or(RecordReading::NotRead, |(found, _)| found);
         let note = server.note();
         let input = Input {
             me: server.me,
@@ -349,7 +350,7 @@ impl World {
         };
         let step = match (self.fault, &found) {
             (Fault::ChangeAtOnce, _) => next_step(&Input { place: None, note: None, ..input.clone() }),
-            (Fault::AnyoneChanges, Found::Read(Some(Record { mode: Mode::Sole(owner), .. }))) => {
+            (Fault::AnyoneChanges, RecordReading::Read(Some(Record { mode: Mode::Sole(owner), .. }))) => {
                 next_step(&Input { me: *owner, ..input.clone() })
             }
             _ => next_step(&input),
@@ -360,7 +361,7 @@ impl World {
                 let sets = if voters == last { vec![voters] } else { vec![last, voters] };
                 server.append(What::Members(sets, number));
             }
-            Ok(Some(Roster::Read)) => server.reading = Some((Found::Read(record), server.term)),
+            Ok(Some(Roster::Read)) => server.reading = Some((RecordReading::Read(record), server.term)),
             Ok(Some(Roster::Note { record, made })) => server.append(What::Note(record, made)),
             Ok(Some(Roster::Write { from, to })) => {
                 server.append(What::Note(to.clone(), from.is_some()));
@@ -455,7 +456,7 @@ impl World {
         server.steps_down();
         (server.up, server.commit, server.won, server.replicated) = (false, 0, None, None);
         server.life += 1;
-        server.gate = Gate::new(server.me);
+        server.gate = RaftAdmission::new(server.me);
     }
 
     fn boot(&mut self, i: usize) {

@@ -6,7 +6,7 @@ use tasuki_core::{
     config::{Cardinality, ClusterConfig, GroupConfig, PlacementPolicy, PoolConfig, Role, TieBreak},
     ids::{BootId, Incarnation, ServerName},
     placement::{
-        forecast::{Change, Ended, Picture, forecast},
+        forecast::{Change, ClusterSnapshot, ForecastOutcome, forecast},
         plan::Input,
         report::report,
     },
@@ -101,17 +101,18 @@ fn a_group_that_names_a_witness_still_never_runs_there() {
 fn r20_a_forecast_counts_a_voting_witness_as_there_until_it_is_supposed_lost() {
     let down = |server: usize| Change::ServerDown { server: server_name(server) };
     let plain = played();
-    let ended = |lost: &[Change]| forecast(&Picture::of(plain.state.clone()), lost, "root").unwrap().ended;
-    assert_eq!(ended(&[down(2)]), Ended::Settled);
-    assert_eq!(ended(&[down(3)]), Ended::Settled);
-    assert_eq!(ended(&[down(2), down(3)]), Ended::NoQuorum { voters: 3, left: 1, needed: 2 });
+    let ended =
+        |lost: &[Change]| forecast(&ClusterSnapshot::of(plain.state.clone()), lost, "root").unwrap().ended;
+    assert_eq!(ended(&[down(2)]), ForecastOutcome::Settled);
+    assert_eq!(ended(&[down(3)]), ForecastOutcome::Settled);
+    assert_eq!(ended(&[down(2), down(3)]), ForecastOutcome::NoQuorum { voters: 3, left: 1, needed: 2 });
 }
 
 #[test]
 fn r14_a_forecast_lets_the_survivor_of_two_go_on_where_there_is_a_tie_break() {
     for (tie_break, ended) in [
-        (TieBreak::Witness { witness: server_name(3) }, Ended::Settled),
-        (TieBreak::None, Ended::NoQuorum { voters: 2, left: 1, needed: 2 }),
+        (TieBreak::Witness { witness: server_name(3) }, ForecastOutcome::Settled),
+        (TieBreak::None, ForecastOutcome::NoQuorum { voters: 2, left: 1, needed: 2 }),
     ] {
         let mut config = with_witness();
         config.servers.get_mut(&server_name(3)).unwrap().role = Role::Register { port: 29004 };
@@ -121,6 +122,6 @@ fn r14_a_forecast_lets_the_survivor_of_two_go_on_where_there_is_a_tie_break() {
         plain.boot(&server_name(2));
         plain.settle();
         let lost = Change::ServerDown { server: server_name(2) };
-        assert_eq!(forecast(&Picture::of(plain.state), &[lost], "root").unwrap().ended, ended);
+        assert_eq!(forecast(&ClusterSnapshot::of(plain.state), &[lost], "root").unwrap().ended, ended);
     }
 }

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{config::profile::Profile, ids::Revision};
 
-use crate::{context::Context, follow::Follow};
+use crate::{context::Context, follow::TaskGuard};
 
 /// Retry interval after a failed save.
 const TRY_AGAIN: Duration = Duration::from_secs(5);
@@ -27,7 +27,7 @@ pub struct State {
     context: Arc<Context>,
     kept: Revision,
     busy: bool,
-    _follow: [Follow; 2],
+    _follow: [TaskGuard; 2],
 }
 
 impl Actor for ProfileActor {
@@ -41,8 +41,8 @@ impl Actor for ProfileActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
-            Follow::changes(context.registry.subscribe(), me.clone(), || ProfileMsg::Look),
-            Follow::beats(context.born, TRY_AGAIN, me, || ProfileMsg::Look),
+            TaskGuard::changes(context.registry.subscribe(), me.clone(), || ProfileMsg::Look),
+            TaskGuard::beats(context.born, TRY_AGAIN, me, || ProfileMsg::Look),
         ];
         // The profile adopted at start-up is already saved, and an older registry must not replace it.
         let kept = context.ports.profile.adopted().map_or(Revision(0), |profile| profile.sequence);
@@ -56,14 +56,14 @@ impl Actor for ProfileActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            ProfileMsg::Look => state.look(&me),
+            ProfileMsg::Look => state.reconcile(&me),
             ProfileMsg::Kept(sequence, outcome) => {
                 state.busy = false;
                 match outcome {
                     Ok(()) => {
                         state.kept = sequence;
                         state.context.tell("profile", "cluster", format!("profile {sequence} was saved"));
-                        state.look(&me); // it may have changed meanwhile
+                        state.reconcile(&me); // it may have changed meanwhile
                     }
                     Err(error) => tracing::error!("cannot save the profile: {error}"),
                 }
@@ -74,7 +74,7 @@ impl Actor for ProfileActor {
 }
 
 impl State {
-    fn look(&mut self, me: &ActorRef<ProfileMsg>) {
+    fn reconcile(&mut self, me: &ActorRef<ProfileMsg>) {
         let registry = self.context.state();
         if self.busy || Profile::sequence_of(&registry) <= self.kept {
             return;
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
     use crate::{
         mock::{self, Machine},
-        ports::ProfileKeeper,
+        ports::ProfileStore,
     };
 
     /// Records the attempted saves, and fails the first.
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[async_trait]
-    impl ProfileKeeper for Copies {
+    impl ProfileStore for Copies {
         fn adopted(&self) -> Option<Arc<Profile>> {
             None
         }

@@ -15,11 +15,11 @@ use std::{
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
-    membership::hang::{LOOKS_A_LEASE, Patience, Watched},
+    membership::hang::{HangTimeout, LOOKS_A_LEASE, WatchedComponent},
     time::Timestamp,
 };
 
-use crate::{context::Context, follow::Follow, ohas::crs::groups::GroupsMsg, supervise::Slot};
+use crate::{context::Context, follow::TaskGuard, ohas::crs::groups::GroupsMsg, supervise::Slot};
 
 #[derive(Debug)]
 pub enum MonitorMsg {
@@ -38,8 +38,8 @@ pub struct State {
     answered: Arc<AtomicU64>,
     /// The configured lease duration.
     lease: Duration,
-    patience: Patience,
-    beats: Follow,
+    patience: HangTimeout,
+    beats: TaskGuard,
 }
 
 impl Actor for SyncMonitorActor {
@@ -55,7 +55,7 @@ impl Actor for SyncMonitorActor {
         let answered = Arc::new(AtomicU64::new(context.ports.clock.now().0));
         let lease = context.timing().lease;
         let beats = beats(&context, lease, me);
-        Ok(State { context, groups, answered, lease, patience: Patience::new(lease), beats })
+        Ok(State { context, groups, answered, lease, patience: HangTimeout::new(lease), beats })
     }
 
     async fn handle(
@@ -68,7 +68,7 @@ impl Actor for SyncMonitorActor {
         match message {
             MonitorMsg::Moving => {}
             MonitorMsg::Beat => {
-                state.context.ports.guard.alive(Watched::Monitor);
+                state.context.ports.guard.alive(WatchedComponent::Monitor);
                 state.keep_time(&me, now);
                 state.watch_sync(now);
                 let (context, answered) = (state.context.clone(), state.answered.clone());
@@ -89,8 +89,8 @@ impl Actor for SyncMonitorActor {
     }
 }
 
-fn beats(context: &Context, lease: Duration, me: ActorRef<MonitorMsg>) -> Follow {
-    Follow::beats(context.born, lease / LOOKS_A_LEASE, me, || MonitorMsg::Beat)
+fn beats(context: &Context, lease: Duration, me: ActorRef<MonitorMsg>) -> TaskGuard {
+    TaskGuard::beats(context.born, lease / LOOKS_A_LEASE, me, || MonitorMsg::Beat)
 }
 
 impl State {
@@ -108,11 +108,11 @@ impl State {
         let moved = self.context.sync_moved.load(Ordering::Relaxed);
         let Some(silent) = hang(moved, now, self.patience.at(now)) else { return };
         let why = format!("made no progress for {} ms", silent.as_millis());
-        self.context.ports.guard.hangs(Watched::Sync, &why);
+        self.context.ports.guard.hangs(WatchedComponent::Sync, &why);
         // Report only once: the guard acts on it.
         self.context.sync_moved.store(now.0, Ordering::Relaxed);
         let object = format!("server/{}", self.context.me());
-        self.context.tell("not-moving", object, format!("{} {why}", Watched::Sync));
+        self.context.tell("not-moving", object, format!("{} {why}", WatchedComponent::Sync));
     }
 
     fn silence(&self, now: Timestamp) -> Duration {
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn o9_the_guard_is_told_once_that_the_synchronisation_service_hangs() {
+    async fn the_guard_is_notified_once_that_the_synchronisation_service_hangs() {
         let machine = Machine::new();
         let context = mock::node(mock::with_a_group(), &machine);
         let lease = context.timing().lease;
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn o9_the_service_hangs_when_it_has_begun_and_not_moved_for_a_lease() {
+    fn the_service_hangs_when_it_has_begun_and_not_moved_for_a_lease() {
         let lease = Duration::from_millis(800);
         let at = |millis: u64| Timestamp(millis * 1_000_000);
         assert_eq!(hang(0, at(5000), lease), None);

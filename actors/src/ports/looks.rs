@@ -1,17 +1,17 @@
 //! The port that runs probes for monitors, checks and the ping tie-break.
 
 use async_trait::async_trait;
-use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
+use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
 use tokio::sync::watch;
 
 /// Runs probes, which change nothing.
 #[async_trait]
 pub trait Prober: Send + Sync + 'static {
     /// Runs one probe and enforces its timeout. Dropping the future cancels it.
-    async fn look(&self, order: &LookOrder) -> Result<LookAnswer, LookError>;
+    async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError>;
     /// The target's health as notified by the operating system, so that a change can trigger a probe at once.
     /// `None` if there are no such notifications.
-    fn told(&self, _order: &LookOrder) -> Option<watch::Receiver<bool>> {
+    fn told(&self, _order: &ProbeRequest) -> Option<watch::Receiver<bool>> {
         None
     }
 }

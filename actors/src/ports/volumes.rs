@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 /// The parameters for opening a replica.
 #[derive(Clone, Debug)]
-pub struct VolumeOrder {
+pub struct VolumeSpec {
     pub volume: VolumeName,
     pub config: MirrorDiskConfig,
     pub server: ServerName,
@@ -66,7 +66,7 @@ pub struct OpenedVolume {
 #[async_trait]
 pub trait Volumes: Send + Sync + 'static {
     /// Opens the local replica as a secondary, which accepts primaries. A volume is open at most once.
-    async fn open(&self, order: VolumeOrder) -> Result<OpenedVolume, VolumeError>;
+    async fn open(&self, order: VolumeSpec) -> Result<OpenedVolume, VolumeError>;
 }
 
 /// The data path of one volume on this server. Background operations end with a [`VolumeEvent`]; awaited ones
@@ -129,10 +129,14 @@ pub struct NoVolumes;
 
 #[async_trait]
 impl Volumes for NoVolumes {
-    async fn open(&self, order: VolumeOrder) -> Result<OpenedVolume, VolumeError> {
+    async fn open(&self, order: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         Err(VolumeError::Area(format!(
             "cannot open {}: this node does not support mirrored volumes",
             order.volume
         )))
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::VolumeSpec as VolumeOrder;

@@ -7,7 +7,7 @@ use tasuki_core::time::{Timestamp, WallTime};
 use crate::ports::Clock;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Life {
+pub struct StartStats {
     /// When it last started or stopped.
     pub since: WallTime,
     /// Duration of its last start, including its children's.
@@ -15,7 +15,7 @@ pub struct Life {
     pub starts: u32,
 }
 
-impl Life {
+impl StartStats {
     /// Records a completed start that began at `began`.
     pub(super) fn starts(&mut self, began: Timestamp, clock: &dyn Clock) {
         *self = Self {

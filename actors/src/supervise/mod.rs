@@ -11,9 +11,13 @@ mod supervisor;
 
 pub use child::{Child, Started};
 pub use intensity::{Intensity, Window};
-pub use life::Life;
+pub use life::StartStats;
 pub use slot::Slot;
 pub use supervisor::{Strategy, Supervisor, SupervisorMsg, SupervisorSpec, TreeNode};
+
+// Former names.
+#[doc(hidden)]
+pub use self::StartStats as Life;
 
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, RpcReplyPort, SpawnErr, SupervisionEvent};
 
-use super::{Child, Intensity, Life, Slot, Started, Window};
+use super::{Child, Intensity, Slot, StartStats, Started, Window};
 use crate::ports::Clock;
 
 /// Which children are restarted when one ends.
@@ -45,7 +45,7 @@ pub enum SupervisorMsg {
 pub struct TreeNode {
     pub name: String,
     pub running: bool,
-    pub life: Life,
+    pub life: StartStats,
     pub children: Vec<TreeNode>,
 }
 
@@ -74,7 +74,7 @@ pub struct State {
     limit: Intensity,
     window: Window,
     clock: Arc<dyn Clock>,
-    life: Life,
+    life: StartStats,
     children: Vec<Row>,
 }
 
@@ -82,12 +82,12 @@ pub struct State {
 struct Row {
     child: Child,
     started: Option<Started>,
-    life: Life,
+    life: StartStats,
 }
 
 impl Row {
     fn new(child: Child) -> Self {
-        Self { child, started: None, life: Life::default() }
+        Self { child, started: None, life: StartStats::default() }
     }
 
     async fn start(&mut self, parent: ActorCell, clock: &dyn Clock) -> Result<(), SpawnErr> {
@@ -116,7 +116,7 @@ impl Actor for Supervisor {
             slot.set(me.clone());
         }
         let began = spec.clock.now();
-        let (mut children, mut life) = (Vec::new(), Life::default());
+        let (mut children, mut life) = (Vec::new(), StartStats::default());
         for child in spec.children {
             let mut row = Row::new(child);
             row.start(me.get_cell(), &*spec.clock).await?;

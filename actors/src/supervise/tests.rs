@@ -156,7 +156,7 @@ async fn a_child_that_does_not_start_is_tried_again() {
 }
 
 #[tokio::test]
-async fn who_was_started_again_says_so() {
+async fn a_restarted_actor_reports_its_restart() {
     let mut tree = tree(Strategy::RestForOne, 5).await;
     *tree.workers[1].refuse.lock().unwrap() = 1;
     tree.fail(1);

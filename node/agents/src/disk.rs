@@ -14,7 +14,7 @@ use std::{
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
-use tasuki_actors::ports::{AgentError, Probe, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     config::{MountUsers, ResourceKind, TypedConfig},
     ids::{BootId, GroupName, ResourceName},
@@ -30,13 +30,13 @@ use super::{Agent, Name, mirror_disk::CLOSE_WITHIN, not_mine, record_error};
 use crate::mounted::{Mounts, failed, filesystem, mounts};
 
 /// Polling interval of the mount watch.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time allowed for undoing a failed start.
 const UNDO_WITHIN: Duration = Duration::from_secs(10);
 
 /// The record of a mount, written before mounting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Held {
+struct MountRecord {
     device: PathBuf,
     mount: PathBuf,
 }
@@ -44,7 +44,7 @@ struct Held {
 /// The shared disks of this server.
 #[derive(Debug)]
 pub(super) struct SharedDisks {
-    records: Records<Held>,
+    records: Records<MountRecord>,
     mounts: Mounts,
     /// The watch task of each mount.
     watches: Mutex<BTreeMap<Name, AbortHandle>>,
@@ -57,19 +57,23 @@ impl SharedDisks {
         Self { records, mounts, watches: Mutex::default() }
     }
 
-    fn held(&self, group: &GroupName, resource: &ResourceName) -> Result<Option<Held>, AgentError> {
+    fn read_record(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+    ) -> Result<Option<MountRecord>, AgentError> {
         let record = self.records.read(group, resource).map_err(record_error)?;
         Ok(record.map(|record| record.content))
     }
 
     /// Resolves when the disk is unmounted outside the cluster.
-    fn watch(&self, order: &ResourceOrder, held: Held) -> oneshot::Receiver<String> {
+    fn watch(&self, order: &ResourceRequest, held: MountRecord) -> oneshot::Receiver<String> {
         let (tell, ended) = oneshot::channel();
         let looks = tokio::spawn(async move {
             while is_mounted(&held).unwrap_or(true) {
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            let Held { device, mount } = held;
+            let MountRecord { device, mount } = held;
             let _nobody_may_care =
                 tell.send(format!("{} is not mounted at {} any more", device.display(), mount.display()));
         });
@@ -89,9 +93,9 @@ impl SharedDisks {
 
     async fn bring_up(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         typed: &TypedConfig,
-        held: &Held,
+        held: &MountRecord,
     ) -> Result<(), AgentError> {
         let device = held.device.clone();
         let is_device = tokio::task::spawn_blocking(move || is_block_device(&device));
@@ -114,7 +118,7 @@ impl SharedDisks {
         remarks: &mut Vec<String>,
     ) -> Result<(), AgentError> {
         self.replace_watch(group, resource, None);
-        let Some(Held { device, mount }) = self.held(group, resource)? else { return Ok(()) };
+        let Some(MountRecord { device, mount }) = self.read_record(group, resource)? else { return Ok(()) };
         let _not_mounted_meanwhile = self.mounts.settled(resource, &mount, until).await?;
         self.mounts.unmount(group, (&device, &mount), until, users, remarks).await?;
         self.records.remove(group, resource).map_err(record_error)
@@ -125,13 +129,13 @@ impl SharedDisks {
 impl Agent for SharedDisks {
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let (typed, wanted) = disk(order)?;
         let limit = typed.time("start_timeout");
         let until = Instant::now() + limit;
-        if let Some(held) = self.held(&order.group, &order.resource)? {
+        if let Some(held) = self.read_record(&order.group, &order.resource)? {
             if held == wanted && is_mounted(&held).map_err(|error| failed("TSK-1813", error))? {
                 return Ok(Some(self.watch(order, held)));
             }
@@ -158,17 +162,19 @@ impl Agent for SharedDisks {
         Ok(Some(self.watch(order, wanted)))
     }
 
-    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         let (typed, _) = disk(order)?;
         let users = if typed.text("mount_users") == "wait" { MountUsers::Wait } else { MountUsers::End };
         let until = Instant::now() + typed.time("stop_timeout");
         self.take_off(&order.group, &order.resource, until, users, remarks).await
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
-        let Some(held) = self.held(&order.group, &order.resource)? else { return Ok(Probe::Stopped) };
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let Some(held) = self.read_record(&order.group, &order.resource)? else {
+            return Ok(RunStatus::Stopped);
+        };
         let up = is_mounted(&held).map_err(|error| failed("TSK-1813", error))?;
-        Ok(if up { Probe::Running(Some(self.watch(order, held))) } else { Probe::Stopped })
+        Ok(if up { RunStatus::Running(Some(self.watch(order, held))) } else { RunStatus::Stopped })
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
@@ -184,15 +190,15 @@ impl Agent for SharedDisks {
     }
 }
 
-fn disk(order: &ResourceOrder) -> Result<(&TypedConfig, Held), AgentError> {
+fn disk(order: &ResourceRequest) -> Result<(&TypedConfig, MountRecord), AgentError> {
     let ResourceKind::Typed(typed) = &order.kind else { return Err(not_mine(order)) };
     let (Some(device), Some(mount)) = (typed.path("device"), typed.path("mount")) else {
         return Err(not_mine(order));
     };
-    Ok((typed, Held { device: device.to_owned(), mount: mount.to_owned() }))
+    Ok((typed, MountRecord { device: device.to_owned(), mount: mount.to_owned() }))
 }
 
-fn is_mounted(held: &Held) -> io::Result<bool> {
+fn is_mounted(held: &MountRecord) -> io::Result<bool> {
     Ok(mounts::at(&held.mount)?.as_ref() == Some(&held.device))
 }
 

@@ -12,14 +12,14 @@ use std::{
     time::Duration,
 };
 
-use tasuki_actors::ports::{AgentError, Reload, ResourceOrder};
+use tasuki_actors::ports::{AgentError, Reload, ResourceRequest};
 use tasuki_core::{
     config::{ExecConfig, ResourceConfig},
     group::end_points::{EndPointsFile, check, fill},
     ids::ResourceName,
 };
 use tasuki_system::{
-    exec::{Look, run_look},
+    exec::{CheckProgram, run_check},
     layout::Layout,
 };
 use tokio::task::spawn_blocking;
@@ -44,7 +44,7 @@ impl EndPoints {
     }
 
     /// Writes the program's file, if it has one.
-    pub(super) async fn before_start(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    pub(super) async fn before_start(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         let Some(file) = EndPointsFile::told(&order.environment) else { return Ok(()) };
         // Another server may have a valid template.
         let text = self.write(file, order).await.map_err(AgentError::Unfit)?;
@@ -54,13 +54,13 @@ impl EndPoints {
     /// Rewrites the file of a running program, and reloads the program if the content has changed.
     pub(super) async fn reload(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         exec: &ExecConfig,
     ) -> Result<Reload, AgentError> {
         let Some(file) = EndPointsFile::told(&order.environment) else { return Ok(Reload::NotTaken) };
         let reload = file.reload.clone();
         let text = self.write(file, order).await.map_err(AgentError::Failed)?;
-        let read = self.place(order);
+        let read = self.record_path(order);
         let before = blocking(move || fs::read_to_string(read)).await;
         if before.is_ok_and(|before| before == text) {
             return Ok(Reload::Known);
@@ -69,7 +69,7 @@ impl EndPoints {
         let command = ["/bin/sh".to_owned(), "-c".to_owned(), line];
         let environment: BTreeMap<String, String> =
             order.environment.iter().chain(&exec.environment).map(|(n, v)| (n.clone(), v.clone())).collect();
-        let look = Look {
+        let look = CheckProgram {
             command: &command,
             user: exec.user.as_deref(),
             directory: exec.directory.as_deref(),
@@ -77,7 +77,7 @@ impl EndPoints {
             limit: READ_WITHIN,
             environment: &environment,
         };
-        let seen = run_look(look, &self.base, ()).await.map_err(failed)?;
+        let seen = run_check(look, &self.base, ()).await.map_err(failed)?;
         if seen.code != 0 {
             let why = format!("its end_points_reload: exit code {} {}", seen.code, seen.first_line);
             return Err(AgentError::Failed(why.trim_end().to_owned()));
@@ -86,7 +86,7 @@ impl EndPoints {
     }
 
     /// Renders the template, writes the file if it differs, and returns the content.
-    async fn write(&self, file: EndPointsFile, order: &ResourceOrder) -> Result<String, String> {
+    async fn write(&self, file: EndPointsFile, order: &ResourceRequest) -> Result<String, String> {
         let environment = order.environment.clone();
         let made = blocking(move || {
             let (template, like) = read(&file.template)?;
@@ -102,12 +102,12 @@ impl EndPoints {
         made.await.map_err(|error: io::Error| error.to_string())
     }
 
-    fn place(&self, order: &ResourceOrder) -> PathBuf {
+    fn record_path(&self, order: &ResourceRequest) -> PathBuf {
         self.read.join(format!("{}.{}", order.group, order.resource))
     }
 
-    async fn has_read(&self, order: &ResourceOrder, text: String) -> Result<(), AgentError> {
-        let (folder, place) = (self.read.clone(), self.place(order));
+    async fn has_read(&self, order: &ResourceRequest, text: String) -> Result<(), AgentError> {
+        let (folder, place) = (self.read.clone(), self.record_path(order));
         let kept = blocking(move || fs::create_dir_all(folder).and_then(|()| fs::write(place, text))).await;
         kept.map_err(super::record_error)
     }

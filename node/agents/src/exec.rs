@@ -1,7 +1,7 @@
 //! The agent for `exec` resources, which starts and stops programs through the launcher.
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceOrder};
+use tasuki_actors::ports::{AgentError, Reload, ResourceRequest, RunStatus};
 use tasuki_config::{Handover, hands_over};
 use tasuki_core::{
     config::{ExecConfig, ResourceKind},
@@ -11,7 +11,7 @@ use tasuki_core::{
 };
 use tasuki_system::{
     confinement::Confinement,
-    exec::{ExecError, Found, Launcher, Program},
+    exec::{ExecError, Launcher, Program, ProgramStatus},
     layout::Layout,
 };
 use tokio::sync::oneshot;
@@ -40,11 +40,11 @@ impl Programs {
     }
 
     /// Whether the program already runs, in which case a start leaves it alone.
-    fn is_up(&self, order: &ResourceOrder, config: &ExecConfig) -> Result<bool, AgentError> {
+    fn is_up(&self, order: &ResourceRequest, config: &ExecConfig) -> Result<bool, AgentError> {
         Ok(match self.launcher.probe(program(order, config)).map_err(failed)? {
-            Found::Running(Some(mut ended)) => ended.try_recv().is_err(),
-            Found::Running(None) => true,
-            Found::Stopped => false,
+            ProgramStatus::Running(Some(mut ended)) => ended.try_recv().is_err(),
+            ProgramStatus::Running(None) => true,
+            ProgramStatus::Stopped => false,
         })
     }
 
@@ -78,7 +78,7 @@ impl Programs {
 impl Agent for Programs {
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let config = exec(order)?;
@@ -92,17 +92,17 @@ impl Agent for Programs {
         Ok(started.ended)
     }
 
-    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         remarks.extend(self.launcher.stop(program(order, exec(order)?)).await.map_err(failed)?);
         Ok(())
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         self.launcher.probe(program(order, exec(order)?)).map(found).map_err(failed)
     }
 
     /// Only the end points can be reloaded.
-    async fn reload(&self, order: &ResourceOrder) -> Result<Reload, AgentError> {
+    async fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
         self.end_points.reload(order, exec(order)?).await
     }
 
@@ -115,14 +115,14 @@ impl Agent for Programs {
     }
 }
 
-fn exec(order: &ResourceOrder) -> Result<&ExecConfig, AgentError> {
+fn exec(order: &ResourceRequest) -> Result<&ExecConfig, AgentError> {
     match &order.kind {
         ResourceKind::Exec(config) => Ok(config),
         _ => Err(not_mine(order)),
     }
 }
 
-fn program<'a>(order: &'a ResourceOrder, config: &'a ExecConfig) -> Program<'a> {
+fn program<'a>(order: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
     Program {
         group: &order.group,
         resource: &order.resource,
@@ -143,10 +143,10 @@ fn told(handover: &Handover) -> String {
     )
 }
 
-pub(super) fn found(found: Found) -> Probe {
+pub(super) fn found(found: ProgramStatus) -> RunStatus {
     match found {
-        Found::Running(ended) => Probe::Running(ended),
-        Found::Stopped => Probe::Stopped,
+        ProgramStatus::Running(ended) => RunStatus::Running(ended),
+        ProgramStatus::Stopped => RunStatus::Stopped,
     }
 }
 

@@ -5,14 +5,14 @@
 use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
 use nix::unistd::User;
-use tasuki_app::ports::Brought;
+use tasuki_app::ports::NewRequirements;
 use tasuki_core::config::ResourceKind;
 use tasuki_system::address::{self, AddressError, DeviceState};
 
 use super::floating_ip::spec;
 
 /// One message per problem. `ours` are the floating addresses that this server holds.
-pub(super) fn lacks(brought: &Brought, ours: &[IpAddr]) -> Vec<String> {
+pub(super) fn lacks(brought: &NewRequirements, ours: &[IpAddr]) -> Vec<String> {
     let mut found: Vec<String> = brought.addresses.iter().filter_map(|own| lacks_own(*own)).collect();
     found.extend(brought.lines.iter().filter_map(|line| lacks_line(line)));
     let mut users = BTreeMap::new();
@@ -49,7 +49,7 @@ fn stays(error: &AddressError) -> bool {
 }
 
 fn lacks_own(own: IpAddr) -> Option<String> {
-    matches!(address::home_of(own), Ok(None)).then(|| {
+    matches!(address::interface_of(own), Ok(None)).then(|| {
         format!(
             "no interface has {own}, which is configured as this server's own address (TSK-1116); add it there first, or \
              correct it"
@@ -79,10 +79,10 @@ mod tests {
 
     use super::*;
 
-    fn brought(kind: ResourceKind) -> Brought {
+    fn brought(kind: ResourceKind) -> NewRequirements {
         let resources = [("it".into(), ResourceConfig::of(kind))].into();
         let group = GroupConfig { resources, ..GroupConfig::default() };
-        Brought { groups: [("web".into(), group)].into(), ..Brought::default() }
+        NewRequirements { groups: [("web".into(), group)].into(), ..NewRequirements::default() }
     }
 
     fn program(user: &str) -> ResourceKind {
@@ -100,20 +100,20 @@ mod tests {
     }
 
     #[test]
-    fn what_this_machine_has_is_enough() {
+    fn available_prerequisites_are_accepted() {
         for kind in [program("root"), floating("127.0.0.77", None)] {
             assert_eq!(lacks(&brought(kind), &[]), [""; 0]);
         }
-        let own = Brought {
+        let own = NewRequirements {
             addresses: vec!["127.0.0.1".parse().unwrap()],
             lines: vec!["/dev/null".into()],
-            ..Brought::default()
+            ..NewRequirements::default()
         };
         assert_eq!(lacks(&own, &[]), [""; 0]);
     }
 
     #[test]
-    fn what_it_lacks_is_named_with_what_to_do() {
+    fn missing_prerequisites_are_named_with_a_remedy() {
         let said = lacks(&brought(program("nobody-of-that-name")), &[]);
         assert_eq!(
             said,
@@ -127,10 +127,10 @@ mod tests {
         let said = lacks(&brought(away.clone()), &[]);
         assert!(said[0].contains("TSK-1404") && said[0].contains("no-such-if does not exist"), "{said:?}");
         assert_eq!(lacks(&brought(away), &["203.0.113.77".parse().unwrap()]), [""; 0], "it is held here");
-        let own = Brought {
+        let own = NewRequirements {
             addresses: vec!["203.0.113.1".parse().unwrap()],
             lines: vec!["/dev/ttyNone".into()],
-            ..Brought::default()
+            ..NewRequirements::default()
         };
         let said = lacks(&own, &[]).join("\n");
         assert!(said.contains("no interface has 203.0.113.1") && said.contains("no /dev/ttyNone"), "{said}");

@@ -9,7 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     config::{FloatingIpConfig, ResourceKind},
     ids::{BootId, GroupName, ResourceName},
@@ -27,7 +27,7 @@ use tokio::{
 use super::{Agent, Name, not_mine, record_error};
 
 /// Retry interval, in case a brief network change goes unnoticed.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Addresses {
@@ -61,13 +61,13 @@ impl Addresses {
     }
 
     /// Adds an address, first waiting for the interface, link or own address that it needs.
-    async fn take(
+    async fn add_address(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         config: &FloatingIpConfig,
     ) -> Result<oneshot::Receiver<String>, AgentError> {
         let spec = spec(config);
-        if let Some(held) = self.held(&order.group, &order.resource)? {
+        if let Some(held) = self.read_record(&order.group, &order.resource)? {
             if is_same(&held, &spec) && address::is_present(&held).map_err(failed)? {
                 return Ok(self.watch(order, &held, WatchOptions::adopted()));
             }
@@ -78,14 +78,14 @@ impl Addresses {
         loop {
             match address::plan(&spec) {
                 Err(error) if error.may_pass() => {
-                    let _looked_at_in_any_case = timeout(LOOK_AGAIN, network.changed()).await;
+                    let _looked_at_in_any_case = timeout(RETRY_INTERVAL, network.changed()).await;
                 }
                 Err(error) => return Err(failed(error)),
                 Ok(held) => match self.take_now(order, held).await {
                     // The prerequisite disappeared again before the address was added.
-                    Err(Untaken::Address(error)) if error.may_pass() => {}
-                    Err(Untaken::Address(error)) => return Err(failed(error)),
-                    Err(Untaken::Record(error)) => return Err(record_error(error)),
+                    Err(AcquireError::Address(error)) if error.may_pass() => {}
+                    Err(AcquireError::Address(error)) => return Err(failed(error)),
+                    Err(AcquireError::Record(error)) => return Err(record_error(error)),
                     Ok(ended) => return Ok(ended),
                 },
             }
@@ -95,9 +95,9 @@ impl Addresses {
     /// Probes for a duplicate, then records, adds and announces the address.
     async fn take_now(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         held: HeldAddress,
-    ) -> Result<oneshot::Receiver<String>, Untaken> {
+    ) -> Result<oneshot::Receiver<String>, AcquireError> {
         // After a server's loss the address is taken regardless, so the probe would only delay clients.
         if !order.after_loss {
             address::probe_duplicate(&held).await?;
@@ -119,7 +119,7 @@ impl Addresses {
 
     fn watch(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         held: &HeldAddress,
         options: WatchOptions,
     ) -> oneshot::Receiver<String> {
@@ -138,13 +138,17 @@ impl Addresses {
     /// Removes exactly the recorded address; without a record there is nothing to remove.
     fn let_go(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         self.watches().remove(&(group.clone(), resource.clone()));
-        if let Some(held) = self.held(group, resource)? {
+        if let Some(held) = self.read_record(group, resource)? {
             address::release(&held).map_err(failed)?;
         }
         self.records.remove(group, resource).map_err(record_error)
     }
 
-    fn held(&self, group: &GroupName, resource: &ResourceName) -> Result<Option<HeldAddress>, AgentError> {
+    fn read_record(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+    ) -> Result<Option<HeldAddress>, AgentError> {
         let record = self.records.read(group, resource).map_err(record_error)?;
         Ok(record.map(|record| record.content))
     }
@@ -158,26 +162,26 @@ impl Addresses {
 impl Agent for Addresses {
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        self.take(order, address_of(order)?).await.map(Some)
+        self.add_address(order, address_of(order)?).await.map(Some)
     }
 
-    async fn stop(&self, order: &ResourceOrder, _: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest, _: &mut Vec<String>) -> Result<(), AgentError> {
         self.let_go(&order.group, &order.resource)
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
-        match self.held(&order.group, &order.resource)? {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        match self.read_record(&order.group, &order.resource)? {
             Some(held) if address::is_present(&held).map_err(failed)? => {
-                Ok(Probe::Running(Some(self.watch(order, &held, WatchOptions::adopted()))))
+                Ok(RunStatus::Running(Some(self.watch(order, &held, WatchOptions::adopted()))))
             }
-            _ => Ok(Probe::Stopped),
+            _ => Ok(RunStatus::Stopped),
         }
     }
 
-    fn missing(&self, order: &ResourceOrder) -> Option<watch::Receiver<Option<String>>> {
+    fn missing(&self, order: &ResourceRequest) -> Option<watch::Receiver<Option<String>>> {
         // If a `network` resource watches the subnet, that resource decides.
         let address = address_of(order).ok().filter(|address| address.extras.network.is_none())?;
         Some(self.network.missing(&spec(address)))
@@ -195,7 +199,7 @@ impl Agent for Addresses {
     }
 }
 
-fn address_of(order: &ResourceOrder) -> Result<&FloatingIpConfig, AgentError> {
+fn address_of(order: &ResourceRequest) -> Result<&FloatingIpConfig, AgentError> {
     match &order.kind {
         ResourceKind::FloatingIp(config) => Ok(config),
         _ => Err(not_mine(order)),
@@ -211,7 +215,7 @@ fn is_same(held: &HeldAddress, spec: &AddressSpec) -> bool {
 
 /// Why an address was not taken. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-enum Untaken {
+enum AcquireError {
     #[error(transparent)]
     Address(#[from] AddressError),
     #[error(transparent)]

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap, path::PathBuf, time::Duration};
 
-use tasuki_actors::ports::{AgentError, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest};
 use tasuki_core::{
     config::{AtLeaseEnd, ExecConfig},
     ids::{Epoch, GroupName, ResourceName},
@@ -15,38 +15,38 @@ use tasuki_system::{
 };
 
 use super::{exec::failed, not_mine};
-use crate::ocf_catalog::{MOST_SAID, Notes, complaint, look};
+use crate::ocf_catalog::{AgentDirs, MAX_OUTPUT, complaint, look};
 
 /// The promotable instances on this server.
 #[derive(Debug)]
 pub(super) struct Instances {
-    notes: Notes,
+    notes: AgentDirs,
     base: PathBuf,
     launcher: Launcher,
 }
 
 impl Instances {
     pub(super) fn new(layout: &Layout, launcher: Launcher) -> Self {
-        let (notes, base) = (Notes::of(layout), layout.data_dir().to_owned());
+        let (notes, base) = (AgentDirs::of(layout), layout.data_dir().to_owned());
         Self { notes, base, launcher }
     }
 
-    pub(super) fn programs(&self, order: &ResourceOrder, call: Call) -> Result<ExecConfig, AgentError> {
+    pub(super) fn programs(&self, order: &ResourceRequest, call: Call) -> Result<ExecConfig, AgentError> {
         let programs = order.kind.programs(&order.resource, call).map(Cow::into_owned);
         let mut programs = programs.ok_or_else(|| not_mine(order))?;
         programs.environment.extend(order.environment.clone());
-        self.notes.tell(&mut programs.environment);
+        self.notes.add_to_environment(&mut programs.environment);
         Ok(programs)
     }
 
     /// Runs an agent action, and returns its result and a description of the failure.
-    pub(super) async fn act(
+    pub(super) async fn run_action(
         &self,
         command: &[String],
         limit: Duration,
         environment: &BTreeMap<String, String>,
     ) -> Result<(OcfCode, String), AgentError> {
-        let done = read_all(look(command, limit, environment), &self.base, MOST_SAID).await;
+        let done = read_all(look(command, limit, environment), &self.base, MAX_OUTPUT).await;
         let (code, said) = done.map_err(failed)?;
         let action = command.last().map_or("", String::as_str);
         let why =
@@ -62,7 +62,7 @@ impl Instances {
         environment: &BTreeMap<String, String>,
     ) -> Result<(OcfCode, String), AgentError> {
         let Some((group, resource)) = named(environment) else {
-            return self.act(command, limit, environment).await;
+            return self.run_action(command, limit, environment).await;
         };
         let programs = ExecConfig { environment: environment.clone(), ..ExecConfig::of(command.to_vec()) };
         let instance = Program {
@@ -94,10 +94,10 @@ impl Instances {
     }
 
     /// Implements [`tasuki_actors::ports::ResourceAgent::recover`].
-    pub(super) async fn recover(&self, order: &ResourceOrder) -> Result<bool, AgentError> {
+    pub(super) async fn recover(&self, order: &ResourceRequest) -> Result<bool, AgentError> {
         let probe = self.programs(order, Call::Probe)?;
         let Some(check) = &probe.check else { return Ok(false) };
-        let state = async || self.act(&check.command, check.timeout, &probe.environment).await;
+        let state = async || self.run_action(&check.command, check.timeout, &probe.environment).await;
         if state().await?.0 != OcfCode::Failed {
             return Ok(false);
         }

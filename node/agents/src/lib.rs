@@ -28,9 +28,9 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceAgent, ResourceOrder};
+use tasuki_actors::ports::{AgentError, Reload, ResourceAgent, ResourceRequest, RunStatus};
 use tasuki_app::{
-    ports::{Brought, ResourceCheck},
+    ports::{NewRequirements, ResourceCheck},
     types::AttributeView,
 };
 use tasuki_core::{
@@ -64,15 +64,15 @@ type Name = (GroupName, ResourceName);
 trait Agent: Send + Sync {
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError>;
-    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError>;
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError>;
-    async fn reload(&self, _order: &ResourceOrder) -> Result<Reload, AgentError> {
+    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError>;
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError>;
+    async fn reload(&self, _order: &ResourceRequest) -> Result<Reload, AgentError> {
         Ok(Reload::NotTaken)
     }
-    fn missing(&self, _order: &ResourceOrder) -> Option<watch::Receiver<Option<String>>> {
+    fn missing(&self, _order: &ResourceRequest) -> Option<watch::Receiver<Option<String>>> {
         None
     }
     async fn running(&self) -> Result<Vec<Name>, AgentError>;
@@ -159,7 +159,7 @@ impl SystemAgent {
         self.addresses.set_two_leases(two_leases);
     }
 
-    fn of(&self, order: &ResourceOrder) -> Result<&dyn Agent, AgentError> {
+    fn agent_for(&self, order: &ResourceRequest) -> Result<&dyn Agent, AgentError> {
         match &order.kind {
             ResourceKind::Exec(_) => Ok(&self.programs),
             ResourceKind::FloatingIp(_) => Ok(&self.addresses),
@@ -171,12 +171,12 @@ impl SystemAgent {
         }
     }
 
-    fn all(&self) -> impl Iterator<Item = &dyn Agent> {
+    fn all_agents(&self) -> impl Iterator<Item = &dyn Agent> {
         let own: [&dyn Agent; 3] = [&self.addresses, &self.programs, &self.disks];
         own.into_iter().chain(self.by_table.values().map(|agent| &**agent))
     }
 
-    fn remark(&self, order: &ResourceOrder, remarks: Vec<String>) {
+    fn remark(&self, order: &ResourceRequest, remarks: Vec<String>) {
         if !remarks.is_empty() {
             let mut all = self.remarks.lock().unwrap_or_else(PoisonError::into_inner);
             all.entry((order.group.clone(), order.resource.clone())).or_default().extend(remarks);
@@ -186,16 +186,16 @@ impl SystemAgent {
 
 #[async_trait]
 impl ResourceAgent for SystemAgent {
-    async fn start(&self, order: &ResourceOrder) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let mut remarks = Vec::new();
-        let started = self.of(order)?.start(order, &mut remarks).await;
+        let started = self.agent_for(order)?.start(order, &mut remarks).await;
         self.remark(order, remarks);
         started
     }
 
-    async fn stop(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         let mut remarks = Vec::new();
-        let stopped = self.of(order)?.stop(order, &mut remarks).await;
+        let stopped = self.agent_for(order)?.stop(order, &mut remarks).await;
         self.remark(order, remarks);
         stopped
     }
@@ -205,25 +205,25 @@ impl ResourceAgent for SystemAgent {
         all.remove(&(group.clone(), resource.clone())).unwrap_or_default()
     }
 
-    fn missing(&self, order: &ResourceOrder) -> Option<watch::Receiver<Option<String>>> {
-        self.of(order).ok()?.missing(order)
+    fn missing(&self, order: &ResourceRequest) -> Option<watch::Receiver<Option<String>>> {
+        self.agent_for(order).ok()?.missing(order)
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
-        self.of(order)?.probe(order).await
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        self.agent_for(order)?.probe(order).await
     }
 
-    async fn reload(&self, order: &ResourceOrder) -> Result<Reload, AgentError> {
-        self.of(order)?.reload(order).await
+    async fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
+        self.agent_for(order)?.reload(order).await
     }
 
-    async fn recover(&self, order: &ResourceOrder) -> Result<bool, AgentError> {
+    async fn recover(&self, order: &ResourceRequest) -> Result<bool, AgentError> {
         self.instances.recover(order).await
     }
 
     async fn running(&self) -> Result<BTreeSet<Name>, AgentError> {
         let mut running = BTreeSet::new();
-        for agent in self.all() {
+        for agent in self.all_agents() {
             running.extend(agent.running().await?);
         }
         Ok(running)
@@ -247,7 +247,7 @@ impl ResourceAgent for SystemAgent {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        for agent in self.all() {
+        for agent in self.all_agents() {
             agent.clean(group, resource).await?;
         }
         Ok(())
@@ -275,7 +275,7 @@ impl ResourceCheck for SystemAgent {
         found
     }
 
-    async fn lacks(&self, brought: Brought) -> Vec<String> {
+    async fn lacks(&self, brought: NewRequirements) -> Vec<String> {
         let ours = self.addresses.all_held();
         // User lookups may block on a directory service.
         let looked = tokio::task::spawn_blocking(move || fit::lacks(&brought, &ours));
@@ -302,7 +302,7 @@ impl ResourceCheck for SystemAgent {
 }
 
 /// The error for a type that only a later version knows.
-fn not_mine(order: &ResourceOrder) -> AgentError {
+fn not_mine(order: &ResourceRequest) -> AgentError {
     let (resource, of) = (&order.resource, order.kind.type_name());
     AgentError::Failed(format!("TSK-1307: this version cannot run {resource}: it has no type {of}"))
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     config::{MirrorDiskConfig, ResourceKind},
     ids::{GroupName, ResourceName},
@@ -19,21 +19,21 @@ pub(super) const CLOSE_WITHIN: Duration = Duration::from_secs(60);
 impl Agent for MirrorDisks {
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         Self::start(self, order, disk(order)?).await.map(Some)
     }
 
-    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         let (ended, stopped) = Self::stop(self, order, disk(order)?).await;
         remarks.extend(ended);
         stopped
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let up = Self::probe(self, order, disk(order)?)?;
-        Ok(up.map_or(Probe::Stopped, |ended| Probe::Running(Some(ended))))
+        Ok(up.map_or(RunStatus::Stopped, |ended| RunStatus::Running(Some(ended))))
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
@@ -45,7 +45,7 @@ impl Agent for MirrorDisks {
     }
 }
 
-fn disk(order: &ResourceOrder) -> Result<&MirrorDiskConfig, AgentError> {
+fn disk(order: &ResourceRequest) -> Result<&MirrorDiskConfig, AgentError> {
     match &order.kind {
         ResourceKind::MirrorDisk(config) => Ok(config),
         _ => Err(not_mine(order)),

@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use tasuki_actors::{
     ohas::mirrors::{MirrorError, MirrorsHandle, Promoted},
-    ports::{AgentError, ResourceOrder},
+    ports::{AgentError, ResourceRequest},
 };
 use tasuki_core::{
     config::{InitialCopy, MirrorDiskConfig, MountUsers},
@@ -74,7 +74,7 @@ impl Disks for MirrorsHandle {
 
 /// The record of a disk that is or was up here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct HeldDisk {
+struct DiskRecord {
     /// The device's path; `None` until it is attached.
     device: Option<PathBuf>,
     mount: Option<PathBuf>,
@@ -84,7 +84,7 @@ struct HeldDisk {
 pub struct MirrorDisks {
     server: OnceLock<ServerName>,
     disks: OnceLock<Box<dyn Disks>>,
-    records: Records<HeldDisk>,
+    records: Records<DiskRecord>,
     mounts: Mounts,
     /// The directory with a marker for each file system whose `mkfs` may not have finished.
     unmade: PathBuf,
@@ -124,7 +124,7 @@ impl MirrorDisks {
     /// Promotes, checks and mounts the disk.
     pub async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         config: &MirrorDiskConfig,
     ) -> Result<oneshot::Receiver<String>, AgentError> {
         let volume = VolumeName::new(order.resource.as_str());
@@ -196,13 +196,13 @@ impl MirrorDisks {
     /// The exit watch, if the disk is already up in this epoch and mounted correctly.
     fn already_up(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         config: &MirrorDiskConfig,
         disks: &dyn Disks,
         volume: &VolumeName,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let Some((epoch, device)) = disks.device(volume) else { return Ok(None) };
-        if epoch != order.epoch || self.held(&order.group, &order.resource)?.is_none() {
+        if epoch != order.epoch || self.read_record(&order.group, &order.resource)?.is_none() {
             return Ok(None);
         }
         if let Some(mount) = &config.mount
@@ -215,7 +215,7 @@ impl MirrorDisks {
     }
 
     /// Undoes a failed start. If that fails, the record stays for the following stop.
-    async fn undo(&self, order: &ResourceOrder, disks: &dyn Disks, volume: &VolumeName, until: Instant) {
+    async fn undo(&self, order: &ResourceRequest, disks: &dyn Disks, volume: &VolumeName, until: Instant) {
         // Allow time beyond the start's timeout, so that a promotion in progress is undone cleanly.
         let until = until.max(Instant::now() + Duration::from_secs(10));
         let undone = async {
@@ -238,7 +238,7 @@ impl MirrorDisks {
     /// Unmounts and demotes the disk. Also returns warnings about the processes that had to be killed.
     pub async fn stop(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         config: &MirrorDiskConfig,
     ) -> (Vec<String>, Result<(), AgentError>) {
         let mut ended = Vec::new();
@@ -267,7 +267,7 @@ impl MirrorDisks {
         users: MountUsers,
         ended: &mut Vec<String>,
     ) -> Result<(), AgentError> {
-        if self.held(group, resource)?.is_none() && self.disks.get().is_none() {
+        if self.read_record(group, resource)?.is_none() && self.disks.get().is_none() {
             return Ok(());
         }
         let volume = VolumeName::new(resource.as_str());
@@ -294,7 +294,7 @@ impl MirrorDisks {
         users: MountUsers,
         ended: &mut Vec<String>,
     ) -> Result<(), AgentError> {
-        let Some(held) = self.held(group, resource)? else { return Ok(()) };
+        let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
         let (Some(device), Some(mount)) = (held.device, held.mount) else { return Ok(()) };
         let volume = VolumeName::new(resource.as_str());
         let _not_mounted_meanwhile = self.mounts.settled(resource, &mount, until).await?;
@@ -307,7 +307,7 @@ impl MirrorDisks {
     /// Checks whether the disk is up here. A mount without its device is detached and does not count.
     pub fn probe(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         config: &MirrorDiskConfig,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let volume = VolumeName::new(order.resource.as_str());
@@ -326,7 +326,7 @@ impl MirrorDisks {
     /// The recorded disks that are up or mounted.
     pub fn running(&self) -> Result<Vec<(GroupName, ResourceName)>, AgentError> {
         let mut found = Vec::new();
-        for record in self.all()? {
+        for record in self.all_records()? {
             let volume = VolumeName::new(record.resource.as_str());
             let up = self.disks.get().is_some_and(|disks| disks.device(&volume).is_some());
             let mounted = match (&record.content.device, &record.content.mount) {
@@ -346,7 +346,7 @@ impl MirrorDisks {
     /// Detaches a mount whose device ended with the node that served it, and so accepts no writes.
     fn take_off_dead(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         let _one = self.change();
-        let Some(held) = self.held(group, resource)? else { return Ok(()) };
+        let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
         if let (Some(device), Some(mount)) = (held.device, held.mount) {
             mounts::take_off(&device, &mount).map_err(|error| failed("TSK-1814", error.to_string()))?;
         }
@@ -395,20 +395,24 @@ impl MirrorDisks {
 
     fn write(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         device: Option<PathBuf>,
         mount: Option<PathBuf>,
     ) -> Result<(), AgentError> {
-        let held = HeldDisk { device, mount };
+        let held = DiskRecord { device, mount };
         self.records.write(&order.group, &order.resource, order.epoch, held).map_err(record_error)
     }
 
-    fn held(&self, group: &GroupName, resource: &ResourceName) -> Result<Option<HeldDisk>, AgentError> {
+    fn read_record(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+    ) -> Result<Option<DiskRecord>, AgentError> {
         let record = self.records.read(group, resource).map_err(record_error)?;
         Ok(record.map(|record| record.content))
     }
 
-    fn all(&self) -> Result<Vec<tasuki_system::records::Record<HeldDisk>>, AgentError> {
+    fn all_records(&self) -> Result<Vec<tasuki_system::records::Record<DiskRecord>>, AgentError> {
         self.records.all().map_err(record_error)
     }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     config::TypedConfig,
     ids::{GroupName, ResourceName},
@@ -28,7 +28,7 @@ impl Networks {
         Self(network)
     }
 
-    fn follow(&self, order: &ResourceOrder) -> Result<(Missing, Duration), AgentError> {
+    fn follow(&self, order: &ResourceRequest) -> Result<(Missing, Duration), AgentError> {
         let typed = order.kind.typed(NETWORK).ok_or_else(|| not_mine(order))?;
         let spec = subnet(typed).ok_or_else(|| {
             let (subnet, name) = (typed.text("subnet"), &order.resource);
@@ -43,7 +43,7 @@ impl Agent for Networks {
     /// Waits for the link.
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let (mut missing, patience) = self.follow(order)?;
@@ -51,17 +51,17 @@ impl Agent for Networks {
         Ok(Some(until_lost(missing, patience)))
     }
 
-    async fn stop(&self, _: &ResourceOrder, _: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, _: &ResourceRequest, _: &mut Vec<String>) -> Result<(), AgentError> {
         Ok(())
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let (missing, patience) = self.follow(order)?;
         let there = missing.borrow().is_none();
-        Ok(if there { Probe::Running(Some(until_lost(missing, patience))) } else { Probe::Stopped })
+        Ok(if there { RunStatus::Running(Some(until_lost(missing, patience))) } else { RunStatus::Stopped })
     }
 
-    fn missing(&self, order: &ResourceOrder) -> Option<Missing> {
+    fn missing(&self, order: &ResourceRequest) -> Option<Missing> {
         self.follow(order).ok().map(|(missing, _)| missing)
     }
 
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_looked_no_more_is_told_nothing() {
+    async fn a_watcher_that_stopped_is_not_notified() {
         let (say, missing) = watch::channel(None);
         drop(until_lost(missing, Duration::ZERO));
         tokio::time::timeout(Duration::from_secs(1), say.closed()).await.expect("nobody looks any more");

@@ -11,7 +11,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceOrder};
+use tasuki_actors::ports::{AgentError, Reload, ResourceRequest, RunStatus};
 use tasuki_app::stand_in::ALONE;
 use tasuki_core::{
     config::{AtLeaseEnd, ExecConfig},
@@ -20,27 +20,27 @@ use tasuki_core::{
     types::{Call, OCF, OcfCode},
 };
 use tasuki_system::{
-    exec::{ExecError, Launcher, Program, read_all, run_look},
+    exec::{ExecError, Launcher, Program, read_all, run_check},
     layout::Layout,
     records::{Records, Undo},
 };
 use tokio::sync::oneshot;
 
 use super::{Agent, Name, exec::failed, not_mine, record_error};
-use crate::ocf_catalog::{MOST_SAID, Notes, OcfAgents, ask, complaint, look};
+use crate::ocf_catalog::{AgentDirs, MAX_OUTPUT, OcfAgents, ask, complaint, look};
 
 /// The OCF resources on this server.
 #[derive(Debug)]
 pub(super) struct Agents {
     launcher: Launcher,
     set_up: Records<Undo>,
-    notes: Notes,
+    notes: AgentDirs,
     said: OcfAgents,
     base: PathBuf,
 }
 
 /// The result of an agent's `monitor` action.
-enum Is {
+enum MonitorResult {
     Up,
     Down,
     /// The agent cannot work on this server, so the state is unknown.
@@ -50,7 +50,7 @@ enum Is {
 
 impl Agents {
     pub(super) fn new(layout: &Layout, boot: &BootId, launcher: Launcher) -> Self {
-        let notes = Notes::of(layout);
+        let notes = AgentDirs::of(layout);
         if let Err(error) = notes.begin(boot) {
             tracing::error!(%error, "TSK-1307: cannot create the state directory for OCF agents");
         }
@@ -59,42 +59,42 @@ impl Agents {
         Self { launcher, set_up, notes, said, base: layout.data_dir().to_owned() }
     }
 
-    fn programs(&self, order: &ResourceOrder, call: Call) -> Result<ExecConfig, AgentError> {
+    fn programs(&self, order: &ResourceRequest, call: Call) -> Result<ExecConfig, AgentError> {
         let programs = order.kind.programs(&order.resource, call).map(Cow::into_owned);
         let mut programs = programs.ok_or_else(|| not_mine(order))?;
         // The state of the other instances of a promotable resource.
         let of_roles = order.environment.iter().filter(|(name, _)| name.starts_with("OCF_"));
         programs.environment.extend(of_roles.map(|(name, value)| (name.clone(), value.clone())));
-        self.notes.tell(&mut programs.environment);
+        self.notes.add_to_environment(&mut programs.environment);
         Ok(programs)
     }
 
-    async fn state(&self, order: &ResourceOrder) -> Result<Is, AgentError> {
+    async fn state(&self, order: &ResourceRequest) -> Result<MonitorResult, AgentError> {
         let programs = self.programs(order, Call::Probe)?;
         let Some(check) = &programs.check else { return Err(not_mine(order)) };
         let look = look(&check.command, check.timeout, &programs.environment);
-        let (code, said) = match read_all(look, &self.base, MOST_SAID).await {
+        let (code, said) = match read_all(look, &self.base, MAX_OUTPUT).await {
             Ok(answer) => answer,
             Err(error @ (ExecError::Missing { .. } | ExecError::NotExecutable { .. })) => {
-                return Ok(Is::Unfit(error.to_string()));
+                return Ok(MonitorResult::Unfit(error.to_string()));
             }
             Err(error) => return Err(failed(error)),
         };
         let why = || format!("{} (exit code {code}): {}", OcfCode::meaning(code), complaint(&said));
         Ok(match OcfCode::of(code) {
-            OcfCode::Ok | OcfCode::Promoted => Is::Up,
-            OcfCode::NotRunning => Is::Down,
-            OcfCode::Unfit | OcfCode::Misconfigured => Is::Unfit(why()),
-            OcfCode::Failed => Is::Broken(why()),
+            OcfCode::Ok | OcfCode::Promoted => MonitorResult::Up,
+            OcfCode::NotRunning => MonitorResult::Down,
+            OcfCode::Unfit | OcfCode::Misconfigured => MonitorResult::Unfit(why()),
+            OcfCode::Failed => MonitorResult::Broken(why()),
         })
     }
 
-    fn has_set_up(&self, order: &ResourceOrder) -> Result<bool, AgentError> {
+    fn has_set_up(&self, order: &ResourceRequest) -> Result<bool, AgentError> {
         let record = self.set_up.read(&order.group, &order.resource).map_err(record_error)?;
         Ok(record.is_some())
     }
 
-    fn record(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    fn record(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         let mut programs = self.programs(order, Call::Stop)?;
         // The guard runs this command without access to the cluster.
         if order.kind.is_promotable() {
@@ -114,8 +114,10 @@ impl Agents {
         self.set_up.remove(group, resource).map_err(record_error)
     }
 
-    async fn end(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        if !self.has_set_up(order)? && matches!(self.state(order).await?, Is::Down | Is::Unfit(_)) {
+    async fn end(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        if !self.has_set_up(order)?
+            && matches!(self.state(order).await?, MonitorResult::Down | MonitorResult::Unfit(_))
+        {
             return self.forget(&order.group, &order.resource).await;
         }
         let programs = self.programs(order, Call::Stop)?;
@@ -127,11 +129,11 @@ impl Agents {
         if let Some(error) = complaint {
             // After any failed stop, verify that the resource is down.
             let says = match self.state(order).await {
-                Ok(Is::Down) => None,
+                Ok(MonitorResult::Down) => None,
                 // Its remaining processes are killed, like any program that does not stop.
                 _ if order.kind.has_only_programs() => None,
-                Ok(Is::Up) => Some("running".to_owned()),
-                Ok(Is::Unfit(why) | Is::Broken(why)) => Some(why),
+                Ok(MonitorResult::Up) => Some("running".to_owned()),
+                Ok(MonitorResult::Unfit(why) | MonitorResult::Broken(why)) => Some(why),
                 Err(error) => Some(error.to_string()),
             };
             if let Some(says) = says {
@@ -149,23 +151,23 @@ impl Agents {
 impl Agent for Agents {
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         match self.state(order).await? {
-            Is::Up => return self.record(order).map(|()| None),
+            MonitorResult::Up => return self.record(order).map(|()| None),
             // An earlier start may have half completed.
-            Is::Broken(_) => {
+            MonitorResult::Broken(_) => {
                 self.record(order)?;
                 self.end(order, remarks).await?;
                 // The start would fail too, with a less useful message.
                 if order.kind.has_only_programs()
-                    && let Is::Broken(why) = self.state(order).await?
+                    && let MonitorResult::Broken(why) = self.state(order).await?
                 {
                     return Err(AgentError::Unfit(why));
                 }
             }
-            Is::Down | Is::Unfit(_) => {
+            MonitorResult::Down | MonitorResult::Unfit(_) => {
                 self.launcher.clean(&order.group, &order.resource).await.map_err(failed)?
             }
         }
@@ -189,24 +191,24 @@ impl Agent for Agents {
         Err(failed(error))
     }
 
-    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         self.end(order, remarks).await
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let why = match self.state(order).await? {
-            Is::Up => return self.record(order).map(|()| Probe::Running(None)),
-            Is::Down => return Ok(Probe::Stopped),
-            Is::Unfit(_) if !self.has_set_up(order)? => return Ok(Probe::Stopped),
-            Is::Unfit(why) | Is::Broken(why) => why,
+            MonitorResult::Up => return self.record(order).map(|()| RunStatus::Running(None)),
+            MonitorResult::Down => return Ok(RunStatus::Stopped),
+            MonitorResult::Unfit(_) if !self.has_set_up(order)? => return Ok(RunStatus::Stopped),
+            MonitorResult::Unfit(why) | MonitorResult::Broken(why) => why,
         };
         let (tell, ended) = oneshot::channel();
         let _received = tell.send(why);
-        Ok(Probe::Running(Some(ended)))
+        Ok(RunStatus::Running(Some(ended)))
     }
 
     /// Also updates the recorded parameters, which the stop uses.
-    async fn reload(&self, order: &ResourceOrder) -> Result<Reload, AgentError> {
+    async fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
         let record = self.set_up.read(&order.group, &order.resource).map_err(record_error)?;
         let Some(record) = record else { return Ok(Reload::NotTaken) };
         let programs = self.programs(order, Call::Reload)?;
@@ -233,7 +235,7 @@ impl Agent for Agents {
         let Undo { command, environment, only_programs } = record.content;
         let limit = AgentStop::recorded(&environment).timeout;
         let call =
-            async |command: &[String]| run_look(look(command, limit, &environment), &self.base, ()).await;
+            async |command: &[String]| run_check(look(command, limit, &environment), &self.base, ()).await;
         let failure = match call(&command).await {
             Ok(seen) if seen.code == 0 => None,
             Ok(seen) => Some(format!("exit code {}: {}", seen.code, seen.first_line)),
@@ -252,7 +254,7 @@ impl Agent for Agents {
     }
 }
 
-fn program<'a>(order: &'a ResourceOrder, config: &'a ExecConfig) -> Program<'a> {
+fn program<'a>(order: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
     Program {
         group: &order.group,
         resource: &order.resource,

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     config::ExecConfig,
     ids::{BootId, GroupName, ResourceName},
@@ -36,13 +36,13 @@ impl Promotions {
         Self { promoted, instances: Instances::new(layout, launcher) }
     }
 
-    async fn role(&self, order: &ResourceOrder) -> Result<(OcfCode, String), AgentError> {
+    async fn role(&self, order: &ResourceRequest) -> Result<(OcfCode, String), AgentError> {
         let programs = self.instances.programs(order, Call::Probe)?;
         let Some(check) = programs.check else { return Err(not_mine(order)) };
-        self.instances.act(&check.command, check.timeout, &programs.environment).await
+        self.instances.run_action(&check.command, check.timeout, &programs.environment).await
     }
 
-    fn record(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    fn record(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         let programs = self.instances.programs(order, Call::Stop)?;
         let undo = undo(order, programs);
         self.promoted.write(&order.group, &order.resource, order.epoch, undo).map_err(record_error)
@@ -68,7 +68,7 @@ impl Promotions {
         let action =
             |word: &str| -> Vec<String> { demote.iter().take(1).cloned().chain([word.to_owned()]).collect() };
         let still = async || -> Result<bool, AgentError> {
-            let (role, _) = self.instances.act(&action("monitor"), limit, environment).await?;
+            let (role, _) = self.instances.run_action(&action("monitor"), limit, environment).await?;
             Ok(!matches!(role, OcfCode::Ok | OcfCode::NotRunning))
         };
         if !still().await? {
@@ -82,7 +82,7 @@ impl Promotions {
             Ok((_, why)) => why,
             Err(error) => error.to_string(),
         };
-        let (stopped, complaint) = self.instances.act(&action("stop"), limit, environment).await?;
+        let (stopped, complaint) = self.instances.run_action(&action("stop"), limit, environment).await?;
         if stopped == OcfCode::Ok && !still().await? {
             return Ok(Some(format!("its instance was stopped because the demotion failed: {why}")));
         }
@@ -94,7 +94,7 @@ impl Promotions {
 impl Agent for Promotions {
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         _remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         self.record(order)?;
@@ -108,17 +108,17 @@ impl Agent for Promotions {
         }
     }
 
-    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         let programs = self.instances.programs(order, Call::Stop)?;
         let undo = undo(order, programs);
         remarks.extend(self.demote(&undo, order.kind.limits().1).await?);
         self.forget(&order.group, &order.resource)
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         match self.role(order).await?.0 {
-            OcfCode::Promoted => self.record(order).map(|()| Probe::Running(None)),
-            _ => Ok(Probe::Stopped),
+            OcfCode::Promoted => self.record(order).map(|()| RunStatus::Running(None)),
+            _ => Ok(RunStatus::Stopped),
         }
     }
 
@@ -134,7 +134,7 @@ impl Agent for Promotions {
     }
 }
 
-fn undo(order: &ResourceOrder, programs: ExecConfig) -> Undo {
+fn undo(order: &ResourceRequest, programs: ExecConfig) -> Undo {
     Undo {
         command: programs.stop.unwrap_or_default(),
         environment: programs.environment,

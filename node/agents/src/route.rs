@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     ids::{GroupName, ResourceName},
     types::{ROUTE, RouteConfig},
@@ -15,7 +15,7 @@ use tokio::{sync::oneshot, time::timeout};
 use super::{Agent, Name, floating_ip::failed, not_mine};
 
 /// Polling interval, because route changes alone trigger no notification.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Routes(Network);
 
@@ -31,7 +31,7 @@ impl Routes {
         tokio::spawn(async move {
             let gone = async {
                 loop {
-                    let _looked_at_in_any_case = timeout(LOOK_EVERY, network.changed()).await;
+                    let _looked_at_in_any_case = timeout(POLL_INTERVAL, network.changed()).await;
                     if matches!(route.is_present(), Ok(false)) {
                         return "the route was removed".to_owned();
                     }
@@ -51,26 +51,26 @@ impl Agent for Routes {
     /// Waits for the source address, which starts concurrently.
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let route = route(order)?;
         let mut network = self.0.clone();
         while !route.is_present().map_err(failed)? && !route.add().map_err(failed)? {
-            let _looked_at_in_any_case = timeout(LOOK_EVERY, network.changed()).await;
+            let _looked_at_in_any_case = timeout(POLL_INTERVAL, network.changed()).await;
         }
         Ok(Some(self.watch(route)))
     }
 
-    async fn stop(&self, order: &ResourceOrder, _: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest, _: &mut Vec<String>) -> Result<(), AgentError> {
         route(order)?.remove().map_err(failed)
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let route = route(order)?;
         Ok(match route.is_present().map_err(failed)? {
-            true => Probe::Running(Some(self.watch(route))),
-            false => Probe::Stopped,
+            true => RunStatus::Running(Some(self.watch(route))),
+            false => RunStatus::Stopped,
         })
     }
 
@@ -83,7 +83,7 @@ impl Agent for Routes {
     }
 }
 
-fn route(order: &ResourceOrder) -> Result<Route, AgentError> {
+fn route(order: &ResourceRequest) -> Result<Route, AgentError> {
     let typed = order.kind.typed(ROUTE).ok_or_else(|| not_mine(order))?;
     let RouteConfig { to, source, via, metric } =
         RouteConfig::of(typed).map_err(|(attribute, expected)| {

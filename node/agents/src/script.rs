@@ -4,14 +4,14 @@
 use std::{path::PathBuf, pin::pin, time::Duration};
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     config::{ExecConfig, ResourceKind, TypedConfig},
     ids::{GroupName, ResourceName},
     types::{Call, SCRIPT, action},
 };
 use tasuki_system::{
-    exec::{ExecError, Launcher, Look, Program, Seen, run_look},
+    exec::{CheckOutput, CheckProgram, ExecError, Launcher, Program, run_check},
     layout::Layout,
 };
 use tokio::{sync::oneshot, time::timeout};
@@ -39,21 +39,21 @@ impl ActionScripts {
     }
 
     /// Runs one of the script's short actions.
-    async fn call(&self, order: &ResourceOrder, word: &str) -> Result<Seen, ExecError> {
+    async fn call(&self, order: &ResourceRequest, word: &str) -> Result<CheckOutput, ExecError> {
         let ResourceKind::Typed(typed) = &order.kind else {
             return Err(ExecError::Missing { path: PathBuf::new() });
         };
         let user = Some(typed.text("user")).filter(|user| !user.is_empty());
         let limit = typed.time(if word == "check" { "check_timeout" } else { "clean_timeout" });
         let (command, environment) = (action(typed, word), &order.environment);
-        let look = Look { command: &command, user, directory: None, nice: 0, limit, environment };
-        run_look(look, &self.base, ()).await
+        let look = CheckProgram { command: &command, user, directory: None, nice: 0, limit, environment };
+        run_check(look, &self.base, ()).await
     }
 
     /// Runs `work` with a timeout. On expiry, calls `abort` and kills all of the script's processes.
     async fn in_time<T>(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         (what, limit): (&str, Duration),
         work: impl Future<Output = Result<T, ExecError>>,
     ) -> Result<T, AgentError> {
@@ -71,8 +71,8 @@ impl ActionScripts {
     }
 
     /// Runs `clean` and verifies that the resource is down.
-    async fn cleaned(&self, order: &ResourceOrder) -> Result<(), String> {
-        let said = |action: &str, seen: &Seen| format!("{action} ended with exit code {}", seen.code);
+    async fn cleaned(&self, order: &ResourceRequest) -> Result<(), String> {
+        let said = |action: &str, seen: &CheckOutput| format!("{action} ended with exit code {}", seen.code);
         match self.call(order, "clean").await {
             Ok(seen) if seen.code == 0 => {}
             Ok(seen) => return Err(said("its clean", &seen)),
@@ -90,7 +90,7 @@ impl ActionScripts {
 impl Agent for ActionScripts {
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let (mut config, limit) = programs(order, Call::Start)?;
@@ -110,7 +110,7 @@ impl Agent for ActionScripts {
         }
     }
 
-    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         let (mut config, limit) = programs(order, Call::Stop)?;
         config.stop_timeout = limit + limit_of(order) + AFTER_ABORT;
         let stop = self.launcher.stop(program(order, &config));
@@ -126,7 +126,7 @@ impl Agent for ActionScripts {
         self.launcher.clean(&order.group, &order.resource).await.map_err(failed)
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let (config, _) = programs(order, Call::Probe)?;
         self.launcher.probe(program(order, &config)).map(found).map_err(failed)
     }
@@ -141,7 +141,7 @@ impl Agent for ActionScripts {
     }
 }
 
-fn script(order: &ResourceOrder) -> Option<&TypedConfig> {
+fn script(order: &ResourceRequest) -> Option<&TypedConfig> {
     match &order.kind {
         ResourceKind::Typed(typed) if typed.name.as_str() == SCRIPT => Some(typed),
         _ => None,
@@ -149,19 +149,19 @@ fn script(order: &ResourceOrder) -> Option<&TypedConfig> {
 }
 
 /// The timeout of `abort` and `clean`.
-fn limit_of(order: &ResourceOrder) -> Duration {
+fn limit_of(order: &ResourceRequest) -> Duration {
     script(order).map_or(Duration::ZERO, |typed| typed.time("clean_timeout"))
 }
 
 /// The script as a program, and the call's timeout.
-fn programs(order: &ResourceOrder, call: Call) -> Result<(ExecConfig, Duration), AgentError> {
+fn programs(order: &ResourceRequest, call: Call) -> Result<(ExecConfig, Duration), AgentError> {
     script(order).ok_or_else(|| not_mine(order))?;
     let config = order.kind.programs(&order.resource, call).ok_or_else(|| not_mine(order))?.into_owned();
     let limit = if call == Call::Stop { config.stop_timeout } else { config.start_timeout };
     Ok((config, limit))
 }
 
-fn program<'a>(order: &'a ResourceOrder, config: &'a ExecConfig) -> Program<'a> {
+fn program<'a>(order: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
     Program {
         group: &order.group,
         resource: &order.resource,

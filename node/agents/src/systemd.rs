@@ -15,7 +15,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Probe, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest, RunStatus};
 use tasuki_core::{
     config::{ResourceKind, TypedConfig},
     ids::{BootId, GroupName, ResourceName},
@@ -35,7 +35,7 @@ use tokio::{
 };
 
 use self::{
-    bus::{Bus, Seen, Verb},
+    bus::{Bus, UnitStatus, Verb},
     connection::BusError,
     drop_in::{AtShutdown, DropIns},
 };
@@ -55,7 +55,7 @@ const CLEAN_WITHIN: Duration = Duration::from_secs(60);
 /// Time allowed for undoing a failed start.
 const UNDO_WITHIN: Duration = Duration::from_secs(10);
 /// The wait after SIGKILL, which only processes blocked on I/O survive.
-const KILL_PATIENCE: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Services {
@@ -82,7 +82,7 @@ impl Services {
         if !self.drop_ins.systemd_runs() {
             return Err(format!(
                 "TSK-1341: systemd does not run this server: there is no {}",
-                self.drop_ins.folder().display()
+                self.drop_ins.directory().display()
             ));
         }
         if !guard::ends_units() {
@@ -93,13 +93,17 @@ impl Services {
         Ok(())
     }
 
-    fn held(&self, group: &GroupName, resource: &ResourceName) -> Result<Option<HeldUnit>, AgentError> {
+    fn read_record(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+    ) -> Result<Option<HeldUnit>, AgentError> {
         let record = self.records.read(group, resource).map_err(record_error)?;
         Ok(record.map(|record| record.content))
     }
 
     /// Resolves when the unit stops outside the cluster's control.
-    fn watch(&self, order: &ResourceOrder, unit: String) -> oneshot::Receiver<String> {
+    fn watch(&self, order: &ResourceRequest, unit: String) -> oneshot::Receiver<String> {
         let (tell, ended) = oneshot::channel();
         let bus = self.bus.clone();
         let waits = tokio::spawn(async move {
@@ -121,20 +125,20 @@ impl Services {
     }
 
     /// Writes the unit's drop-in, and reloads systemd if necessary.
-    async fn tell(&self, unit: &str, at_shutdown: AtShutdown) -> Result<(), AgentError> {
+    async fn write_drop_in(&self, unit: &str, at_shutdown: AtShutdown) -> Result<(), AgentError> {
         let changed = self.drop_ins.write(unit, at_shutdown).map_err(|error| {
             failed("TSK-1341", format!("{} cannot be written: {error}", self.drop_ins.path(unit).display()))
         })?;
         let path = self.drop_ins.path(unit).display().to_string();
         // An earlier node may have written the drop-in without reloading.
-        let holds = |seen: Seen| !seen.is_stale && seen.drop_ins.contains(&path);
-        if changed || !holds(self.bus.look(unit).await.map_err(unasked)?) {
+        let holds = |seen: UnitStatus| !seen.is_stale && seen.drop_ins.contains(&path);
+        if changed || !holds(self.bus.read_state(unit).await.map_err(unasked)?) {
             self.bus.reload().await.map_err(unasked)?;
         }
         Ok(())
     }
 
-    async fn bring_up(&self, order: &ResourceOrder, seen: &Seen) -> Result<(), AgentError> {
+    async fn bring_up(&self, order: &ResourceRequest, seen: &UnitStatus) -> Result<(), AgentError> {
         let unit = &seen.unit.id;
         let root = self.bus.control_group().await.map_err(unasked)?;
         let place = UnitGroup::of(&root, &seen.slice, unit).ok_or_else(|| {
@@ -147,10 +151,10 @@ impl Services {
             written.map_err(record_error)
         };
         record(held.clone())?;
-        self.tell(unit, AtShutdown::Waits).await?;
+        self.write_drop_in(unit, AtShutdown::Waits).await?;
         self.drop_ins.permit().map_err(record_error)?;
         let result = self.bus.job(Verb::Start, unit).await.map_err(|error| failed("TSK-1343", error))?;
-        let now = self.bus.look(unit).await.map_err(unasked)?;
+        let now = self.bus.read_state(unit).await.map_err(unasked)?;
         if now.unit.activity() != Activity::Running {
             let why = match result.as_str() {
                 "dependency" => "a unit that it needs did not start".to_owned(),
@@ -178,7 +182,7 @@ impl Services {
         remarks: &mut Vec<String>,
     ) -> Result<(), AgentError> {
         self.replace_watch(group, resource, None);
-        let Some(held) = self.held(group, resource)? else { return Ok(()) };
+        let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
         let unit = &held.unit;
         let trouble = match timeout_at(until, self.stop_unit(&held)).await {
             Ok(Ok(())) => None,
@@ -188,14 +192,15 @@ impl Services {
         let left = held.group.members().map_err(record_error)?;
         if !left.is_empty() {
             let groups = [held.group.clone()];
-            let killed = spawn_blocking(move || UnitGroup::end_all(&groups, clock::now() + KILL_PATIENCE));
+            let killed = spawn_blocking(move || UnitGroup::end_all(&groups, clock::now() + KILL_TIMEOUT));
             let killed = killed.await.map_err(|error| failed("TSK-1344", error))?;
             killed.map_err(|error| failed("TSK-1344", format!("{unit}: {error}")))?;
             let why = trouble.as_deref().unwrap_or("systemd left them running");
             remarks.push(format!("{} processes of {unit} were killed: {why}", left.len()));
         } else if let Some(why) = trouble {
             // A unit can be active without any process.
-            let now = self.bus.look(unit).await.map_err(|_| failed("TSK-1344", format!("{unit}: {why}")))?;
+            let now =
+                self.bus.read_state(unit).await.map_err(|_| failed("TSK-1344", format!("{unit}: {why}")))?;
             if now.unit.activity() == Activity::Running {
                 return Err(failed("TSK-1344", format!("{unit} is still active: {why}")));
             }
@@ -209,11 +214,11 @@ impl Services {
 
     async fn stop_unit(&self, held: &HeldUnit) -> Result<(), AgentError> {
         let unit = &held.unit;
-        let seen = self.bus.look(unit).await.map_err(unasked)?;
+        let seen = self.bus.read_state(unit).await.map_err(unasked)?;
         if seen.unit.activity() == Activity::Stopped {
             return Ok(());
         }
-        self.tell(unit, AtShutdown::Goes).await?;
+        self.write_drop_in(unit, AtShutdown::Goes).await?;
         match self.bus.job(Verb::Stop, unit).await {
             Ok(_) => Ok(()),
             // The unit's files were removed, and the unit with them.
@@ -225,16 +230,16 @@ impl Services {
     async fn forget(&self, unit: &str) -> Result<(), String> {
         let path = self.drop_ins.path(unit).display().to_string();
         let was_there = self.drop_ins.remove(unit).map_err(|error| error.to_string())?;
-        let holds = |seen: Seen| seen.drop_ins.contains(&path);
-        if was_there || holds(self.bus.look(unit).await.map_err(|error| error.to_string())?) {
+        let holds = |seen: UnitStatus| seen.drop_ins.contains(&path);
+        if was_there || holds(self.bus.read_state(unit).await.map_err(|error| error.to_string())?) {
             self.bus.reload().await.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 
-    async fn look_here(&self, typed: &TypedConfig) -> Result<Vec<String>, String> {
+    async fn check_unit(&self, typed: &TypedConfig) -> Result<Vec<String>, String> {
         let unit = typed.text("unit");
-        let seen = self.bus.look(unit).await.map_err(|error| error.to_string())?;
+        let seen = self.bus.read_state(unit).await.map_err(|error| error.to_string())?;
         if let Some(why) = seen.unit.unfit() {
             return Ok(vec![why]);
         }
@@ -247,19 +252,19 @@ impl Services {
 impl Agent for Services {
     async fn start(
         &self,
-        order: &ResourceOrder,
+        order: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let typed = service(order)?;
         let limit = typed.time("start_timeout");
         let until = Instant::now() + limit;
         self.usable().map_err(AgentError::Failed)?;
-        let seen = self.bus.look(typed.text("unit")).await.map_err(unasked)?;
+        let seen = self.bus.read_state(typed.text("unit")).await.map_err(unasked)?;
         if let Some(why) = seen.unit.unfit() {
             return Err(failed("TSK-1342", why));
         }
         let unit = &seen.unit.id;
-        if self.held(&order.group, &order.resource)?.is_some_and(|held| held.unit != *unit) {
+        if self.read_record(&order.group, &order.resource)?.is_some_and(|held| held.unit != *unit) {
             // The configuration has changed.
             self.let_go(&order.group, &order.resource, until, remarks).await?;
         }
@@ -277,20 +282,22 @@ impl Agent for Services {
         Ok(Some(self.watch(order, unit.clone())))
     }
 
-    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
         let until = Instant::now() + service(order)?.time("stop_timeout");
         self.let_go(&order.group, &order.resource, until, remarks).await
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
-        let Some(held) = self.held(&order.group, &order.resource)? else { return Ok(Probe::Stopped) };
-        let runs = match self.bus.look(&held.unit).await {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let Some(held) = self.read_record(&order.group, &order.resource)? else {
+            return Ok(RunStatus::Stopped);
+        };
+        let runs = match self.bus.read_state(&held.unit).await {
             Ok(seen) => seen.unit.activity() != Activity::Stopped,
             // Its processes exist, even if systemd does not respond.
             Err(_) if held.group.members().is_ok_and(|all| !all.is_empty()) => true,
             Err(error) => return Err(unasked(error)),
         };
-        Ok(if runs { Probe::Running(Some(self.watch(order, held.unit))) } else { Probe::Stopped })
+        Ok(if runs { RunStatus::Running(Some(self.watch(order, held.unit))) } else { RunStatus::Stopped })
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
@@ -307,7 +314,7 @@ impl Agent for Services {
         if let Err(why) = self.usable() {
             return vec![why];
         }
-        let looked = timeout(CHECK_WITHIN, self.look_here(typed)).await;
+        let looked = timeout(CHECK_WITHIN, self.check_unit(typed)).await;
         match looked.unwrap_or_else(|_| Err("systemd is not responding".to_owned())) {
             Ok(faults) => faults.into_iter().map(|fault| format!("TSK-1342: {fault}")).collect(),
             Err(why) => vec![format!("TSK-1341: {why}")],
@@ -315,7 +322,7 @@ impl Agent for Services {
     }
 }
 
-fn service(order: &ResourceOrder) -> Result<&TypedConfig, AgentError> {
+fn service(order: &ResourceRequest) -> Result<&TypedConfig, AgentError> {
     match &order.kind {
         ResourceKind::Typed(typed) => Ok(typed),
         _ => Err(not_mine(order)),

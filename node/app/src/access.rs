@@ -12,7 +12,7 @@ use tasuki_core::{
     ids::{Fingerprint, ServerName},
     registry::{
         Command, Level, State,
-        access::{Issued, Role as Holds, Which},
+        access::{IssuedCertificate, RevocationScope, Role as Holds},
     },
     time::WallTime,
 };
@@ -25,7 +25,7 @@ const MOST_SEEN: usize = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Standing {
+pub enum CertificateStatus {
     /// Valid, and listed in the registry.
     Good,
     /// Valid but not listed. The answering node has seen it since it started.
@@ -41,7 +41,7 @@ pub struct Certificate {
     pub name: String,
     /// Viewer, operator or admin; for members, server or witness. Empty if unknown.
     pub role: String,
-    pub standing: Standing,
+    pub standing: CertificateStatus,
     /// The issuer, if known.
     pub by: String,
     pub since: Option<WallTime>,
@@ -59,14 +59,14 @@ pub struct Certificate {
 /// The name and role, by key, of clients that have called with an unlisted certificate since the node
 /// started.
 #[derive(Default)]
-pub struct Unlisted(Mutex<BTreeMap<Fingerprint, (String, Holds)>>);
+pub struct UnlistedClients(Mutex<BTreeMap<Fingerprint, (String, Holds)>>);
 
-impl Unlisted {
-    fn seen(&self) -> BTreeMap<Fingerprint, (String, Holds)> {
+impl UnlistedClients {
+    fn snapshot(&self) -> BTreeMap<Fingerprint, (String, Holds)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn note(&self, key: Fingerprint, name: &str, role: Holds) {
+    fn record(&self, key: Fingerprint, name: &str, role: Holds) {
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if seen.len() < MOST_SEEN {
             seen.entry(key).or_insert_with(|| (name.to_owned(), role));
@@ -78,7 +78,7 @@ impl App {
     /// Records a call with a valid certificate.
     pub fn has_called(&self, key: Fingerprint, name: &str, role: Holds) {
         if !self.applied().lists(&key) {
-            self.unlisted.note(key, name, role);
+            self.unlisted.record(key, name, role);
         }
     }
 
@@ -88,7 +88,7 @@ impl App {
     /// Not allowed, no quorum.
     pub async fn access_list(&self, by: &Caller) -> Result<Vec<Certificate>, AppError> {
         by.must_be(Role::Viewer)?;
-        Ok(listed(&*self.read().await?, self.unlisted.seen(), wall_now()))
+        Ok(listed(&*self.read().await?, self.unlisted.snapshot(), wall_now()))
     }
 
     /// Registers a certificate that was issued on this server.
@@ -123,9 +123,9 @@ impl App {
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Admin)?;
         let which = match (fingerprint, name, unlisted) {
-            (Some(key), None, false) => Which::One(checked(key)?),
-            (None, Some(name), false) => Which::Of(name),
-            (None, None, true) => Which::Unlisted,
+            (Some(key), None, false) => RevocationScope::One(checked(key)?),
+            (None, Some(name), false) => RevocationScope::Of(name),
+            (None, None, true) => RevocationScope::Unlisted,
             _ => {
                 let what = "specify exactly one of: a name, a fingerprint, or the unlisted certificates";
                 return Err(AppError::Invalid(what.to_owned()));
@@ -135,8 +135,8 @@ impl App {
         if state.level() < Level::ACCESS {
             return Err(state.not_yet(Level::ACCESS).into());
         }
-        let all = listed(&state, self.unlisted.seen(), wall_now());
-        if let Which::Of(name) = &which
+        let all = listed(&state, self.unlisted.snapshot(), wall_now());
+        if let RevocationScope::Of(name) = &which
             && state.servers.contains_key(&ServerName::new(name.as_str()))
             && !all.iter().any(|one| one.name == *name && !is_member(one))
         {
@@ -150,7 +150,7 @@ impl App {
 }
 
 /// A renewed client certificate.
-pub struct Renewed {
+pub struct RenewedCertificate {
     /// PEM, followed by the certificate authority's certificate.
     pub certificate: String,
     /// The certificate authorities that authenticate servers, PEM.
@@ -163,13 +163,13 @@ impl App {
     ///
     /// # Errors
     /// When the caller has no listed certificate with this key.
-    pub async fn access_renew(&self, by: &Caller, public_key: &[u8]) -> Result<Renewed, AppError> {
+    pub async fn access_renew(&self, by: &Caller, public_key: &[u8]) -> Result<RenewedCertificate, AppError> {
         by.must_be(Role::Viewer)?;
         let (key, now) = (key_sent(public_key), wall_now());
         let state = self.node.read().await?;
         let issued = state.access.as_ref().and_then(|access| access.value.issued.get(&key));
         let mine = issued.filter(|issued| issued.name == by.name && state.admits(&issued.name, &key));
-        let Some(Issued { name, role, since, until, .. }) = mine.cloned() else {
+        let Some(IssuedCertificate { name, role, since, until, .. }) = mine.cloned() else {
             return Err(AppError::Invalid(format!(
                 "{} has no listed certificate with this key; `tasuki cluster certificate NAME` on a server issues one",
                 by.name
@@ -180,7 +180,7 @@ impl App {
         let until = WallTime(now.0.saturating_add(until.0.saturating_sub(since.0)) / 1000 * 1000);
         let (certificate, authorities) = identity.renew_operator(&name, role, until, public_key)?;
         self.propose(by, Command::IssueCertificate { key, name, role, until }).await?;
-        Ok(Renewed { certificate, authorities, until })
+        Ok(RenewedCertificate { certificate, authorities, until })
     }
 }
 
@@ -198,13 +198,14 @@ fn is_member(one: &Certificate) -> bool {
 }
 
 /// Describes the effect of a revocation, for the confirmation.
-fn ends(which: &Which, all: &[Certificate]) -> String {
+fn ends(which: &RevocationScope, all: &[Certificate]) -> String {
     let is_meant = |one: &&Certificate| match which {
-        Which::One(key) => one.fingerprint.as_ref() == Some(key),
-        Which::Of(name) => one.name == *name,
-        Which::Unlisted => one.standing == Standing::Unlisted,
+        RevocationScope::One(key) => one.fingerprint.as_ref() == Some(key),
+        RevocationScope::Of(name) => one.name == *name,
+        RevocationScope::Unlisted => one.standing == CertificateStatus::Unlisted,
     };
-    let good = |one: &&Certificate| matches!(one.standing, Standing::Good | Standing::Unlisted);
+    let good =
+        |one: &&Certificate| matches!(one.standing, CertificateStatus::Good | CertificateStatus::Unlisted);
     let meant = all.iter().filter(is_meant).filter(good).filter(|one| !is_member(one));
     let what = |one: &Certificate| if one.password { ", including the password" } else { "" };
     let meant: Vec<String> = meant.map(|one| format!("{} ({}{})", one.name, one.role, what(one))).collect();
@@ -222,7 +223,7 @@ fn listed(state: &State, seen: BTreeMap<Fingerprint, (String, Holds)>, now: Wall
         .map(|(name, entry)| Certificate {
             name: name.to_string(),
             role: if entry.config.value.role.runs_groups() { "server" } else { "witness" }.to_owned(),
-            standing: Standing::Good,
+            standing: CertificateStatus::Good,
             by: String::new(),
             since: access.certified.get(name).map(|certified| certified.since),
             until: access.certified.get(name).map(|certified| certified.until),
@@ -238,9 +239,9 @@ fn listed(state: &State, seen: BTreeMap<Fingerprint, (String, Holds)>, now: Wall
             name: one.name.clone(),
             role: one.role.to_string(),
             standing: match revoked {
-                Some(_) => Standing::Revoked,
-                None if one.until < now => Standing::Ended,
-                None => Standing::Good,
+                Some(_) => CertificateStatus::Revoked,
+                None if one.until < now => CertificateStatus::Ended,
+                None => CertificateStatus::Good,
             },
             by: one.by.to_string(),
             since: Some(one.since),
@@ -253,7 +254,7 @@ fn listed(state: &State, seen: BTreeMap<Fingerprint, (String, Holds)>, now: Wall
     people.extend(access.passwords.iter().map(|(name, one)| Certificate {
         name: name.clone(),
         role: one.role.to_string(),
-        standing: Standing::Good,
+        standing: CertificateStatus::Good,
         by: one.by.to_string(),
         since: Some(one.since),
         until: None,
@@ -277,16 +278,21 @@ fn listed(state: &State, seen: BTreeMap<Fingerprint, (String, Holds)>, now: Wall
             Some((name, role)) => (name.clone(), role.to_string()),
             None => (revoked.whose.clone().unwrap_or_default(), String::new()),
         };
-        people.push(unlisted(name, role, Standing::Revoked, Some(revoked.at), key));
+        people.push(unlisted(name, role, CertificateStatus::Revoked, Some(revoked.at), key));
     }
     for (key, (name, role)) in seen.iter().filter(|(key, _)| !state.lists(key)) {
-        let standing = if state.admits(name, key) { Standing::Unlisted } else { Standing::Revoked };
+        let standing =
+            if state.admits(name, key) { CertificateStatus::Unlisted } else { CertificateStatus::Revoked };
         people.push(unlisted(name.clone(), role.to_string(), standing, None, key));
     }
     people.sort_by(|a, b| (&a.name, a.since).cmp(&(&b.name, b.since)));
     all.extend(people);
     all
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{CertificateStatus as Standing, RenewedCertificate as Renewed, UnlistedClients as Unlisted};
 
 #[cfg(test)]
 mod tests {
@@ -305,10 +311,10 @@ mod tests {
 
     #[test]
     fn no_more_than_some_are_remembered() {
-        let unlisted = Unlisted::default();
+        let unlisted = UnlistedClients::default();
         for number in 0..MOST_SEEN * 2 {
-            unlisted.note(Fingerprint::new(format!("{number:064}")), "x", Holds::Viewer);
+            unlisted.record(Fingerprint::new(format!("{number:064}")), "x", Holds::Viewer);
         }
-        assert_eq!(unlisted.seen().len(), MOST_SEEN);
+        assert_eq!(unlisted.snapshot().len(), MOST_SEEN);
     }
 }

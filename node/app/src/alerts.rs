@@ -50,7 +50,7 @@ impl AlertFilter {
 
 /// The result of a test notification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoticeTried {
+pub struct NotificationTestResult {
     /// `mail`, `webhook` or `programs`.
     pub outlet: String,
     pub works: bool,
@@ -71,7 +71,7 @@ impl App {
         limit: Option<usize>,
     ) -> Result<Vec<Alert>, AppError> {
         by.must_be(Role::Viewer)?;
-        let (state, filter) = (self.seen(), filter.unwrap_or_default());
+        let (state, filter) = (self.state_for_display(), filter.unwrap_or_default());
         let own = self.node.own_alerts().into_iter().map(Arc::new);
         let all = state.alerts.kept.iter().cloned().chain(own);
         // The index keeps alerts with the same timestamp in their order.
@@ -109,7 +109,7 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, or no channel is configured.
-    pub async fn alert_test(&self, by: &Caller) -> Result<Vec<NoticeTried>, AppError> {
+    pub async fn alert_test(&self, by: &Caller) -> Result<Vec<NotificationTestResult>, AppError> {
         by.must_be(Role::Operator)?;
         let tried = self.node.try_notices().await;
         if tried.is_empty() {
@@ -122,7 +122,7 @@ impl App {
                 exit: Exit::Refused,
             });
         }
-        let tried = tried.into_iter().map(|(outlet, outcome)| NoticeTried {
+        let tried = tried.into_iter().map(|(outlet, outcome)| NotificationTestResult {
             outlet: outlet.to_string(),
             works: outcome.is_ok(),
             said: outcome.unwrap_or_else(|why| why),
@@ -130,3 +130,7 @@ impl App {
         Ok(tried.collect())
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::NotificationTestResult as NoticeTried;

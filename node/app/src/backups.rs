@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use tasuki_core::registry::{Key, Level, wishes::Wishes};
+use tasuki_core::registry::{Key, Level, wishes::DesiredState};
 
 use super::{
     App, AppError, Caller, Role,
-    config::{parse, text::Wanted},
-    plan::Supposed,
+    config::{parse, text::ConfigSource},
+    plan::PlanScenario,
     versions::{Rollback, difference, present},
     votes, wall_now,
 };
@@ -40,7 +40,7 @@ impl App {
         by: &Caller,
         text: &str,
         file: &str,
-        wishes: Option<Wishes>,
+        wishes: Option<DesiredState>,
         confirmed: bool,
     ) -> Result<Rollback, AppError> {
         by.must_be(Role::Admin)?;
@@ -58,11 +58,14 @@ impl App {
         }
         votes::same_files(&state, &config)?;
         let diff = difference(&present(&state)?, &config, "now", file);
-        let supposed =
-            Supposed { config: Some(config.clone()), wishes: Some(wishes.clone()), ..Supposed::default() };
+        let supposed = PlanScenario {
+            config: Some(config.clone()),
+            wishes: Some(wishes.clone()),
+            ..PlanScenario::default()
+        };
         let plan = self.plan_forecast(by, &supposed).await?;
         let read = vec![(Key::Configuration, state.revision_of(&Key::Configuration))];
-        let wanted = Wanted::Again(text, &wishes);
+        let wanted = ConfigSource::Again(text, &wishes);
         let push = self.adopt_from(by, &state, config, warnings, !confirmed, read, wanted).await?;
         Ok(Rollback { diff, plan, push })
     }

@@ -1,10 +1,10 @@
 //! Renews a member's certificate before it expires, and records the member's key in the registry.
 
 use tasuki_core::{
-    registry::{Author, Command, certified::Due, keys::KeysCommand},
+    registry::{Author, Command, certified::CertificateStep, keys::KeysCommand},
     time::WallTime,
 };
-use tasuki_identity::{end_of, key_sent};
+use tasuki_identity::{expiry_of, key_sent};
 
 use super::{App, AppError, Caller, joins::addresses_of, keys::member, wall_now};
 
@@ -37,17 +37,17 @@ impl App {
             Ok::<_, AppError>(self.identity()?.certify(&server, &addresses_of(&state, &server), key)?)
         };
         let certificates = match state.certificate_due(&server, &key, until, wall_now()) {
-            Due::Nothing => Vec::new(),
-            Due::Say => {
+            CertificateStep::Nothing => Vec::new(),
+            CertificateStep::Say => {
                 for command in state.words_of(&server, &key, until) {
                     say(command).await?;
                 }
                 Vec::new()
             }
-            Due::Prolong => certify(public_key)?,
-            Due::Renew => {
+            CertificateStep::Prolong => certify(public_key)?,
+            CertificateStep::Renew => {
                 let certificates = certify(next_key)?;
-                let until = certificates.first().map_or(Ok(until), |first| end_of(first))?;
+                let until = certificates.first().map_or(Ok(until), |first| expiry_of(first))?;
                 say(KeysCommand::Certify { server: server.clone(), key: key_sent(next_key), until }).await?;
                 certificates
             }

@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream::try_unfold};
 use serde::{Deserialize, Serialize};
-use tasuki_actors::handle::{Accepted, Claimed, ConfineError, JobProcess, Stay};
+use tasuki_actors::handle::{Accepted, ClaimSession, ClaimUpdate, ConfineError, JobProcess};
 use tasuki_core::{
     ids::{Epoch, ServerName},
     registry::{
         Author, Refusal,
-        claims::{Claim, ClaimId, ClaimRefusal, Place, Word, check},
+        claims::{Claim, ClaimId, ClaimRefusal, ClaimStatus, ClaimTarget, check},
     },
     time::WallTime,
 };
@@ -19,7 +19,7 @@ use super::{App, AppError, Caller, Role, error::Exit};
 
 /// A program that holds a lock, waits for one, or is in a crew.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Program {
+pub struct Claimant {
     pub claim: String,
     /// The server that it is connected to.
     pub server: ServerName,
@@ -34,10 +34,10 @@ pub struct Program {
 
 /// A lock or a crew, with its programs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shared {
+pub struct LockOrCrew {
     pub name: String,
     /// For a lock, the holder and then the waiters; for a crew, its members.
-    pub programs: Vec<Program>,
+    pub programs: Vec<Claimant>,
 }
 
 /// The state of one lock request.
@@ -49,7 +49,7 @@ pub struct LockState {
     /// The remaining validity of the lock, in milliseconds.
     pub for_ms: u64,
     /// The holder, the waiters ahead of this program, and this program.
-    pub programs: Vec<Program>,
+    pub programs: Vec<Claimant>,
 }
 
 /// A crew, as a member sees it.
@@ -58,7 +58,7 @@ pub struct CrewState {
     pub claim: String,
     /// The remaining validity of the membership, in milliseconds.
     pub for_ms: u64,
-    pub programs: Vec<Program>,
+    pub programs: Vec<Claimant>,
 }
 
 impl App {
@@ -74,10 +74,10 @@ impl App {
         (name, says): (String, String),
         wait: Option<Duration>,
     ) -> Result<impl Stream<Item = Result<LockState, AppError>> + Send + 'static, AppError> {
-        let (place, until) = (Place::Lock(name), wait.map(|wait| Instant::now() + wait));
+        let (place, until) = (ClaimTarget::Lock(name), wait.map(|wait| Instant::now() + wait));
         let told = self.claimed(by, near, place, says, until)?;
         Ok(told.map(|told| {
-            let (id, Claimed { word, all }) = told?;
+            let (id, ClaimUpdate { word, all }) = told?;
             let (token, for_ms) = yours(word);
             Ok(LockState { claim: id.to_string(), token, for_ms, programs: programs(&all) })
         }))
@@ -93,9 +93,9 @@ impl App {
         near: bool,
         (name, says): (String, String),
     ) -> Result<impl Stream<Item = Result<CrewState, AppError>> + Send + 'static, AppError> {
-        let told = self.claimed(by, near, Place::Crew(name), says, None)?;
+        let told = self.claimed(by, near, ClaimTarget::Crew(name), says, None)?;
         Ok(told.map(|told| {
-            let (id, Claimed { word, all }) = told?;
+            let (id, ClaimUpdate { word, all }) = told?;
             Ok(CrewState { claim: id.to_string(), for_ms: yours(word).1, programs: programs(&all) })
         }))
     }
@@ -105,14 +105,14 @@ impl App {
         &self,
         by: &Caller,
         near: bool,
-        place: Place,
+        place: ClaimTarget,
         says: String,
         until: Option<Instant>,
-    ) -> Result<impl Stream<Item = Result<(ClaimId, Claimed), AppError>> + Send + 'static, AppError> {
+    ) -> Result<impl Stream<Item = Result<(ClaimId, ClaimUpdate), AppError>> + Send + 'static, AppError> {
         by.must_be(Role::Operator)?;
         check(&place, &says).map_err(Refusal::Claim)?;
         let (node, author) = (self.node.clone(), Author::Operator(by.name.clone()));
-        Ok(try_unfold((None::<Stay>, until), move |(stay, until)| {
+        Ok(try_unfold((None::<ClaimSession>, until), move |(stay, until)| {
             let (node, author, place, says) = (node.clone(), author.clone(), place.clone(), says.clone());
             async move {
                 let mut stay = match stay {
@@ -125,14 +125,14 @@ impl App {
                 };
                 let is_late = until.is_some_and(|until| until <= Instant::now());
                 match claimed.word {
-                    Word::Lost => Err(lost(&place)),
-                    Word::Waits(_) if is_late => {
+                    ClaimStatus::Lost => Err(lost(&place)),
+                    ClaimStatus::Waits(_) if is_late => {
                         // If this fails, the claim is released later, because nothing owns it any more.
                         let _either_way = node.give_back(author, stay.id()).await;
                         Err(not_free(&place, &claimed.all))
                     }
-                    Word::Waits(_) => Ok(Some(((stay.id(), claimed), (Some(stay), until)))),
-                    Word::Yours { .. } => Ok(Some(((stay.id(), claimed), (Some(stay), None)))),
+                    ClaimStatus::Waits(_) => Ok(Some(((stay.id(), claimed), (Some(stay), until)))),
+                    ClaimStatus::Yours { .. } => Ok(Some(((stay.id(), claimed), (Some(stay), None)))),
                 }
             }
         }))
@@ -192,7 +192,7 @@ impl App {
         let id = u64::from_str_radix(claim, 16).map(ClaimId);
         let id = id.map_err(|_| AppError::Invalid(format!("{claim:?} is not a lock or crew claim")))?;
         let author = Author::Operator(by.name.clone());
-        let of_another = |(_, one): (Place, &Claim)| one.id == id && one.by != author;
+        let of_another = |(_, one): (ClaimTarget, &Claim)| one.id == id && one.by != author;
         if self.applied().claims.all().any(of_another) {
             return Err(Refusal::Claim(ClaimRefusal::Over).into());
         }
@@ -203,7 +203,7 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, or no quorum.
-    pub async fn lock_list(&self, by: &Caller) -> Result<Vec<Shared>, AppError> {
+    pub async fn lock_list(&self, by: &Caller) -> Result<Vec<LockOrCrew>, AppError> {
         by.must_be(Role::Viewer)?;
         Ok(shared(&self.read().await?.claims.locks))
     }
@@ -212,24 +212,24 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, or no quorum.
-    pub async fn crew_list(&self, by: &Caller) -> Result<Vec<Shared>, AppError> {
+    pub async fn crew_list(&self, by: &Caller) -> Result<Vec<LockOrCrew>, AppError> {
         by.must_be(Role::Viewer)?;
         Ok(shared(&self.read().await?.claims.crews))
     }
 }
 
 /// The next update, or the current state on timeout.
-async fn in_time(stay: &mut Stay, until: Instant) -> Claimed {
+async fn in_time(stay: &mut ClaimSession, until: Instant) -> ClaimUpdate {
     match timeout_at(until, stay.next()).await {
         Ok(claimed) => claimed,
         Err(_) => stay.now(),
     }
 }
 
-fn yours(word: Word) -> (Option<Epoch>, u64) {
+fn yours(word: ClaimStatus) -> (Option<Epoch>, u64) {
     match word {
-        Word::Yours { token, span } => (token, millis(span)),
-        Word::Waits(_) | Word::Lost => (None, 0),
+        ClaimStatus::Yours { token, span } => (token, millis(span)),
+        ClaimStatus::Waits(_) | ClaimStatus::Lost => (None, 0),
     }
 }
 
@@ -237,12 +237,12 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn shared(places: &BTreeMap<String, Vec<Claim>>) -> Vec<Shared> {
-    places.iter().map(|(name, all)| Shared { name: name.clone(), programs: programs(all) }).collect()
+fn shared(places: &BTreeMap<String, Vec<Claim>>) -> Vec<LockOrCrew> {
+    places.iter().map(|(name, all)| LockOrCrew { name: name.clone(), programs: programs(all) }).collect()
 }
 
-fn programs(claims: &[Claim]) -> Vec<Program> {
-    let program = |claim: &Claim| Program {
+fn programs(claims: &[Claim]) -> Vec<Claimant> {
+    let program = |claim: &Claim| Claimant {
         claim: claim.id.to_string(),
         server: claim.server.clone(),
         by: claim.by.clone(),
@@ -253,7 +253,7 @@ fn programs(claims: &[Claim]) -> Vec<Program> {
     claims.iter().map(program).collect()
 }
 
-fn not_free(place: &Place, all: &[Claim]) -> AppError {
+fn not_free(place: &ClaimTarget, all: &[Claim]) -> AppError {
     let holder = all.first().filter(|first| first.token.is_some());
     let message = match holder {
         Some(Claim { server, by, says, .. }) if says.is_empty() => {
@@ -270,7 +270,7 @@ fn not_free(place: &Place, all: &[Claim]) -> AppError {
     }
 }
 
-fn lost(place: &Place) -> AppError {
+fn lost(place: &ClaimTarget) -> AppError {
     AppError::Coded {
         code: "TSK-1854".to_owned(),
         message: format!("{place} is lost: this server's lease expired, or the server was declared dead"),
@@ -278,3 +278,7 @@ fn lost(place: &Place) -> AppError {
         exit: Exit::Unreachable,
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{Claimant as Program, LockOrCrew as Shared};

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use tasuki_core::{ids::ServerName, wall_clock::Standing};
+use tasuki_core::{ids::ServerName, wall_clock::ClockSyncState};
 
 use super::{App, AppError, Caller, Role, joins::addresses_of};
 
@@ -35,7 +35,7 @@ pub struct ServerClock {
 
 /// A clock, as its own server reads it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClockHere {
+pub struct LocalClockReading {
     /// Microseconds since 1970.
     pub now_us: u64,
     /// The time service; empty if there is none.
@@ -48,7 +48,7 @@ pub struct ClockHere {
 
 /// A clock, as measured by another server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct ClockSample {
     /// The offset from the measuring server's clock.
     pub ahead_us: i64,
     /// The error bound: half the round-trip time.
@@ -61,14 +61,14 @@ pub struct Seen {
     pub right_in_s: u64,
 }
 
-impl Seen {
+impl ClockSample {
     /// Estimates the offset from a reply and the times of request and reply.
     #[must_use]
-    pub fn of(there: ClockHere, asked: u64, came: u64) -> Self {
+    pub fn of(there: LocalClockReading, asked: u64, came: u64) -> Self {
         let way = came.saturating_sub(asked);
         let ahead = i128::from(there.now_us) - i128::from(asked) - i128::from(way / 2);
         let ahead_us = i64::try_from(ahead).unwrap_or(if ahead < 0 { i64::MIN } else { i64::MAX });
-        let ClockHere { kept_by, follows, right_in_s, .. } = there;
+        let LocalClockReading { kept_by, follows, right_in_s, .. } = there;
         Self { ahead_us, error_us: way.div_ceil(2), kept_by, follows, right_in_s }
     }
 }
@@ -81,17 +81,17 @@ pub fn now_us() -> u64 {
 }
 
 /// Uses the first clock that was measured as the reference.
-fn compared(seen: Vec<(ServerName, Result<Seen, String>)>) -> Vec<ServerClock> {
+fn compared(seen: Vec<(ServerName, Result<ClockSample, String>)>) -> Vec<ServerClock> {
     let first = seen.iter().find_map(|(name, clock)| Some((name.clone(), clock.as_ref().ok()?.clone())));
     let (reference, base) = first.unzip();
     let base = base.unwrap_or_default();
-    let one = |(server, clock): (ServerName, Result<Seen, String>)| {
+    let one = |(server, clock): (ServerName, Result<ClockSample, String>)| {
         let is_reference = reference.as_ref() == Some(&server);
         let (clock, problem) = clock.map_or_else(|why| (None, why), |clock| (Some(clock), String::new()));
         let known = clock.as_ref().filter(|_| !is_reference);
         let ahead_us = known.map_or(0, |clock| clock.ahead_us.saturating_sub(base.ahead_us));
         let error_us = known.map_or(0, |clock| clock.error_us.saturating_add(base.error_us));
-        let Seen { kept_by, follows, right_in_s, .. } = clock.unwrap_or_default();
+        let ClockSample { kept_by, follows, right_in_s, .. } = clock.unwrap_or_default();
         ServerClock {
             server,
             reference: is_reference,
@@ -117,7 +117,7 @@ impl App {
     }
 
     /// Measures every server's clock, in order of server number.
-    async fn seen_clocks(&self) -> Vec<(ServerName, Result<Seen, String>)> {
+    async fn seen_clocks(&self) -> Vec<(ServerName, Result<ClockSample, String>)> {
         let (state, me) = (self.applied(), self.node.status().server);
         let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
         let mut servers: Vec<_> = state.servers.iter().collect();
@@ -126,8 +126,8 @@ impl App {
         let (state, me) = (&state, &me);
         let look = |name: ServerName| async move {
             let seen = if name == *me {
-                let ClockHere { kept_by, follows, right_in_s, .. } = self.own_clock();
-                Ok(Seen { kept_by, follows, right_in_s, ..Seen::default() })
+                let LocalClockReading { kept_by, follows, right_in_s, .. } = self.own_clock();
+                Ok(ClockSample { kept_by, follows, right_in_s, ..ClockSample::default() })
             } else {
                 self.fleet.clock_there(&name, &addresses_of(state, &name), port).await
             };
@@ -140,14 +140,14 @@ impl App {
     ///
     /// # Errors
     /// Not allowed.
-    pub fn clock_here(&self, by: &Caller) -> Result<ClockHere, AppError> {
+    pub fn clock_here(&self, by: &Caller) -> Result<LocalClockReading, AppError> {
         by.must_be(Role::Viewer)?;
         Ok(self.own_clock())
     }
 
-    fn own_clock(&self) -> ClockHere {
+    fn own_clock(&self) -> LocalClockReading {
         // Do the slow part before reading the clock.
-        let mut kept_by = self.keeper_beside_us().unwrap_or_default();
+        let mut kept_by = self.other_time_service().unwrap_or_default();
         let (mut follows, mut right_in_s) = (String::new(), 0);
         if let Some(standing) = self.clock.as_ref().map(|stands| stands.borrow().clone())
             && kept_by.is_empty()
@@ -155,35 +155,39 @@ impl App {
             follows = standing.follows().map(ToString::to_string).unwrap_or_default();
             right_in_s = standing.takes().as_secs();
             kept_by = match standing {
-                Standing::Kept(keeper) => keeper,
+                ClockSyncState::Kept(keeper) => keeper,
                 _ if follows.is_empty() => String::new(),
                 _ => "Tasuki".to_owned(),
             };
         }
-        ClockHere { now_us: now_us(), kept_by, follows, right_in_s }
+        LocalClockReading { now_us: now_us(), kept_by, follows, right_in_s }
     }
 
     /// The time service on this server, other than Tasuki.
-    fn keeper_beside_us(&self) -> Option<String> {
+    fn other_time_service(&self) -> Option<String> {
         self.machine.as_ref().and_then(|machine| machine.clock_keeper())
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ClockSample as Seen, LocalClockReading as ClockHere};
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn seen(ahead_us: i64, error_us: u64) -> Result<Seen, String> {
-        Ok(Seen { ahead_us, error_us, kept_by: "chronyd".to_owned(), ..Seen::default() })
+    fn seen(ahead_us: i64, error_us: u64) -> Result<ClockSample, String> {
+        Ok(ClockSample { ahead_us, error_us, kept_by: "chronyd".to_owned(), ..ClockSample::default() })
     }
 
     #[test]
     fn a_clock_is_known_as_well_as_the_way_is_short() {
         let (kept_by, follows) = (String::new(), "kiki".to_owned());
-        let there = ClockHere { now_us: 1500, kept_by, follows, right_in_s: 7 };
-        let seen = Seen::of(there.clone(), 1000, 1200);
+        let there = LocalClockReading { now_us: 1500, kept_by, follows, right_in_s: 7 };
+        let seen = ClockSample::of(there.clone(), 1000, 1200);
         assert_eq!((seen.ahead_us, seen.error_us, seen.right_in_s), (400, 100, 7));
-        assert_eq!(Seen::of(there, 2000, 2000).ahead_us, -500);
+        assert_eq!(ClockSample::of(there, 2000, 2000).ahead_us, -500);
     }
 
     #[test]

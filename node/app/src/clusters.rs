@@ -50,7 +50,7 @@ impl App {
         let read = tokio::time::timeout(CONFIRM_WITHIN, self.node.read()).await;
         let (state, confirmed) = match read {
             Ok(Ok(state)) => (state, true),
-            Ok(Err(_)) | Err(_) => (self.seen(), false),
+            Ok(Err(_)) | Err(_) => (self.state_for_display(), false),
         };
         let last = confirmed.then_some(&*self.stranded);
         Ok(status::cluster_after(&state, &self.node.view(), &self.node.status(), last))

@@ -21,7 +21,7 @@ use super::{
     consequences::{Consequence, consequences},
     error::Problem,
     joins::addresses_of,
-    ports::{Brought, LocalCheck},
+    ports::{LocalCheck, NewRequirements},
     secrets, wall_now,
 };
 
@@ -35,7 +35,7 @@ const MOST_BYTES: usize = 2000;
 
 /// The current configuration, redacted for the caller's role.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct ShownConfig {
     /// As TOML.
     pub text: String,
     /// The revision that was read.
@@ -120,7 +120,7 @@ impl App {
         let state = self.node.read().await?;
         super::votes::same_files(&state, &config)?;
         let read = text::undoes_nothing(&state, text, &config)?;
-        self.adopt_from(by, &state, config, warnings, dry_run, read, text::Wanted::File(text)).await
+        self.adopt_from(by, &state, config, warnings, dry_run, read, text::ConfigSource::File(text)).await
     }
 
     /// Validates a configuration on every server, then proposes it. `read` holds the revisions that it was
@@ -134,7 +134,7 @@ impl App {
         dry_run: bool,
         read: Vec<(Key, Revision)>,
     ) -> Result<Push, AppError> {
-        self.adopt_from(by, state, config, warnings, dry_run, read, text::Wanted::Edit).await
+        self.adopt_from(by, state, config, warnings, dry_run, read, text::ConfigSource::Edit).await
     }
 
     /// Like [`App::adopt`], for any source of the configuration.
@@ -147,7 +147,7 @@ impl App {
         warnings: Vec<Problem>,
         dry_run: bool,
         read: Vec<(Key, Revision)>,
-        wanted: text::Wanted<'_>,
+        wanted: text::ConfigSource<'_>,
     ) -> Result<Push, AppError> {
         let mut wishes = vec![(level::of_config(&config), APPLY_WITHIN)];
         if state.highest_spoken() >= Level::ROLES {
@@ -188,7 +188,7 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, no quorum.
-    pub async fn config_show(&self, by: &Caller) -> Result<Shown, AppError> {
+    pub async fn config_show(&self, by: &Caller) -> Result<ShownConfig, AppError> {
         by.must_be(Role::Viewer)?;
         let state = self.read().await?;
         let config = state
@@ -197,7 +197,7 @@ impl App {
         let config_json = serde_json::to_string(&secrets::shown_to(by, &config)).map_err(|error| {
             AppError::Failed(format!("cannot serialise the configuration as JSON: {error}"))
         })?;
-        Ok(Shown { text: text::shown(&state, by, &config), revision: state.revision, config_json })
+        Ok(ShownConfig { text: text::shown(&state, by, &config), revision: state.revision, config_json })
     }
 
     /// Runs the checks that only this server can run, then waits a few seconds at most for revision
@@ -241,7 +241,7 @@ impl App {
         let mut problems = scripts_missing(&mine, &self.scripts);
         if let Some(check) = &self.resources {
             problems.extend(check.unfit(&mine.groups).await);
-            problems.extend(check.lacks(brought(&self.applied(), mine, &here)).await);
+            problems.extend(check.lacks(new_requirements(&self.applied(), mine, &here)).await);
         }
         problems
     }
@@ -288,7 +288,7 @@ impl App {
 
 /// The parts of a configuration that are new to this server. Existing ones are not checked again, so that a
 /// link that is down does not block unrelated changes.
-fn brought(state: &State, mine: ClusterConfig, here: &ServerName) -> Brought {
+fn new_requirements(state: &State, mine: ClusterConfig, here: &ServerName) -> NewRequirements {
     let mut groups = mine.groups;
     for (name, unit) in &mut groups {
         let known = state.groups.get(name).and_then(|entry| Some(&entry.config.as_ref()?.value));
@@ -306,7 +306,7 @@ fn brought(state: &State, mine: ClusterConfig, here: &ServerName) -> Brought {
         HeartbeatPath::Com { device } | HeartbeatPath::Disk { device } => Some(device.clone()),
         HeartbeatPath::Lan { .. } => None,
     });
-    Brought { groups, addresses: addresses.collect(), lines: lines.collect() }
+    NewRequirements { groups, addresses: addresses.collect(), lines: lines.collect() }
 }
 
 /// The first few problems, and the number of the rest.
@@ -425,12 +425,16 @@ fn in_one_line(problem: &tasuki_config::Problem) -> String {
     format!("{}{found} ({}); {}", problem.message, problem.code, problem.remedy)
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::ShownConfig as Shown;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn what_many_say_is_said_once_and_not_without_end() {
+    fn a_common_message_is_reported_once_and_bounded() {
         let said = |server: &str, problems: &[String]| ServerPush {
             server: server.into(),
             result: PushResult::Refused,

@@ -5,7 +5,7 @@ use tasuki_actors::handle::Event;
 use tasuki_core::ids::Revision;
 use tokio::sync::broadcast::error::RecvError;
 
-use super::{App, AppError, Caller, Role, registry::Watched, wall_now};
+use super::{App, AppError, Caller, Role, registry::WatchedChange, wall_now};
 
 impl App {
     /// Streams the events about an object or a kind of object, from now or from after a revision. A
@@ -21,7 +21,7 @@ impl App {
         from: Option<Revision>,
     ) -> Result<impl Stream<Item = Event> + Send + 'static, AppError> {
         by.must_be(Role::Viewer)?;
-        let heard = self.heard();
+        let heard = self.local_events();
         let events = match from {
             None => heard.boxed(),
             // Read changes from the registry, which has no gaps.
@@ -37,7 +37,7 @@ impl App {
     }
 
     /// This node's events.
-    fn heard(&self) -> impl Stream<Item = Event> + Send + 'static {
+    fn local_events(&self) -> impl Stream<Item = Event> + Send + 'static {
         let app = self.clone();
         stream::unfold(self.node.events(), move |mut events| {
             let app = app.clone();
@@ -61,7 +61,7 @@ impl App {
         after: Option<Revision>,
     ) -> Result<impl Stream<Item = Event> + Send + 'static, AppError> {
         let app = self.clone();
-        Ok(self.registry_watch(by, after, String::new())?.flat_map(move |Watched { change, gap }| {
+        Ok(self.registry_watch(by, after, String::new())?.flat_map(move |WatchedChange { change, gap }| {
             let status = app.node.status();
             let event = Event::of(&change, &status.server, status.now);
             let lost = gap

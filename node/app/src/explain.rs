@@ -9,7 +9,7 @@ use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
     placement::{
         plan::Input,
-        report::{Place, Report, Standing, report},
+        report::{CandidateStatus, Report, UnitLocation, report},
     },
     registry::{
         Author, Change, Key, State,
@@ -39,7 +39,7 @@ pub struct Explanation {
     /// Why, one sentence each.
     pub because: Vec<String>,
     /// Every other server, and why it does not run the group.
-    pub not_there: Vec<NotThere>,
+    pub not_there: Vec<OtherServer>,
     /// Its last failures, oldest first.
     #[serde(default)]
     pub failures: Vec<String>,
@@ -49,7 +49,7 @@ pub struct Explanation {
 
 /// Why a server does not run a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NotThere {
+pub struct OtherServer {
     pub server: ServerName,
     /// It could take the group now.
     pub available: bool,
@@ -84,7 +84,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let input = Input { state, fit: &fit, since_start: Duration::MAX };
     let report = report(&input, name);
     let standings = report.iter().flat_map(|report| &report.servers);
-    let others = standings.filter(|(_, standing)| *standing != Standing::Owner);
+    let others = standings.filter(|(_, standing)| *standing != CandidateStatus::Owner);
     let lack = state.lacking.get(name).map(|lack| &lack.value);
     let not_there = others.map(|(server, standing)| {
         let mut other = not_there(state, entry, server, standing);
@@ -134,21 +134,22 @@ fn because(state: &State, name: &GroupName, entry: &GroupEntry, report: Option<&
         },
     }
     match report.map(|report| &report.place) {
-        Some(Place::Leaves { because, .. }) if ownership.release.is_none() => {
+        Some(UnitLocation::Leaves { because, .. }) if ownership.release.is_none() => {
             said.push(format!("it is about to leave: {because}"));
         }
-        Some(Place::Goes { server }) => said.push(format!("{server} is about to get it")),
-        Some(Place::Nowhere { because }) => said.push(because.to_string()),
-        Some(Place::Owned { .. } | Place::Leaves { .. }) | None => {}
+        Some(UnitLocation::Goes { server }) => said.push(format!("{server} is about to get it")),
+        Some(UnitLocation::Nowhere { because }) => said.push(because.to_string()),
+        Some(UnitLocation::Owned { .. } | UnitLocation::Leaves { .. }) | None => {}
     }
     let mut others = report.into_iter().flat_map(|report| &report.servers);
-    let could = |(_, standing): &(ServerName, Standing)| {
-        !matches!(standing, Standing::Owner | Standing::Rejected { .. })
+    let could = |(_, standing): &(ServerName, CandidateStatus)| {
+        !matches!(standing, CandidateStatus::Owner | CandidateStatus::Rejected { .. })
     };
     if ownership.owner.is_some() && !others.any(could) {
         said.push("no other server could take it now".to_owned());
     }
-    if let (Some(owner), Some(Place::Owned { .. })) = (&ownership.owner, report.map(|report| &report.place))
+    if let (Some(owner), Some(UnitLocation::Owned { .. })) =
+        (&ownership.owner, report.map(|report| &report.place))
         && state.standby(owner).is_some()
     {
         said.push(format!(
@@ -202,17 +203,22 @@ fn because(state: &State, name: &GroupName, entry: &GroupEntry, report: Option<&
     said
 }
 
-fn not_there(state: &State, entry: &GroupEntry, server: &ServerName, standing: &Standing) -> NotThere {
+fn not_there(
+    state: &State,
+    entry: &GroupEntry,
+    server: &ServerName,
+    standing: &CandidateStatus,
+) -> OtherServer {
     let (available, mut because) = match standing {
         // Not reached: the owner is filtered out.
-        Standing::Owner => (true, Vec::new()),
-        Standing::Rejected { why } => (false, vec![why.to_string()]),
-        Standing::Best { by } => {
+        CandidateStatus::Owner => (true, Vec::new()),
+        CandidateStatus::Rejected { why } => (false, vec![why.to_string()]),
+        CandidateStatus::Best { by } => {
             let words = "it is the best eligible server";
             (true, vec![by.map_or_else(|| words.to_owned(), |by| format!("{words}: {by}"))])
         }
-        Standing::Worse { than, by } => (true, vec![format!("{than} is better: {by}")]),
-        Standing::Stays { by } => {
+        CandidateStatus::Worse { than, by } => (true, vec![format!("{than} is better: {by}")]),
+        CandidateStatus::Stays { by } => {
             let leaves = entry.ownership.value.release.is_some();
             let but = if leaves { String::new() } else { format!(", but {}", stays(entry, server)) };
             (true, vec![format!("it would be better: {by}{but}")])
@@ -242,7 +248,7 @@ fn not_there(state: &State, entry: &GroupEntry, server: &ServerName, standing: &
         let used = by_server.get(server).copied().unwrap_or_default();
         because.extend(count(&format!("monitor {monitor} found it failed"), used));
     }
-    NotThere { server: server.clone(), available, because }
+    OtherServer { server: server.clone(), available, because }
 }
 
 /// Why a running group does not move to a better server.
@@ -294,3 +300,7 @@ fn failed_how(kind: FailureKind) -> &'static str {
         FailureKind::Misconfigured => "did not start, and cannot start on any server as configured",
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::OtherServer as NotThere;

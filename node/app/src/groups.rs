@@ -21,7 +21,7 @@ impl App {
     /// Not allowed.
     pub fn group_list(&self, by: &Caller) -> Result<Vec<GroupStatus>, AppError> {
         by.must_be(Role::Viewer)?;
-        let state = self.seen();
+        let state = self.state_for_display();
         Ok(state
             .groups
             .iter()
@@ -36,7 +36,7 @@ impl App {
     /// Not allowed, or no such group.
     pub fn group_status(&self, by: &Caller, group: &GroupName) -> Result<GroupStatus, AppError> {
         by.must_be(Role::Viewer)?;
-        let state = self.seen();
+        let state = self.state_for_display();
         let entry = state
             .groups
             .get(group)
@@ -105,7 +105,7 @@ impl App {
     /// Not allowed, or the name is unknown.
     pub fn explain_named(&self, by: &Caller, name: &str) -> Result<Vec<Explanation>, AppError> {
         by.must_be(Role::Viewer)?;
-        explain::explain_named(&self.seen(), name)
+        explain::explain_named(&self.state_for_display(), name)
     }
 
     /// Explains a group's placement.
@@ -114,6 +114,6 @@ impl App {
     /// Not allowed, or no such group.
     pub fn explain(&self, by: &Caller, group: &GroupName) -> Result<Explanation, AppError> {
         by.must_be(Role::Viewer)?;
-        explain::explain(&self.seen(), group)
+        explain::explain(&self.state_for_display(), group)
     }
 }

@@ -8,7 +8,7 @@ use super::status::{ClusterStatus, GroupStatus, ModeName, ServerState, ServerSta
 /// The values are the exit codes of a Nagios-style check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Level {
+pub enum HealthLevel {
     /// Everything that should run is running, with full redundancy.
     Ok = 0,
     /// Everything that should run is running or about to, but redundancy is reduced.
@@ -21,14 +21,14 @@ pub enum Level {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Health {
     /// The worst finding.
-    pub level: Level,
+    pub level: HealthLevel,
     /// The findings, worst first; a summary if there are none.
     pub because: Vec<String>,
 }
 
 impl Health {
     #[must_use]
-    pub fn only(level: Level, why: String) -> Self {
+    pub fn only(level: HealthLevel, why: String) -> Self {
         Self { level, because: vec![why] }
     }
 }
@@ -38,31 +38,31 @@ pub fn health(status: &ClusterStatus) -> Health {
     let mut found = Vec::new();
     if !status.confirmed {
         let answer = status.survival.sentence(false);
-        found.push((Level::Critical, answer.trim_start_matches("no: ").to_owned()));
+        found.push((HealthLevel::Critical, answer.trim_start_matches("no: ").to_owned()));
     }
     found.extend(status.groups.iter().filter_map(group));
     found.extend(status.servers.iter().filter(|server| server.name != status.seen_from).filter_map(server));
     match status.mode {
         ModeName::Running => {}
-        ModeName::Suspended => found.push((Level::Warning, "the cluster is suspended".to_owned())),
-        ModeName::Stopping => found.push((Level::Warning, "the cluster is shutting down".to_owned())),
+        ModeName::Suspended => found.push((HealthLevel::Warning, "the cluster is suspended".to_owned())),
+        ModeName::Stopping => found.push((HealthLevel::Warning, "the cluster is shutting down".to_owned())),
     }
     let bad = status
         .monitors
         .iter()
         .filter(|monitor| matches!(monitor.state, MonitorState::Caution | MonitorState::Error));
     found.extend(
-        bad.map(|monitor| (Level::Warning, format!("monitor {} is {}", monitor.name, monitor.state))),
+        bad.map(|monitor| (HealthLevel::Warning, format!("monitor {} is {}", monitor.name, monitor.state))),
     );
-    found.extend(status.warnings.iter().map(|warning| (Level::Warning, warning.clone())));
+    found.extend(status.warnings.iter().map(|warning| (HealthLevel::Warning, warning.clone())));
     // Two servers without a tie-break never survive a loss, so do not warn about that.
     let less = status.survival.voters_up < status.survival.voters;
     if status.confirmed && less && !status.survival.survives {
-        found.push((Level::Warning, "the cluster cannot lose one more server".to_owned()));
+        found.push((HealthLevel::Warning, "the cluster cannot lose one more server".to_owned()));
     }
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     let Some((level, _)) = found.first() else {
-        return Health::only(Level::Ok, all_well(status));
+        return Health::only(HealthLevel::Ok, all_well(status));
     };
     Health { level: *level, because: found.iter().map(|(_, why)| why.clone()).collect() }
 }
@@ -78,21 +78,21 @@ fn all_well(status: &ClusterStatus) -> String {
     )
 }
 
-fn group(group: &GroupStatus) -> Option<(Level, String)> {
+fn group(group: &GroupStatus) -> Option<(HealthLevel, String)> {
     if group.target == Target::Offline {
         return None;
     }
     let level = match group.state {
         GroupState::Online => return None,
-        GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => Level::Warning,
-        GroupState::Offline | GroupState::Error => Level::Critical,
+        GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => HealthLevel::Warning,
+        GroupState::Offline | GroupState::Error => HealthLevel::Critical,
     };
     let on = group.server.as_ref().map_or_else(String::new, |server| format!(" on {server}"));
     let why = group.reason.as_ref().map_or_else(String::new, |reason| format!(" ({reason})"));
     Some((level, format!("{} is {}{on}{why}", group.name, group.state)))
 }
 
-fn server(server: &ServerStatus) -> Option<(Level, String)> {
+fn server(server: &ServerStatus) -> Option<(HealthLevel, String)> {
     let how = match server.state {
         ServerState::NotJoined => "has not joined",
         ServerState::Down => "is down",
@@ -102,5 +102,9 @@ fn server(server: &ServerStatus) -> Option<(Level, String)> {
         ServerState::Up if server.caution => "has lost heartbeats on some networks",
         ServerState::Up | ServerState::Heard | ServerState::Joined => return None,
     };
-    Some((Level::Warning, format!("{} {how}", server.name)))
+    Some((HealthLevel::Warning, format!("{} {how}", server.name)))
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::HealthLevel as Level;

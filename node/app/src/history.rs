@@ -59,7 +59,7 @@ impl App {
         if name.is_empty() {
             return self.registry_history(by, "", limit);
         }
-        let state = self.seen();
+        let state = self.state_for_display();
         let mut names: BTreeSet<String> = units_named(&state, name).iter().map(ToString::to_string).collect();
         names.insert(name.to_owned());
         let of_name = |key: &Key| {

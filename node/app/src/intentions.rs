@@ -6,17 +6,17 @@
 
 /// One operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Intention {
+pub struct Operation {
     /// Its gRPC method, `Service/Method`; `None` if it needs no node.
     pub rpc: Option<&'static str>,
-    /// Its command; `None` with the reason in [`Intention::why`].
+    /// Its command; `None` with the reason in [`Operation::why`].
     pub verb: Option<String>,
     /// Why a front end does not offer it.
     pub why: &'static str,
 }
 
 /// Methods whose commands have other names.
-const OTHERWISE: &[(&str, &[&str])] = &[
+const OTHER_COMMANDS: &[(&str, &[&str])] = &[
     ("Cluster/Status", &["cluster status", "check"]),
     ("Access/List", &["cluster certificate"]),
     ("Access/Note", &["cluster certificate"]),
@@ -38,7 +38,7 @@ const OTHERWISE: &[(&str, &[&str])] = &[
 ];
 
 /// Methods without a command, with the reason.
-const SILENT: &[(&str, &str)] = &[
+const WITHOUT_COMMAND: &[(&str, &str)] = &[
     ("Lock/Take", "`tasuki lock NAME -- COMMAND` has no verb"),
     ("Lock/Confine", "called by `tasuki lock` before its command starts"),
     ("Lock/Renew", "called by `tasuki lock` while its command runs"),
@@ -73,20 +73,24 @@ const OFFLINE: &[(&str, &str)] = &[
 
 /// Builds the table from the served calls, each as `Service/Method` and the service-layer method's name.
 #[must_use]
-pub fn all(calls: &[(&'static str, &'static str)]) -> Vec<Intention> {
+pub fn all(calls: &[(&'static str, &'static str)]) -> Vec<Operation> {
     let mut all = Vec::new();
     for &(rpc, name) in calls {
-        let said = |verb: String| Intention { rpc: Some(rpc), verb: Some(verb), why: "" };
-        if let Some((_, why)) = SILENT.iter().find(|(silent, _)| *silent == rpc) {
-            all.push(Intention { rpc: Some(rpc), verb: None, why });
-        } else if let Some((_, verbs)) = OTHERWISE.iter().find(|(other, _)| *other == rpc) {
+        let said = |verb: String| Operation { rpc: Some(rpc), verb: Some(verb), why: "" };
+        if let Some((_, why)) = WITHOUT_COMMAND.iter().find(|(silent, _)| *silent == rpc) {
+            all.push(Operation { rpc: Some(rpc), verb: None, why });
+        } else if let Some((_, verbs)) = OTHER_COMMANDS.iter().find(|(other, _)| *other == rpc) {
             all.extend(verbs.iter().map(|verb| said((*verb).to_owned())));
         } else {
             all.push(said(name.replacen('_', " ", 1)));
         }
     }
     let offline =
-        OFFLINE.iter().map(|&(verb, why)| Intention { rpc: None, verb: Some(verb.to_owned()), why });
+        OFFLINE.iter().map(|&(verb, why)| Operation { rpc: None, verb: Some(verb.to_owned()), why });
     all.extend(offline);
     all
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::Operation as Intention;

@@ -7,12 +7,12 @@ use tasuki_core::{
     ids::{Incarnation, RaftId, ServerName},
     registry::{
         Author, Command, Level, Refusal, State,
-        admission::{Entry, Knock},
+        admission::{JoinCredentials, JoinOutcome},
         state::Joiner,
     },
     time::WallTime,
 };
-use tasuki_identity::{Token, Welcome, key_sent};
+use tasuki_identity::{JoinGrant, Token, key_sent};
 
 use super::{App, AppError, bootstrap::Member, membership::MembershipError, secrets, wall_now};
 use crate::local::witness::WitnessError;
@@ -21,7 +21,7 @@ use crate::local::witness::WitnessError;
 #[derive(Clone)]
 pub struct Admission {
     /// Its identity, and the keys that all servers share.
-    pub welcome: Welcome,
+    pub welcome: JoinGrant,
     pub config: ClusterConfig,
     /// The members, the new one included.
     pub members: Vec<Member>,
@@ -62,7 +62,7 @@ impl App {
         let before = self.node.read().await?;
         let by = Joiner { key: key_sent(&public_key), began };
         let digest = Token::digest_of(&secret);
-        let knock = Knock { token: &token_id, digest: &digest, server: &server, by: Some(&by) };
+        let knock = JoinCredentials { token: &token_id, digest: &digest, server: &server, by: Some(&by) };
         let entry = before.lets_in(&knock, wall_now()).map_err(not_let_in)?;
         if level < before.level() {
             return Err(Refusal::TooOld { server, speaks: level, level: before.level() }.into());
@@ -80,11 +80,11 @@ impl App {
         let addresses = addresses_of(&before, &server);
         let mut welcome = self.authority.issue(&server, RaftId(0), &addresses, &public_key, last)?;
         let state = match entry {
-            Entry::Again(raft_id) => {
+            JoinOutcome::Again(raft_id) => {
                 welcome.raft_id = raft_id;
                 before
             }
-            Entry::Anew => {
+            JoinOutcome::Anew => {
                 let (token, author) = (token_id, Author::Server(server.clone()));
                 let command = match before.level() >= Level::ACCESS {
                     true => Command::JoinByKey { token, digest, server, by },

@@ -6,12 +6,12 @@ use tasuki_core::{
     ids::{Fingerprint, ServerName},
     registry::{
         Author, Command, State,
-        access::Known,
-        keys::{Held, KeysCommand, Next, Stage},
+        access::CallerStatus,
+        keys::{KeysCommand, MemberKeySets, RotationStep, Stage},
     },
     time::WallTime,
 };
-use tasuki_identity::{Identity, Offer, key_sent};
+use tasuki_identity::{Identity, KeyOffer, key_sent};
 
 use super::{App, AppError, Caller, Role, fences::not_acknowledged, joins::addresses_of};
 
@@ -32,9 +32,9 @@ pub struct KeysReport {
 }
 
 /// The reply to a member's request for keys.
-pub struct Collected {
+pub struct KeyUpdate {
     /// The keys that it lacks.
-    pub offer: Option<Offer>,
+    pub offer: Option<KeyOffer>,
     /// The stage that it may advance to.
     pub stage: Option<Stage>,
 }
@@ -128,12 +128,12 @@ impl App {
         public_key: &[u8],
         first: Fingerprint,
         second: Option<(Fingerprint, Stage)>,
-    ) -> Result<Collected, AppError> {
+    ) -> Result<KeyUpdate, AppError> {
         let state = self.node.read().await?;
         let server = member(by, public_key, &state)?;
-        let held = Held { first, second };
+        let held = MemberKeySets { first, second };
         let mut next = state.next_with_keys(&server, &held);
-        if let (Next::Say(stage), Some(keys)) = (next, state.new_keys()) {
+        if let (RotationStep::Say(stage), Some(keys)) = (next, state.new_keys()) {
             let (authority, author) = (keys.authority.clone(), Author::Server(server.clone()));
             let command =
                 Command::Keys { command: KeysCommand::Have { authority, server: server.clone(), stage } };
@@ -141,13 +141,15 @@ impl App {
             next = self.applied().next_with_keys(&server, &held);
         }
         Ok(match next {
-            Next::Nothing | Next::Say(_) => Collected { offer: None, stage: None },
-            Next::Go(stage) => Collected { offer: None, stage: Some(stage) },
-            Next::Take => Collected { offer: Some(self.offer(&state, &server, public_key)?), stage: None },
+            RotationStep::Nothing | RotationStep::Say(_) => KeyUpdate { offer: None, stage: None },
+            RotationStep::Go(stage) => KeyUpdate { offer: None, stage: Some(stage) },
+            RotationStep::Take => {
+                KeyUpdate { offer: Some(self.offer(&state, &server, public_key)?), stage: None }
+            }
         })
     }
 
-    fn offer(&self, state: &State, server: &ServerName, public_key: &[u8]) -> Result<Offer, AppError> {
+    fn offer(&self, state: &State, server: &ServerName, public_key: &[u8]) -> Result<KeyOffer, AppError> {
         let lacking =
             || AppError::Unreachable("this server does not have the new keys itself yet".to_owned());
         let keys = state.new_keys().ok_or_else(lacking)?;
@@ -166,7 +168,7 @@ pub(super) fn member(by: &Caller, public_key: &[u8], state: &State) -> Result<Se
         return Err(AppError::Invalid("only members of the cluster can fetch its keys".to_owned()));
     };
     match state.known(&server, &key_sent(public_key)) {
-        Known::Member => Ok(server),
+        CallerStatus::Member => Ok(server),
         _ => Err(AppError::Invalid(format!("this is not the registered key of {server}"))),
     }
 }
@@ -183,3 +185,7 @@ fn older(state: &State) -> Vec<String> {
     names.dedup();
     names
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::KeyUpdate as Collected;

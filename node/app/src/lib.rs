@@ -65,7 +65,7 @@ use tasuki_core::{
     reason::Reason,
     registry::{Author, Command, Key, Level, State},
     time::WallTime,
-    wall_clock::Standing,
+    wall_clock::ClockSyncState,
 };
 pub use tasuki_system::clock::wall_now;
 use tokio::sync::{Semaphore, watch};
@@ -77,7 +77,7 @@ pub use self::{
 };
 
 /// The maximum length of an operator's reason, in characters.
-const MOST_WORDS: usize = 200;
+const MAX_REASON_CHARS: usize = 200;
 /// How long a reply waits for this server to apply an accepted change.
 const OWN_WRITE: Duration = Duration::from_secs(2);
 
@@ -93,14 +93,14 @@ pub struct App {
     files: Option<Arc<dyn mirrors::FileFinder>>,
     resources: Option<Arc<dyn ports::ResourceCheck>>,
     machine: Option<Arc<dyn ports::Machine>>,
-    web: Option<Arc<web::Door>>,
+    web: Option<Arc<web::LoginLinks>>,
     /// The clock's synchronisation state, if it follows other servers.
-    clock: Option<watch::Receiver<Standing>>,
-    guarded: stack::Guarded,
+    clock: Option<watch::Receiver<ClockSyncState>>,
+    guarded: stack::GuardInfo,
     /// Limits concurrent joins.
     joins: Arc<Semaphore>,
-    unlisted: Arc<access::Unlisted>,
-    stranded: Arc<status::Stranded>,
+    unlisted: Arc<access::UnlistedClients>,
+    stranded: Arc<status::StrandedCache>,
     /// The node's start time.
     started: tasuki_core::time::WallTime,
 }
@@ -129,7 +129,7 @@ impl App {
             machine,
             web,
             clock,
-            guarded: stack::Guarded::default(),
+            guarded: stack::GuardInfo::default(),
             joins,
             unlisted,
             stranded,
@@ -163,12 +163,12 @@ impl App {
     }
 
     #[must_use]
-    pub fn with_guard(self, guarded: stack::Guarded) -> Self {
+    pub fn with_guard(self, guarded: stack::GuardInfo) -> Self {
         Self { guarded, ..self }
     }
 
     #[must_use]
-    pub fn with_web(self, web: Arc<web::Door>) -> Self {
+    pub fn with_web(self, web: Arc<web::LoginLinks>) -> Self {
         Self { web: Some(web), ..self }
     }
 
@@ -200,9 +200,9 @@ impl App {
         if because.is_empty() {
             return self.propose(by, command).await;
         }
-        if because.chars().count() > MOST_WORDS || because.chars().any(char::is_control) {
+        if because.chars().count() > MAX_REASON_CHARS || because.chars().any(char::is_control) {
             return Err(AppError::Invalid(format!(
-                "a reason must be one line of at most {MOST_WORDS} characters"
+                "a reason must be one line of at most {MAX_REASON_CHARS} characters"
             )));
         }
         let said = Reason::said(because).ok_or_else(|| self.applied().not_yet(Level::OWN_WORDS))?;

@@ -151,7 +151,7 @@ impl App {
             .map_err(|errors| AppError::Config(errors.problems().iter().map(problem).collect()))?;
         let (_, warnings) = parse(&tasuki_config::to_toml(&config), "server remove")?;
         let read = vec![(Key::Configuration, state.revision_of(&Key::Configuration))];
-        let wanted = text::Wanted::Without(server);
+        let wanted = text::ConfigSource::Without(server);
         let push = self.adopt_from(by, &state, config, warnings, false, read, wanted).await?;
         Ok(Removal::Removed(push))
     }

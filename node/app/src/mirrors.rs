@@ -21,16 +21,16 @@ use tasuki_core::{
     ids::{Epoch, Generation, GroupName, ResourceName, ServerName, VolumeName},
     mirror::{
         Colour, DiskState, LinkState, Role as CopyRole,
-        state::{PeerMode, Wish},
+        state::{PeerMode, ResyncRequest},
     },
     registry::State,
     time::WallTime,
 };
 
-pub use self::orders::{alike, not_open};
+pub use self::orders::{already_in_sync, not_open};
 pub use self::{
-    differences::{Difference, FileFinder, FilesFound, Look},
-    orders::{CONFIRM, Order, OrderDone},
+    differences::{Difference, FileFinder, FileSearch, FilesFound},
+    orders::{CONFIRM, MirrorRequest, MirrorRequestResult},
     remedies::remedy,
 };
 use super::{App, AppError, Caller, Role, error::Exit, joins::addresses_of};
@@ -41,7 +41,7 @@ pub trait Mirrors: Send + Sync + 'static {
     /// Every local replica.
     fn list(&self) -> Vec<MirrorView>;
     /// Sends a request to a volume that is open here.
-    fn wish(&self, volume: &VolumeName, wish: Wish) -> Result<(), MirrorError>;
+    fn wish(&self, volume: &VolumeName, wish: ResyncRequest) -> Result<(), MirrorError>;
     /// Cancels a running rebuild or verification.
     fn stop(&self, volume: &VolumeName) -> Result<(), MirrorError>;
     /// The extents that other replicas are known to lack: offsets and lengths in bytes.
@@ -68,7 +68,7 @@ impl Mirrors for MirrorsHandle {
         Self::list(self)
     }
 
-    fn wish(&self, volume: &VolumeName, wish: Wish) -> Result<(), MirrorError> {
+    fn wish(&self, volume: &VolumeName, wish: ResyncRequest) -> Result<(), MirrorError> {
         Self::wish(self, volume, wish)
     }
 
@@ -133,7 +133,7 @@ pub struct CopyStatus {
     /// The metadata area.
     pub metadata: PathBuf,
     /// Its server's report; `None` if the server does not respond.
-    pub here: Option<CopyHere>,
+    pub here: Option<LocalReplica>,
     /// Why there is no report.
     pub silent: String,
     /// The replication link's state, merged from both ends.
@@ -148,7 +148,7 @@ pub struct CopyStatus {
 
 /// A replica, as reported by its own server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyHere {
+pub struct LocalReplica {
     pub volume: VolumeName,
     pub role: CopyRole,
     pub disk: DiskState,
@@ -170,7 +170,7 @@ pub struct CopyHere {
     /// I/O since it was opened.
     pub counters: Counters,
     /// The result of the last verification.
-    pub verified: Option<Verified>,
+    pub verified: Option<VerifyResult>,
 }
 
 /// Another server's replica, as seen by the local data path.
@@ -215,7 +215,7 @@ pub struct Counters {
 
 /// The result of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verified {
+pub struct VerifyResult {
     /// The peer that was compared.
     pub server: Option<ServerName>,
     /// Bytes compared.
@@ -260,7 +260,7 @@ impl From<VolumeCounters> for Counters {
     }
 }
 
-impl From<VerifyReport> for Verified {
+impl From<VerifyReport> for VerifyResult {
     fn from(report: VerifyReport) -> Self {
         Self {
             server: report.peer,
@@ -272,9 +272,9 @@ impl From<VerifyReport> for Verified {
     }
 }
 
-impl From<MirrorView> for CopyHere {
+impl From<MirrorView> for LocalReplica {
     fn from(view: MirrorView) -> Self {
-        let verified = view.verified.map(Verified::from);
+        let verified = view.verified.map(VerifyResult::from);
         let problem = view.problem.unwrap_or_default();
         let Some(path) = view.path else {
             return Self {
@@ -339,10 +339,11 @@ impl App {
                 (server, said)
             }
         });
-        let said: Vec<(ServerName, Result<Vec<CopyHere>, String>)> = futures::future::join_all(asked).await;
+        let said: Vec<(ServerName, Result<Vec<LocalReplica>, String>)> =
+            futures::future::join_all(asked).await;
         let status =
             |(name, group_name, group, disk): (VolumeName, GroupName, GroupConfig, MirrorDiskConfig)| {
-                together(&state, name, group_name, &group, &disk, &said)
+                merged_status(&state, name, group_name, &group, &disk, &said)
             };
         Ok(wanted.into_iter().map(status).collect())
     }
@@ -351,10 +352,10 @@ impl App {
     ///
     /// # Errors
     /// Not allowed.
-    pub fn mirror_here(&self, by: &Caller) -> Result<Vec<CopyHere>, AppError> {
+    pub fn mirror_here(&self, by: &Caller) -> Result<Vec<LocalReplica>, AppError> {
         by.must_be(Role::Viewer)?;
         let mirrors = self.mirrors.iter().flat_map(|mirrors| mirrors.list());
-        Ok(mirrors.map(CopyHere::from).collect())
+        Ok(mirrors.map(LocalReplica::from).collect())
     }
 
     async fn copies_of(
@@ -362,7 +363,7 @@ impl App {
         by: &Caller,
         state: &State,
         server: &ServerName,
-    ) -> Result<Vec<CopyHere>, String> {
+    ) -> Result<Vec<LocalReplica>, String> {
         if *server == self.node.status().server {
             return self.mirror_here(by).map_err(|error| error.to_string());
         }
@@ -442,13 +443,13 @@ fn coded(code: &str, message: String, remedy: &str, exit: Exit) -> AppError {
 }
 
 /// Merges the servers' reports on one disk.
-fn together(
+fn merged_status(
     state: &State,
     name: VolumeName,
     group_name: GroupName,
     group: &GroupConfig,
     disk: &MirrorDiskConfig,
-    said: &[(ServerName, Result<Vec<CopyHere>, String>)],
+    said: &[(ServerName, Result<Vec<LocalReplica>, String>)],
 ) -> VolumeStatus {
     let facts = state.volumes.get(&name).map(|item| &item.value);
     let of = |server: &ServerName| said.iter().find(|(who, _)| who == server).map(|(_, said)| said);
@@ -504,7 +505,7 @@ fn together(
 }
 
 /// A replica's link state: the primary's view of it if there is one, otherwise the worst of its own links.
-fn link_of(here: Option<&CopyHere>, there: Option<&PeerStatus>) -> LinkState {
+fn link_of(here: Option<&LocalReplica>, there: Option<&PeerStatus>) -> LinkState {
     let worst = |links: Vec<LinkState>| {
         let order = [
             LinkState::Diverged,
@@ -528,6 +529,13 @@ fn link_of(here: Option<&CopyHere>, there: Option<&PeerStatus>) -> LinkState {
 pub fn resource_of(volume: &VolumeName) -> ResourceName {
     ResourceName::new(volume.as_str())
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    FileSearch as Look, LocalReplica as CopyHere, MirrorRequest as Order, MirrorRequestResult as OrderDone,
+    VerifyResult as Verified, already_in_sync as alike,
+};
 
 #[cfg(test)]
 mod tests;

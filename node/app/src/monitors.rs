@@ -8,7 +8,7 @@ use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     config::{MonitorConfig, RecoveryTarget},
     ids::{GroupName, MonitorName, ResourceName, ServerName},
-    monitor::{Elsewhere, can_fail_on, concerns, elsewhere},
+    monitor::{CrossCheck, can_fail_on, concerns, elsewhere},
     registry::{
         Command, Refusal, State,
         state::{GroupEntry, MonitorEntry, MonitorState},
@@ -32,7 +32,7 @@ pub struct MonitorStatus {
     /// The state across all servers.
     pub state: MonitorState,
     /// Each server that runs it, by number.
-    pub servers: Vec<MonitorOn>,
+    pub servers: Vec<MonitorOnServer>,
     /// An operator has suspended it.
     #[serde(default)]
     pub suspended: bool,
@@ -63,7 +63,7 @@ impl App {
         name: Option<&MonitorName>,
     ) -> Result<Vec<MonitorStatus>, AppError> {
         by.must_be(Role::Viewer)?;
-        let state = self.seen();
+        let state = self.state_for_display();
         let guards = user_space::status(&state);
         let Some(name) = name else { return Ok(all(&state).into_iter().chain(guards).collect()) };
         if let Some(guards) = guards.filter(|guards| guards.name == *name) {
@@ -129,7 +129,7 @@ impl App {
         if !acknowledged {
             return Err(not_acknowledged(format!(
                 "{monitor} would report a failure on {server}, and {} may be restarted, moved or stopped",
-                mended(&entry.config.value)
+                recovery_target_name(&entry.config.value)
             )));
         }
         self.propose_because(by, Command::MonitorFail { monitor, server }, because).await
@@ -162,7 +162,7 @@ fn only_place(state: &State, name: &MonitorName, entry: &MonitorEntry) -> Result
 }
 
 /// A monitor's recovery target: a resource, a group, or `cluster`.
-fn mended(config: &MonitorConfig) -> String {
+fn recovery_target_name(config: &MonitorConfig) -> String {
     match &config.recovery.target {
         RecoveryTarget::Resource(resource) => resource.to_string(),
         RecoveryTarget::Group(group) => group.to_string(),
@@ -172,7 +172,7 @@ fn mended(config: &MonitorConfig) -> String {
 
 /// One monitor on one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MonitorOn {
+pub struct MonitorOnServer {
     pub server: ServerName,
     pub state: MonitorState,
     pub detail: String,
@@ -212,7 +212,7 @@ fn monitor(state: &State, name: &MonitorName, entry: &MonitorEntry) -> MonitorSt
         runners.map(|(server, entry)| (entry.config.value.number, server)).collect();
     numbered.sort_unstable();
     let looks = |server: &ServerName| config.servers.is_empty() || config.servers.contains(server);
-    let servers: Vec<MonitorOn> = numbered
+    let servers: Vec<MonitorOnServer> = numbered
         .into_iter()
         .filter(|(_, server)| looks(server))
         .map(|(_, server)| on(state, name, entry, server))
@@ -221,7 +221,7 @@ fn monitor(state: &State, name: &MonitorName, entry: &MonitorEntry) -> MonitorSt
         name: name.clone(),
         kind: config.kind.type_name().to_owned(),
         watches: config.target.clone(),
-        mends: mended(config),
+        mends: recovery_target_name(config),
         state: together(servers.iter().map(|on| on.state)),
         servers,
         suspended: entry.suspended.is_some(),
@@ -229,7 +229,7 @@ fn monitor(state: &State, name: &MonitorName, entry: &MonitorEntry) -> MonitorSt
     }
 }
 
-fn on(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerName) -> MonitorOn {
+fn on(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerName) -> MonitorOnServer {
     let up = state.presence(server).is_some_and(|presence| presence.up);
     // Ignore the stale report of a server that is down.
     let report = entry.reports.get(server).filter(|_| up);
@@ -245,7 +245,7 @@ fn on(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerNa
     {
         detail.push_str("; no other server is better off, so there is no failover");
     }
-    MonitorOn {
+    MonitorOnServer {
         server: server.clone(),
         state: report.map_or(MonitorState::Unknown, |report| report.value.state),
         detail,
@@ -259,7 +259,7 @@ fn is_for_all(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &
     let config = &entry.config.value;
     let concerned = if config.kind.is_outside() { concerns(state, config, server) } else { Vec::new() };
     let nowhere =
-        |(group, _): &(GroupName, _)| elsewhere(state, name, group, server, false) == Elsewhere::Nowhere;
+        |(group, _): &(GroupName, _)| elsewhere(state, name, group, server, false) == CrossCheck::Nowhere;
     !concerned.is_empty() && concerned.iter().all(nowhere)
 }
 
@@ -280,6 +280,10 @@ pub(super) fn together(states: impl Iterator<Item = MonitorState>) -> MonitorSta
         false => MonitorState::Caution,
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::MonitorOnServer as MonitorOn;
 
 #[cfg(test)]
 mod tests {

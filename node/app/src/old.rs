@@ -20,11 +20,11 @@ use super::{App, AppError, status::current_report, wall_now};
 const STOPPED: &str = "stopped here, because the quorum was lost";
 
 tokio::task_local! {
-    static QUESTION: Question;
+    static READ_CONTEXT: ReadContext;
 }
 
 /// The staleness context of one request.
-struct Question {
+struct ReadContext {
     /// The caller accepts a stale answer if there is no quorum.
     takes_old: bool,
     got_old: Cell<bool>,
@@ -32,24 +32,24 @@ struct Question {
 
 /// Runs a request, and returns whether its answer may be stale.
 pub async fn answered<T>(takes_old: bool, work: impl Future<Output = T>) -> (T, bool) {
-    let question = Question { takes_old, got_old: Cell::new(false) };
+    let question = ReadContext { takes_old, got_old: Cell::new(false) };
     let work = async {
         let answer = work.await;
-        (answer, QUESTION.with(|question| question.got_old.get()))
+        (answer, READ_CONTEXT.with(|question| question.got_old.get()))
     };
-    QUESTION.scope(question, work).await
+    READ_CONTEXT.scope(question, work).await
 }
 
 impl App {
     /// The registry as applied on this server, for display.
-    pub(super) fn seen(&self) -> Arc<State> {
+    pub(super) fn state_for_display(&self) -> Arc<State> {
         let (state, node) = (self.applied(), self.node.status());
         let has_lease = node.lease_end.is_some_and(|end| end > node.now);
         if has_lease || node.raft.leader.is_some() || state.settings.is_none() {
             return state;
         }
         // The task-local is unset when a test calls this directly.
-        let _ = QUESTION.try_with(|question| question.got_old.set(true));
+        let _ = READ_CONTEXT.try_with(|question| question.got_old.set(true));
         let since = node.lease_end.map_or(self.started, |end| {
             let ago = u64::try_from(node.now.since(end).as_millis()).unwrap_or_default();
             WallTime(wall_now().0.saturating_sub(ago))
@@ -59,9 +59,9 @@ impl App {
 
     /// A quorum read of the registry. Falls back to this server's copy if the caller accepts stale answers.
     pub(super) async fn read(&self) -> Result<Arc<State>, AppError> {
-        let takes_old = QUESTION.try_with(|question| question.takes_old).unwrap_or(false);
+        let takes_old = READ_CONTEXT.try_with(|question| question.takes_old).unwrap_or(false);
         match self.node.read().await.map_err(AppError::from) {
-            Err(AppError::NoQuorum(_)) if takes_old => Ok(self.seen()),
+            Err(AppError::NoQuorum(_)) if takes_old => Ok(self.state_for_display()),
             read => read,
         }
     }

@@ -6,7 +6,7 @@ use tasuki_core::registry::{
     access::Role as Holds,
     passwords::{Password, PasswordCommand},
 };
-use tasuki_identity::{check_name, digest_of, is_known_by};
+use tasuki_identity::{check_name, digest_of, verify_password};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::{App, AppError, Caller, Role};
@@ -22,7 +22,9 @@ const DIFFERENT: usize = 5;
 static WORKS: Semaphore = Semaphore::const_new(1);
 
 /// Runs on a blocking thread of the front ends' runtime, on which no lease depends.
-async fn slowly<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, AppError> {
+async fn hash_in_background<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, AppError> {
     let failed = |why: &dyn std::fmt::Display| AppError::Failed(format!("cannot hash the password: {why}"));
     let _turn = WORKS.acquire().await.map_err(|error| failed(&error))?;
     spawn_blocking(work).await.map_err(|error| failed(&error))
@@ -54,7 +56,7 @@ impl App {
         if state.level() < Level::CREDENTIALS {
             return Err(state.not_yet(Level::CREDENTIALS).into());
         }
-        let digest = slowly(move || digest_of(&password)).await??;
+        let digest = hash_in_background(move || digest_of(&password)).await??;
         let command = PasswordCommand::Set { name, role, digest };
         self.propose(by, Command::Password { command }).await
     }
@@ -78,7 +80,7 @@ impl App {
     pub async fn knows(&self, name: &str, password: String) -> Result<Option<Password>, AppError> {
         let known = self.applied().password(name).cloned();
         let digest = known.as_ref().map(|known| known.digest.clone());
-        let fits = slowly(move || is_known_by(&password, digest.as_deref())).await?;
+        let fits = hash_in_background(move || verify_password(&password, digest.as_deref())).await?;
         Ok(known.filter(|_| fits))
     }
 }
@@ -107,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_guessed_soon_is_refused() {
+    fn weak_passwords_are_refused() {
         for (password, why) in [
             ("short", "has 5 characters"),
             ("abababababab", "2 different"),

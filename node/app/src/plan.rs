@@ -9,11 +9,11 @@ use tasuki_core::{
     ids::{GroupName, NetworkName, ServerName},
     membership::view::{GossipState, PathState, View},
     placement::{
-        forecast::{self, Change, Ended, Forecast, Impossible, Interruption, Picture},
+        forecast::{self, Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Interruption},
         matrix::{self, Loss},
         spared::spared,
     },
-    registry::{State, wishes::Wishes},
+    registry::{State, wishes::DesiredState},
 };
 
 use super::{
@@ -25,11 +25,11 @@ use super::{
 
 /// A scenario: events that happen at the same time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Supposed {
+pub struct PlanScenario {
     /// A configuration that is pushed.
     pub config: Option<ClusterConfig>,
     /// The rest of the desired state, when a backup is restored.
-    pub wishes: Option<Wishes>,
+    pub wishes: Option<DesiredState>,
     /// Servers that lose power.
     pub server_down: Vec<ServerName>,
     /// Servers that start.
@@ -97,7 +97,7 @@ pub struct MatrixRow {
     pub ending: String,
 }
 
-impl Supposed {
+impl PlanScenario {
     fn changes(&self) -> Vec<Change> {
         let mut changes = Vec::new();
         changes.extend(self.config.iter().map(|config| {
@@ -129,7 +129,7 @@ impl Supposed {
 ///
 /// # Errors
 /// When the scenario is impossible.
-pub fn forecast(picture: &Picture, supposed: &Supposed, by: &str) -> Result<Plan, AppError> {
+pub fn forecast(picture: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -> Result<Plan, AppError> {
     let Forecast { steps, interruptions, down, ended } =
         forecast::forecast(picture, &supposed.changes(), by).map_err(impossible)?;
     let steps = steps.into_iter().map(|step| PlanStep {
@@ -147,7 +147,7 @@ pub fn forecast(picture: &Picture, supposed: &Supposed, by: &str) -> Result<Plan
 
 /// The effect of each single failure. `broken` lists the links that are down now.
 #[must_use]
-pub fn matrix(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<MatrixRow> {
+pub fn matrix(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<MatrixRow> {
     let rows = matrix::matrix(picture, broken).into_iter().map(|row| {
         let kind = match row.loss {
             Loss::Server { .. } => "server",
@@ -171,38 +171,38 @@ pub fn matrix(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -
 
 /// Describes the resources that keep running or are frozen on servers that lose their lease: all servers if
 /// quorum is lost, otherwise the isolated ones.
-fn left(picture: &Picture, ended: &Ended, cut_off: &[ServerName]) -> String {
-    let all = matches!(ended, Ended::NoQuorum { .. });
+fn left(picture: &ClusterSnapshot, ended: &ForecastOutcome, cut_off: &[ServerName]) -> String {
+    let all = matches!(ended, ForecastOutcome::NoQuorum { .. });
     let spared = spared(&picture.state, |server| all || cut_off.contains(server));
     spared.iter().map(|one| format!("; {one}")).collect()
 }
 
-fn ending(ended: &Ended) -> (bool, String) {
+fn ending(ended: &ForecastOutcome) -> (bool, String) {
     match ended {
-        Ended::Settled => (true, "then nothing more follows".to_owned()),
-        Ended::NoQuorum { voters, left, needed } => (
+        ForecastOutcome::Settled => (true, "then nothing more follows".to_owned()),
+        ForecastOutcome::NoQuorum { voters, left, needed } => (
             true,
             format!(
                 "no quorum: {left} of {voters} voters are left, {needed} are needed; every server stops what \
                  it runs"
             ),
         ),
-        Ended::Unfinished { rounds } => (
+        ForecastOutcome::Unfinished { rounds } => (
             false,
             format!("not at rest after {rounds} rounds of deciding: what is shown is only the beginning"),
         ),
-        Ended::Waiting { groups } => {
+        ForecastOutcome::Waiting { groups } => {
             let names: Vec<&str> = groups.iter().map(GroupName::as_str).collect();
             (false, format!("{} should stop and wait for others that do not", names.join(", ")))
         }
-        Ended::Stuck { refusal } => (false, format!("what is decided next is refused: {refusal}")),
+        ForecastOutcome::Stuck { refusal } => (false, format!("what is decided next is refused: {refusal}")),
     }
 }
 
-fn impossible(error: Impossible) -> AppError {
+fn impossible(error: ForecastError) -> AppError {
     match error {
-        Impossible::Refused { refusal, .. } => AppError::Refused(refusal),
-        other @ (Impossible::AlreadyUp(_) | Impossible::Both(_) | Impossible::NoNetwork(_)) => {
+        ForecastError::Refused { refusal, .. } => AppError::Refused(refusal),
+        other @ (ForecastError::AlreadyUp(_) | ForecastError::Both(_) | ForecastError::NoNetwork(_)) => {
             AppError::Coded {
                 code: "TSK-1720".to_owned(),
                 message: other.to_string(),
@@ -220,7 +220,7 @@ fn impossible(error: Impossible) -> AppError {
 ///
 /// # Errors
 /// When the text is not a snapshot.
-pub fn read_picture(text: &str, file: &str) -> Result<Picture, AppError> {
+pub fn read_snapshot(text: &str, file: &str) -> Result<ClusterSnapshot, AppError> {
     serde_json::from_str(text).map_err(|error| AppError::Coded {
         code: "TSK-1721".to_owned(),
         message: format!("{file} is not a saved state: {error}"),
@@ -234,7 +234,7 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, no quorum, or the scenario is impossible.
-    pub async fn plan_forecast(&self, by: &Caller, supposed: &Supposed) -> Result<Plan, AppError> {
+    pub async fn plan_forecast(&self, by: &Caller, supposed: &PlanScenario) -> Result<Plan, AppError> {
         by.must_be(Role::Viewer)?;
         let picture = self.picture().await?;
         forecast(&picture, supposed, &by.name)
@@ -247,7 +247,7 @@ impl App {
     pub async fn plan_forecast_with(
         &self,
         by: &Caller,
-        mut supposed: Supposed,
+        mut supposed: PlanScenario,
         config: &str,
         file: &str,
     ) -> Result<Plan, AppError> {
@@ -272,13 +272,13 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, no quorum.
-    pub async fn plan_picture(&self, by: &Caller) -> Result<Picture, AppError> {
+    pub async fn plan_picture(&self, by: &Caller) -> Result<ClusterSnapshot, AppError> {
         by.must_be(Role::Viewer)?;
         self.picture().await
     }
 
     /// A quorum read of the registry, without secrets, and this server's view of its peers.
-    async fn picture(&self) -> Result<Picture, AppError> {
+    async fn picture(&self) -> Result<ClusterSnapshot, AppError> {
         let state = super::secrets::hidden(&*self.read().await?);
         Ok(picture(&state, &self.node.view(), &self.node.status()))
     }
@@ -286,8 +286,8 @@ impl App {
 
 /// Builds a forecast's snapshot from one server's view.
 #[must_use]
-pub fn picture(state: &State, view: &View, node: &NodeStatus) -> Picture {
-    let mut picture = Picture::of(State {
+pub fn picture(state: &State, view: &View, node: &NodeStatus) -> ClusterSnapshot {
+    let mut picture = ClusterSnapshot::of(State {
         history: Default::default(),
         versions: Default::default(),
         tokens: Default::default(),
@@ -326,3 +326,7 @@ pub fn broken(here: &ServerName, view: &View) -> BTreeSet<(ServerName, NetworkNa
     }
     broken
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{PlanScenario as Supposed, read_snapshot as read_picture};

@@ -14,11 +14,13 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 use tasuki_actors::{
     FileView,
-    handle::{Accepted, ConfineError, Event, JobProcess, NodeHandle, NodeStatus, RegistryError, Stay},
+    handle::{
+        Accepted, ClaimSession, ConfineError, Event, JobProcess, NodeHandle, NodeStatus, RegistryError,
+    },
     supervise::TreeNode,
 };
 use tasuki_core::{
-    config::{GroupConfig, Outlet},
+    config::{GroupConfig, NotifyChannel},
     ids::{
         FenceName, GroupName, Incarnation, RaftId, ResourceName, Revision, ServerName, TypeName, VolumeName,
     },
@@ -27,20 +29,20 @@ use tasuki_core::{
     registry::{
         Author, Command, Key, State,
         alerts::Alert,
-        claims::{ClaimId, Place},
+        claims::{ClaimId, ClaimTarget},
     },
     time::WallTime,
 };
-use tasuki_identity::{Identity, Token, Welcome};
+use tasuki_identity::{Identity, JoinGrant, Token};
 use tokio::sync::{broadcast, watch};
 
 use super::{
     caller::Caller,
-    clocks::Seen,
-    collected::{Found, Piece, Wanted},
+    clocks::ClockSample,
+    collected::{BundleChunk, CollectRequest, FileChunk},
     error::AppError,
-    mirrors::{CopyHere, Difference, Order, OrderDone},
-    resources::log::{Asked, Printed},
+    mirrors::{Difference, LocalReplica, MirrorRequest, MirrorRequestResult},
+    resources::log::{OutputRequest, ResourceOutput},
     types::AttributeView,
     votes::VoteView,
 };
@@ -64,10 +66,10 @@ pub trait Node: Send + Sync + 'static {
     async fn claim(
         &self,
         _by: Author,
-        place: Place,
+        place: ClaimTarget,
         _says: String,
         _near: bool,
-    ) -> Result<Stay, RegistryError> {
+    ) -> Result<ClaimSession, RegistryError> {
         Err(RegistryError::NoQuorum(format!("{place} cannot be reached from here")))
     }
     /// Releases a claim.
@@ -115,7 +117,7 @@ pub trait Node: Send + Sync + 'static {
         Vec::new()
     }
     /// Tests every notification channel from this server.
-    async fn try_notices(&self) -> Vec<(Outlet, Result<String, String>)> {
+    async fn try_notices(&self) -> Vec<(NotifyChannel, Result<String, String>)> {
         Vec::new()
     }
     /// This server's copy of the profile, signed; `None` when it has none.
@@ -144,7 +146,13 @@ impl Node for NodeHandle {
         NodeHandle::propose(self, author, command, reason, read).await
     }
 
-    async fn claim(&self, by: Author, place: Place, says: String, near: bool) -> Result<Stay, RegistryError> {
+    async fn claim(
+        &self,
+        by: Author,
+        place: ClaimTarget,
+        says: String,
+        near: bool,
+    ) -> Result<ClaimSession, RegistryError> {
         NodeHandle::claim(self, by, place, says, near).await
     }
 
@@ -196,7 +204,7 @@ impl Node for NodeHandle {
         NodeHandle::own_alerts(self)
     }
 
-    async fn try_notices(&self) -> Vec<(Outlet, Result<String, String>)> {
+    async fn try_notices(&self) -> Vec<(NotifyChannel, Result<String, String>)> {
         NodeHandle::try_notices(self).await
     }
 
@@ -216,7 +224,7 @@ pub struct LocalCheck {
 
 /// The requirements that a configuration adds on one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Brought {
+pub struct NewRequirements {
     /// Resources that are new or changed, in their groups.
     pub groups: BTreeMap<GroupName, GroupConfig>,
     /// The server's new addresses.
@@ -231,7 +239,7 @@ pub trait ResourceCheck: Send + Sync + 'static {
     /// Why resources of these groups could not run on this server: one sentence each, with a remedy.
     async fn unfit(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String>;
     /// The new requirements that this server does not meet: one sentence each, with a remedy.
-    async fn lacks(&self, brought: Brought) -> Vec<String>;
+    async fn lacks(&self, brought: NewRequirements) -> Vec<String>;
     /// The description and parameters of a type's agent, or why there is no agent.
     async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String>;
     /// The last lines of a resource's output on this server, oldest first: at most `most`, none before
@@ -250,7 +258,7 @@ pub trait ResourceCheck: Send + Sync + 'static {
 /// Information about this server's operating system.
 pub trait Machine: Send + Sync + 'static {
     /// System logs from `since` on, and diagnostic reports, file by file.
-    fn logs(&self, since: WallTime) -> BoxStream<'static, Found>;
+    fn logs(&self, since: WallTime) -> BoxStream<'static, FileChunk>;
     /// The time service, if there is one.
     fn clock_keeper(&self) -> Option<String>;
 }
@@ -304,7 +312,7 @@ pub trait Fleet: Send + Sync + 'static {
         _server: &ServerName,
         _addresses: &[IpAddr],
         _port: u16,
-    ) -> Result<Vec<CopyHere>, String> {
+    ) -> Result<Vec<LocalReplica>, String> {
         Err("cannot be queried".to_owned())
     }
 
@@ -333,8 +341,8 @@ pub trait Fleet: Send + Sync + 'static {
         _addresses: &[IpAddr],
         _port: u16,
         _by: &Caller,
-        _asked: Asked,
-    ) -> Result<Printed, AppError> {
+        _asked: OutputRequest,
+    ) -> Result<ResourceOutput, AppError> {
         Err(AppError::Unreachable(format!("{server} cannot be queried")))
     }
 
@@ -347,7 +355,7 @@ pub trait Fleet: Send + Sync + 'static {
         _server: &ServerName,
         _addresses: &[IpAddr],
         _port: u16,
-    ) -> Result<Seen, String> {
+    ) -> Result<ClockSample, String> {
         Err("cannot be queried".to_owned())
     }
 
@@ -361,8 +369,8 @@ pub trait Fleet: Send + Sync + 'static {
         _addresses: &[IpAddr],
         _port: u16,
         _by: &Caller,
-        _wanted: Wanted,
-    ) -> Result<BoxStream<'static, Result<Piece, AppError>>, AppError> {
+        _wanted: CollectRequest,
+    ) -> Result<BoxStream<'static, Result<BundleChunk, AppError>>, AppError> {
         Err(AppError::Unreachable(format!("{server} cannot be queried")))
     }
 
@@ -377,8 +385,8 @@ pub trait Fleet: Send + Sync + 'static {
         _port: u16,
         _by: &Caller,
         _volume: &VolumeName,
-        _order: &Order,
-    ) -> Result<OrderDone, AppError> {
+        _order: &MirrorRequest,
+    ) -> Result<MirrorRequestResult, AppError> {
         Err(AppError::Unreachable(format!("{server} cannot be queried")))
     }
 }
@@ -405,7 +413,7 @@ pub trait Authority: Send + Sync + 'static {
         addresses: &[IpAddr],
         public_key: &[u8],
         last: Incarnation,
-    ) -> Result<Welcome, AppError>;
+    ) -> Result<JoinGrant, AppError>;
 }
 
 impl Authority for Identity {
@@ -424,7 +432,11 @@ impl Authority for Identity {
         addresses: &[IpAddr],
         public_key: &[u8],
         last: Incarnation,
-    ) -> Result<Welcome, AppError> {
+    ) -> Result<JoinGrant, AppError> {
         Ok(self.issue_server(server, raft_id, addresses, public_key, last)?)
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::NewRequirements as Brought;

@@ -31,7 +31,7 @@ pub struct ItemView {
 
 /// A change as it is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Watched {
+pub struct WatchedChange {
     pub change: Change,
     /// Changes before this one are no longer kept.
     pub gap: bool,
@@ -76,7 +76,7 @@ impl App {
         limit: Option<usize>,
     ) -> Result<Vec<Change>, AppError> {
         by.must_be(Role::Viewer)?;
-        let state = self.seen();
+        let state = self.state_for_display();
         let mut changes: Vec<Change> = state
             .history
             .iter()
@@ -98,7 +98,7 @@ impl App {
         by: &Caller,
         after: Option<Revision>,
         prefix: String,
-    ) -> Result<impl Stream<Item = Watched> + Send + 'static, AppError> {
+    ) -> Result<impl Stream<Item = WatchedChange> + Send + 'static, AppError> {
         by.must_be(Role::Viewer)?;
         let mut states = self.node.watch();
         states.mark_changed();
@@ -106,7 +106,7 @@ impl App {
         let batches = stream::unfold((states, after), |(mut states, after)| async move {
             states.changed().await.ok()?;
             let state = states.borrow_and_update().clone();
-            let news = news(&state, after);
+            let news = changes_after(&state, after);
             Some((stream::iter(news), (states, state.revision.max(after))))
         });
         Ok(batches.flatten().filter(move |watched| {
@@ -117,14 +117,14 @@ impl App {
 }
 
 /// The changes after a revision that are still kept.
-fn news(state: &Arc<State>, after: Revision) -> Vec<Watched> {
+fn changes_after(state: &Arc<State>, after: Revision) -> Vec<WatchedChange> {
     let mut gap =
         state.history.front().is_some_and(|oldest| oldest.revision > after.next() && state.revision > after);
     state
         .history
         .iter()
         .filter(|change| change.revision > after)
-        .map(|change| Watched { change: Change::clone(change), gap: std::mem::take(&mut gap) })
+        .map(|change| WatchedChange { change: Change::clone(change), gap: std::mem::take(&mut gap) })
         .collect()
 }
 
@@ -235,6 +235,10 @@ fn item(state: &State, key: &Key) -> Option<ItemView> {
         Key::MonitorFailure(name) => view(key, state.monitors.get(name)?.failed.as_ref()?),
     })
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::WatchedChange as Watched;
 
 #[cfg(test)]
 mod tests {

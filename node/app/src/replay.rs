@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tasuki_actors::journal::{self, Entry};
 use tasuki_core::{
     ids::{Revision, ServerName},
-    placement::record::Decided,
+    placement::record::RecordedDecision,
     time::WallTime,
 };
 
@@ -123,7 +123,7 @@ fn round(entry: Entry) -> Round {
     }
 }
 
-fn line(decided: &Decided) -> DecisionLine {
+fn line(decided: &RecordedDecision) -> DecisionLine {
     DecisionLine {
         what: decided.command.to_string(),
         reason: decided.reason.to_string(),
@@ -147,7 +147,7 @@ impl App {
     ) -> Result<(Vec<Round>, ServerName), AppError> {
         by.must_be(Role::Viewer)?;
         let rounds = match self.node.journal() {
-            Some(dir) => beside(dir, move |dir| list(dir, limit.unwrap_or(SHOWN))).await?,
+            Some(dir) => read_blocking(dir, move |dir| list(dir, limit.unwrap_or(SHOWN))).await?,
             None => Vec::new(),
         };
         Ok((rounds, self.node.status().server))
@@ -160,12 +160,12 @@ impl App {
     pub async fn decision_replay(&self, by: &Caller, id: u64) -> Result<Replay, AppError> {
         by.must_be(Role::Viewer)?;
         let dir = self.node.journal().unwrap_or_default();
-        beside(dir, move |dir| replay(dir, id)).await
+        read_blocking(dir, move |dir| replay(dir, id)).await
     }
 }
 
 /// Reads the journal on a blocking thread.
-pub(super) async fn beside<T: Send + 'static>(
+pub(super) async fn read_blocking<T: Send + 'static>(
     dir: PathBuf,
     read: impl FnOnce(&Path) -> Result<T, AppError> + Send + 'static,
 ) -> Result<T, AppError> {

@@ -14,14 +14,14 @@ use tasuki_core::{
 
 pub use self::error::ResourceError;
 use self::{
-    choice::{Chosen, Unit},
+    choice::{ChosenInstance, Unit},
     view::ResourceView,
 };
 use super::{App, AppError, Caller, Role, wall_now};
 
 /// An instance for which a request was accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Acted {
+pub struct AffectedInstance {
     /// The instance: `db#1`.
     pub unit: GroupName,
     /// The revision that accepted it.
@@ -43,7 +43,7 @@ impl App {
         name: Option<&ResourceName>,
     ) -> Result<Vec<ResourceView>, AppError> {
         by.must_be(Role::Viewer)?;
-        let state = self.seen();
+        let state = self.state_for_display();
         let Some(name) = name else { return Ok(view::all(&state, wall_now())) };
         match view::one(&state, name, wall_now()) {
             Some(view) => Ok(vec![view]),
@@ -60,13 +60,15 @@ impl App {
         by: &Caller,
         name: &ResourceName,
         on: Option<&ServerName>,
-    ) -> Result<Vec<Acted>, AppError> {
+    ) -> Result<Vec<AffectedInstance>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
         let chosen = choice::to_start(name, &units(&state, name)?, on)?;
-        let start =
-            |chosen: &Chosen| Command::StartGroup { group: chosen.unit.clone(), on: chosen.to.clone() };
-        self.act(by, &state, name, chosen, start).await
+        let start = |chosen: &ChosenInstance| Command::StartGroup {
+            group: chosen.unit.clone(),
+            on: chosen.to.clone(),
+        };
+        self.submit_for_instances(by, &state, name, chosen, start).await
     }
 
     /// Stops every running instance, or only the one on a server.
@@ -79,12 +81,12 @@ impl App {
         name: &ResourceName,
         on: Option<&ServerName>,
         force: bool,
-    ) -> Result<Vec<Acted>, AppError> {
+    ) -> Result<Vec<AffectedInstance>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
         let chosen = choice::to_stop(name, &units(&state, name)?, on)?;
-        let stop = |chosen: &Chosen| Command::StopGroup { group: chosen.unit.clone(), force };
-        self.act(by, &state, name, chosen, stop).await
+        let stop = |chosen: &ChosenInstance| Command::StopGroup { group: chosen.unit.clone(), force };
+        self.submit_for_instances(by, &state, name, chosen, stop).await
     }
 
     /// Moves one instance to another server.
@@ -98,23 +100,26 @@ impl App {
         from: Option<&ServerName>,
         to: Option<&ServerName>,
         force: bool,
-    ) -> Result<Vec<Acted>, AppError> {
+    ) -> Result<Vec<AffectedInstance>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
         let chosen = choice::to_relocate(name, &units(&state, name)?, from, to)?;
-        let relocate =
-            |chosen: &Chosen| Command::MoveGroup { group: chosen.unit.clone(), to: chosen.to.clone(), force };
-        self.act(by, &state, name, vec![chosen], relocate).await
+        let relocate = |chosen: &ChosenInstance| Command::MoveGroup {
+            group: chosen.unit.clone(),
+            to: chosen.to.clone(),
+            force,
+        };
+        self.submit_for_instances(by, &state, name, vec![chosen], relocate).await
     }
 
-    async fn act(
+    async fn submit_for_instances(
         &self,
         by: &Caller,
         state: &State,
         name: &ResourceName,
-        chosen: Vec<Chosen>,
-        command: impl Fn(&Chosen) -> Command,
-    ) -> Result<Vec<Acted>, AppError> {
+        chosen: Vec<ChosenInstance>,
+        command: impl Fn(&ChosenInstance) -> Command,
+    ) -> Result<Vec<AffectedInstance>, AppError> {
         let commands: Vec<Command> = chosen.iter().map(&command).collect();
         rehearse(by, state, &commands)?;
         let mut acted = Vec::new();
@@ -135,7 +140,7 @@ impl App {
                 }
             };
             let down = |server: &ServerName| !state.presence(server).is_some_and(|presence| presence.up);
-            acted.push(Acted {
+            acted.push(AffectedInstance {
                 unit: one.unit,
                 revision: accepted.revision,
                 from: one.from,
@@ -201,3 +206,7 @@ pub(super) fn no_such_resource(state: &State, name: &ResourceName) -> ResourceEr
 pub(super) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
     tasuki_config::nearest(word, known).map(str::to_owned)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::AffectedInstance as Acted;

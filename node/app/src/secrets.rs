@@ -123,12 +123,12 @@ pub fn without(config: &ClusterConfig) -> ClusterConfig {
     for fence in config.settings.fences.values_mut() {
         *fence = fence.hidden();
     }
-    hide_told(&mut config);
+    hide_agent_secrets(&mut config);
     config
 }
 
 /// Redacts the secrets that are passed to agents.
-fn hide_told(config: &mut ClusterConfig) {
+fn hide_agent_secrets(config: &mut ClusterConfig) {
     let members = config.groups.values_mut().flat_map(|group| group.resources.values_mut());
     let alone = config.resources.values_mut().map(|definition| &mut definition.resource);
     members.chain(alone).for_each(|resource| resource.kind.hide_secrets());
@@ -153,7 +153,7 @@ pub fn hidden(state: &State) -> State {
     }
     for version in &mut state.versions {
         let version = Arc::make_mut(version);
-        hide_told(&mut version.config);
+        hide_agent_secrets(&mut version.config);
         version.text = None;
         version.config.settings.fences.values_mut().for_each(hide);
     }
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_program_prints_shows_passwords_to_administrators_alone() {
+    fn program_output_shows_passwords_only_to_administrators() {
         let mut found = BTreeSet::new();
         let kinds = serde_json::json!([
             {"environment": {"PGPASSWORD": "hunter2", "PGHOST": "db.example"}},

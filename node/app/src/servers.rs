@@ -23,7 +23,7 @@ impl App {
         by.must_be(Role::Viewer)?;
         let node = self.node.status();
         // Not read through a quorum, so that it answers at once; `cluster status` is confirmed.
-        let servers = status::servers(&self.seen(), &self.node.view(), &node, true);
+        let servers = status::servers(&self.state_for_display(), &self.node.view(), &node, true);
         Ok((servers, node.server))
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tasuki_actors::supervise::{Life, TreeNode};
+use tasuki_actors::supervise::{StartStats, TreeNode};
 use tasuki_core::{ids::ServerName, time::WallTime};
 
 use super::{App, AppError, Caller, Role};
@@ -11,7 +11,7 @@ use crate::local::registry::{StackResource, stack};
 
 /// The guard's report on itself and on the nodes that it has started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Guarded {
+pub struct GuardInfo {
     /// The guard's start time.
     pub since: WallTime,
     /// The number of nodes that it has started; 0 if an older guard does not report it.
@@ -35,17 +35,19 @@ pub struct PartStatus {
 }
 
 /// The components, in start order.
-fn parts(guarded: &Guarded, tree: Option<&TreeNode>) -> Vec<PartStatus> {
+fn parts(guarded: &GuardInfo, tree: Option<&TreeNode>) -> Vec<PartStatus> {
     let lives = |name: &str| match (name.trim_start_matches("tasuki."), tree) {
         // A node does not outlive its guard.
-        ("guard", _) => (true, Life { since: guarded.since, took: Duration::ZERO, starts: 1 }),
-        (_, None) => (false, Life::default()),
-        ("ohas", Some(root)) => (root.running, Life { starts: guarded.nodes.max(1), ..root.life.clone() }),
+        ("guard", _) => (true, StartStats { since: guarded.since, took: Duration::ZERO, starts: 1 }),
+        (_, None) => (false, StartStats::default()),
+        ("ohas", Some(root)) => {
+            (root.running, StartStats { starts: guarded.nodes.max(1), ..root.life.clone() })
+        }
         (part, Some(root)) => root
             .children
             .iter()
             .find(|child| child.name == part)
-            .map_or((false, Life::default()), |child| (child.running, child.life.clone())),
+            .map_or((false, StartStats::default()), |child| (child.running, child.life.clone())),
     };
     let part = |StackResource { name, agent, description, .. }| {
         let (running, life) = lives(&name);
@@ -66,7 +68,7 @@ fn parts(guarded: &Guarded, tree: Option<&TreeNode>) -> Vec<PartStatus> {
 /// The components of a server whose node is not running.
 #[must_use]
 pub fn stopped() -> Vec<PartStatus> {
-    let mut parts = parts(&Guarded::default(), None);
+    let mut parts = parts(&GuardInfo::default(), None);
     parts.iter_mut().for_each(|part| part.running = false);
     parts
 }
@@ -83,19 +85,23 @@ impl App {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::GuardInfo as Guarded;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn each_part_is_as_its_supervisor_says() {
+    fn each_part_has_the_state_reported_by_its_supervisor() {
         let node = |name: &str, running, starts, children| {
-            let life = Life { since: WallTime(7), took: Duration::from_millis(12), starts };
+            let life = StartStats { since: WallTime(7), took: Duration::from_millis(12), starts };
             TreeNode { name: name.to_owned(), running, life, children }
         };
         let tree =
             node("ohas", true, 1, vec![node("events", true, 3, vec![]), node("crs", false, 1, vec![])]);
-        let guarded = Guarded { since: WallTime(3), nodes: 2 };
+        let guarded = GuardInfo { since: WallTime(3), nodes: 2 };
         let said = parts(&guarded, Some(&tree));
         let of = |name: &str| {
             let part = said.iter().find(|part| part.name == format!("tasuki.{name}"));

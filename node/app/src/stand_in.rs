@@ -20,13 +20,13 @@ pub const ALONE: &str = "TASUKI_ALONE";
 
 /// A parsed shim invocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum ShimRequest {
     /// Print a fixed response.
     Say(String),
     /// Set an attribute, or delete it with `None`. The flag limits its lifetime to the next reboot.
-    Note(Place, Option<String>, bool),
+    Note(AttributeKey, Option<String>, bool),
     /// Read an attribute, with an optional default.
-    Read(Place, Form, Option<String>),
+    Read(AttributeKey, QueryFormat, Option<String>),
     /// Print servers and resources (`crm_mon`).
     Cluster,
     /// List the servers (`crm_node`).
@@ -35,7 +35,7 @@ pub enum Ask {
 
 /// Identifies an attribute of a server or of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct AttributeKey {
     pub name: String,
     /// `None` for a cluster attribute.
     pub server: Option<String>,
@@ -43,7 +43,7 @@ pub struct Place {
 
 /// The output format of an attribute query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum QueryFormat {
     /// The value alone.
     Value,
     /// `scope=… name=… value=…`; some agents read the third word.
@@ -94,12 +94,12 @@ pub struct Instance {
 }
 
 /// The parsed options, by their short letters.
-type Given = BTreeMap<char, String>;
+type ParsedOptions = BTreeMap<char, String>;
 
 /// A command's options: the letter of each long option, and the letters that take a value.
-type Known = (&'static [(&'static str, char)], &'static str);
+type OptionSpec = (&'static [(&'static str, char)], &'static str);
 
-const ATTRIBUTE: Known = (
+const ATTRIBUTE: OptionSpec = (
     &[
         ("promotion", 'p'),
         ("update", 'v'),
@@ -121,7 +121,7 @@ const ATTRIBUTE: Known = (
     ],
     "vNlntsd",
 );
-const UPDATER: Known = (
+const UPDATER: OptionSpec = (
     &[
         ("name", 'n'),
         ("update", 'U'),
@@ -136,18 +136,18 @@ const UPDATER: Known = (
     ],
     "nUvBdNl",
 );
-const RESOURCE: Known = (
+const RESOURCE: OptionSpec = (
     &[("meta", 'm'), ("get-parameter", 'g'), ("ban", 'B'), ("node", 'N'), ("quiet", 'Q'), ("resource", 'r')],
     "gNr",
 );
-const NODE: Known =
+const NODE: OptionSpec =
     (&[("name", 'n'), ("cluster-id", 'i'), ("list", 'l'), ("partition", 'p'), ("quorum", 'q')], "");
 
 /// Parses a shim invocation.
 ///
 /// # Errors
 /// A message for the agent's log when the invocation is not supported.
-pub fn ask(command: &str, words: &[String], by: &Caller) -> Result<Ask, String> {
+pub fn ask(command: &str, words: &[String], by: &Caller) -> Result<ShimRequest, String> {
     let unknown = || {
         Err(format!(
             "`{command} {}` is not supported: Tasuki implements only what resource agents need",
@@ -162,10 +162,10 @@ pub fn ask(command: &str, words: &[String], by: &Caller) -> Result<Ask, String> 
         "crm_resource" => {
             let given = given(words, &RESOURCE)?;
             match given.get(&'g').map(String::as_str) {
-                Some("notify") => Ask::Say("true".to_owned()),
+                Some("notify") => ShimRequest::Say("true".to_owned()),
                 None if given.contains_key(&'B') => {
-                    let place = Place { name: score(by), server: Some(server(&given, by)) };
-                    Ask::Note(place, Some("-INFINITY".to_owned()), true)
+                    let place = AttributeKey { name: score(by), server: Some(server(&given, by)) };
+                    ShimRequest::Note(place, Some("-INFINITY".to_owned()), true)
                 }
                 _ => return unknown(),
             }
@@ -173,25 +173,25 @@ pub fn ask(command: &str, words: &[String], by: &Caller) -> Result<Ask, String> 
         "crm_node" => {
             let given = given(words, &NODE)?;
             match ['n', 'q', 'i', 'l', 'p'].into_iter().find(|letter| given.contains_key(letter)) {
-                Some('n') => Ask::Say(by.server.clone()),
-                Some('q') => Ask::Say("1".to_owned()),
-                Some('i') => Ask::Servers(Servers::Number),
-                Some('l') => Ask::Servers(Servers::Lines),
-                Some('p') => Ask::Servers(Servers::Names),
+                Some('n') => ShimRequest::Say(by.server.clone()),
+                Some('q') => ShimRequest::Say("1".to_owned()),
+                Some('i') => ShimRequest::Servers(Servers::Number),
+                Some('l') => ShimRequest::Servers(Servers::Lines),
+                Some('p') => ShimRequest::Servers(Servers::Names),
                 _ => return unknown(),
             }
         }
-        "crm_mon" => Ask::Cluster,
+        "crm_mon" => ShimRequest::Cluster,
         "cibadmin" if words.first().is_some_and(|word| word == "-Q" || word == "--query") => {
-            Ask::Say("<cib/>".to_owned())
+            ShimRequest::Say("<cib/>".to_owned())
         }
         // Agents infer from the version that `crm_node` exists.
-        "pacemakerd" => Ask::Say("Pacemaker 2.1.7".to_owned()),
+        "pacemakerd" => ShimRequest::Say("Pacemaker 2.1.7".to_owned()),
         _ => return unknown(),
     })
 }
 
-fn attribute(given: &Given, master: bool, by: &Caller) -> Result<Ask, String> {
+fn attribute(given: &ParsedOptions, master: bool, by: &Caller) -> Result<ShimRequest, String> {
     let lifetime = given.get(&'l').map(String::as_str);
     let promotion = master || given.contains_key(&'p');
     let name = match (promotion, given.get(&'n'), given.get(&'p').filter(|name| !name.is_empty())) {
@@ -209,25 +209,29 @@ fn attribute(given: &Given, master: bool, by: &Caller) -> Result<Ask, String> {
         Some(word) => word == "reboot",
         None => promotion && !master || given.get(&'t').is_some_and(|of| of == "status"),
     };
-    let place = Place { name, server: (!of_cluster).then(|| server(given, by)) };
+    let place = AttributeKey { name, server: (!of_cluster).then(|| server(given, by)) };
     if let Some(value) = given.get(&'v') {
-        return Ok(Ask::Note(place, Some(value.clone()), until_reboot));
+        return Ok(ShimRequest::Note(place, Some(value.clone()), until_reboot));
     }
     if given.contains_key(&'D') {
-        return Ok(Ask::Note(place, None, until_reboot));
+        return Ok(ShimRequest::Note(place, None, until_reboot));
     }
     let quiet = given.contains_key(&'q') || given.contains_key(&'Q');
-    Ok(Ask::Read(place, if quiet { Form::Value } else { Form::Words }, given.get(&'d').cloned()))
+    Ok(ShimRequest::Read(
+        place,
+        if quiet { QueryFormat::Value } else { QueryFormat::Words },
+        given.get(&'d').cloned(),
+    ))
 }
 
-fn updater(given: &Given, by: &Caller) -> Result<Ask, String> {
+fn updater(given: &ParsedOptions, by: &Caller) -> Result<ShimRequest, String> {
     let name = given.get(&'n').cloned().ok_or("an attribute name (-n) is required")?;
-    let place = Place { name, server: Some(server(given, by)) };
+    let place = AttributeKey { name, server: Some(server(given, by)) };
     let value = ['U', 'v', 'B'].iter().find_map(|letter| given.get(letter));
     Ok(match value {
-        Some(value) => Ask::Note(place, Some(value.clone()), true),
-        None if given.contains_key(&'D') => Ask::Note(place, None, true),
-        None => Ask::Read(place, Form::Line, None),
+        Some(value) => ShimRequest::Note(place, Some(value.clone()), true),
+        None if given.contains_key(&'D') => ShimRequest::Note(place, None, true),
+        None => ShimRequest::Read(place, QueryFormat::Line, None),
     })
 }
 
@@ -236,15 +240,15 @@ fn score(by: &Caller) -> String {
     format!("master-{}", by.resource)
 }
 
-fn server(given: &Given, by: &Caller) -> String {
+fn server(given: &ParsedOptions, by: &Caller) -> String {
     match given.get(&'N') {
         Some(name) if !name.is_empty() && *name != by.host && name != "." => name.clone(),
         _ => by.server.clone(),
     }
 }
 
-fn given(words: &[String], (long, valued): &Known) -> Result<Given, String> {
-    let mut given = Given::new();
+fn given(words: &[String], (long, valued): &OptionSpec) -> Result<ParsedOptions, String> {
+    let mut given = ParsedOptions::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
         if let Some(word) = word.strip_prefix("--") {
@@ -280,15 +284,15 @@ fn given(words: &[String], (long, valued): &Known) -> Result<Given, String> {
 
 /// Formats an attribute's value as the original command does.
 #[must_use]
-pub fn answer(place: &Place, form: Form, value: &str) -> String {
+pub fn answer(place: &AttributeKey, form: QueryFormat, value: &str) -> String {
     let (name, server) = (&place.name, place.server.as_deref().unwrap_or_default());
     match form {
-        Form::Value => value.to_owned(),
-        Form::Words => {
+        QueryFormat::Value => value.to_owned(),
+        QueryFormat::Words => {
             let scope = if place.server.is_some() { "nodes" } else { "crm_config" };
             format!("scope={scope} name={name} value={value}")
         }
-        Form::Line => format!("name=\"{name}\" host=\"{server}\" value=\"{value}\""),
+        QueryFormat::Line => format!("name=\"{name}\" host=\"{server}\" value=\"{value}\""),
     }
 }
 
@@ -333,6 +337,10 @@ pub fn cluster(servers: &[Server], instances: &[Instance]) -> String {
     text + "</resources>\n</pacemaker-result>"
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{AttributeKey as Place, QueryFormat as Form, ShimRequest as Ask};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -341,26 +349,33 @@ mod tests {
         Caller { resource: "cache".into(), server: "kiki".into(), host: "kiki.example".into() }
     }
 
-    fn asked(line: &str) -> Result<Ask, String> {
+    fn asked(line: &str) -> Result<ShimRequest, String> {
         let mut words = line.split(' ').map(str::to_owned);
         let command = words.next().unwrap_or_default();
         ask(&command, &words.collect::<Vec<_>>(), &by())
     }
 
-    fn at(name: &str, server: &str) -> Place {
-        Place { name: name.into(), server: Some(server).filter(|name| !name.is_empty()).map(str::to_owned) }
+    fn at(name: &str, server: &str) -> AttributeKey {
+        AttributeKey {
+            name: name.into(),
+            server: Some(server).filter(|name| !name.is_empty()).map(str::to_owned),
+        }
     }
 
     /// Real invocations from Debian's resource agents.
     #[test]
     fn agents_are_understood() {
         let note = |place, value: &str, until_reboot| {
-            Ok(Ask::Note(place, Some(value.to_owned()).filter(|value| !value.is_empty()), until_reboot))
+            Ok(ShimRequest::Note(
+                place,
+                Some(value.to_owned()).filter(|value| !value.is_empty()),
+                until_reboot,
+            ))
         };
-        let read = |place, form| Ok(Ask::Read(place, form, None));
+        let read = |place, form| Ok(ShimRequest::Read(place, form, None));
         let (score, status) = (|| at("master-cache", "kiki"), || at("cache-status", "lala"));
         for (line, expected) in [
-            ("crm_master -N kiki -l reboot -G --quiet", read(score(), Form::Value)),
+            ("crm_master -N kiki -l reboot -G --quiet", read(score(), QueryFormat::Value)),
             ("crm_master -N kiki.example -l reboot -v 1001", note(score(), "1001", true)),
             ("crm_master -N kiki -l reboot -D", note(score(), "", true)),
             ("crm_master -Q -D", note(score(), "", false)),
@@ -372,31 +387,31 @@ mod tests {
             ),
             (
                 "crm_attribute --type crm_config --name cache_REPL_INFO -s redis_replication --query -q",
-                read(at("cache_REPL_INFO", ""), Form::Value),
+                read(at("cache_REPL_INFO", ""), QueryFormat::Value),
             ),
             ("crm_attribute -l reboot -N lala -n cache-status -v HS:alone", note(status(), "HS:alone", true)),
-            ("crm_attribute -l forever -N lala -n cache-status -G -q", read(status(), Form::Value)),
-            ("crm_attribute -l forever -N lala -n cache-status -G", read(status(), Form::Words)),
+            ("crm_attribute -l forever -N lala -n cache-status -G -q", read(status(), QueryFormat::Value)),
+            ("crm_attribute -l forever -N lala -n cache-status -G", read(status(), QueryFormat::Words)),
             ("attrd_updater -n cache-status -N lala -v PRI", note(status(), "PRI", true)),
-            ("attrd_updater -n cache-status -N lala -Q", read(status(), Form::Line)),
+            ("attrd_updater -n cache-status -N lala -Q", read(status(), QueryFormat::Line)),
             ("attrd_updater -n cache-status -N lala -D", note(status(), "", true)),
             (
                 "attrd_updater --private --lifetime reboot --name cache-status --query --node lala",
-                read(status(), Form::Line),
+                read(status(), QueryFormat::Line),
             ),
-            ("crm_node -n", Ok(Ask::Say("kiki".into()))),
-            ("crm_node -l", Ok(Ask::Servers(Servers::Lines))),
-            ("crm_mon -1 --output-as=xml", Ok(Ask::Cluster)),
-            ("crm_resource --meta --get-parameter notify", Ok(Ask::Say("true".into()))),
+            ("crm_node -n", Ok(ShimRequest::Say("kiki".into()))),
+            ("crm_node -l", Ok(ShimRequest::Servers(Servers::Lines))),
+            ("crm_mon -1 --output-as=xml", Ok(ShimRequest::Cluster)),
+            ("crm_resource --meta --get-parameter notify", Ok(ShimRequest::Say("true".into()))),
             ("crm_resource -B -N lala -Q", note(at("master-cache", "lala"), "-INFINITY", true)),
-            ("cibadmin -Q", Ok(Ask::Say("<cib/>".into()))),
+            ("cibadmin -Q", Ok(ShimRequest::Say("<cib/>".into()))),
         ] {
             assert_eq!(asked(line), expected, "{line}");
         }
     }
 
     #[test]
-    fn what_no_agent_needs_is_refused_with_what_was_asked() {
+    fn unsupported_calls_are_refused_with_their_arguments() {
         for line in ["cibadmin --replace", "crm_resource --cleanup", "crm_attribute -v 1", "crm_attribute x"]
         {
             assert!(asked(line).is_err(), "{line}");
@@ -405,10 +420,13 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_as_agents_look_for_them() {
+    fn answers_have_the_form_that_agents_expect() {
         let place = at("cache-status", "lala");
-        assert_eq!(answer(&place, Form::Words, "PRI"), "scope=nodes name=cache-status value=PRI");
-        assert_eq!(answer(&place, Form::Line, "PRI"), "name=\"cache-status\" host=\"lala\" value=\"PRI\"");
+        assert_eq!(answer(&place, QueryFormat::Words, "PRI"), "scope=nodes name=cache-status value=PRI");
+        assert_eq!(
+            answer(&place, QueryFormat::Line, "PRI"),
+            "name=\"cache-status\" host=\"lala\" value=\"PRI\""
+        );
         let servers_ = [
             Server { name: "kiki".into(), number: 1, online: true, standby: false },
             Server { name: "lala".into(), number: 2, online: false, standby: false },

@@ -29,7 +29,7 @@ mod survival;
 
 pub use self::survival::Survival;
 use self::survival::survival;
-pub(super) use self::survival::{Stranded, tie_break};
+pub(super) use self::survival::{StrandedCache, tie_break};
 
 /// The cluster at a glance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -238,7 +238,7 @@ pub struct ResourceStatus {
 /// `confirmed` says whether `state` comes from a quorum read.
 #[must_use]
 pub fn cluster(state: &State, view: &View, node: &NodeStatus, confirmed: bool) -> ClusterStatus {
-    cluster_after(state, view, node, confirmed.then(Stranded::default).as_ref())
+    cluster_after(state, view, node, confirmed.then(StrandedCache::default).as_ref())
 }
 
 /// Like [`cluster`], with a cache of the stranded groups. `last` is `None` without quorum.
@@ -247,7 +247,7 @@ pub(super) fn cluster_after(
     state: &State,
     view: &View,
     node: &NodeStatus,
-    last: Option<&Stranded>,
+    last: Option<&StrandedCache>,
 ) -> ClusterStatus {
     let confirmed = last.is_some();
     let servers = servers(state, view, node, confirmed);
@@ -492,7 +492,7 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
         }
     }
     let waits = lack(state, name, entry).map(|(resource, what)| format!("{resource} waits: {what}"));
-    let said = operators_words(state, name, entry);
+    let said = operator_reason(state, name, entry);
     let reason = plain.reason.map(|reason| match said {
         Some(said) => format!("{reason}: {said}"),
         None => reason,
@@ -501,7 +501,7 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
 }
 
 /// The operator's reason for the request that led to the group's current placement.
-fn operators_words<'a>(state: &'a State, name: &GroupName, entry: &GroupEntry) -> Option<&'a str> {
+fn operator_reason<'a>(state: &'a State, name: &GroupName, entry: &GroupEntry) -> Option<&'a str> {
     let ownership = &entry.ownership.value;
     let vacate = ownership.release.as_ref().or(ownership.vacated.as_ref()).map(|vacate| &vacate.reason);
     let reason = vacate.or(ownership.assigned.as_ref().map(|assigned| &assigned.reason))?;

@@ -9,7 +9,7 @@ use tasuki_core::{
 
 use super::{
     AppError,
-    monitors::{MonitorOn, MonitorStatus, together},
+    monitors::{MonitorOnServer, MonitorStatus, together},
 };
 
 const NAME: &str = "userw";
@@ -25,7 +25,8 @@ pub(super) fn status(state: &State) -> Option<MonitorStatus> {
     let mut servers: Vec<(u32, &ServerName)> =
         runners.map(|(server, entry)| (entry.config.value.number, server)).collect();
     servers.sort_unstable();
-    let servers: Vec<MonitorOn> = servers.into_iter().map(|(_, server)| on(state, server, on_hang)).collect();
+    let servers: Vec<MonitorOnServer> =
+        servers.into_iter().map(|(_, server)| on(state, server, on_hang)).collect();
     Some(MonitorStatus {
         name,
         kind: "user_space".to_owned(),
@@ -38,7 +39,7 @@ pub(super) fn status(state: &State) -> Option<MonitorStatus> {
     })
 }
 
-fn on(state: &State, server: &ServerName, on_hang: OnHang) -> MonitorOn {
+fn on(state: &State, server: &ServerName, on_hang: OnHang) -> MonitorOnServer {
     let does = match on_hang {
         OnHang::Stop => "stops all its resources",
         OnHang::Reset => "resets the machine",
@@ -57,7 +58,7 @@ fn on(state: &State, server: &ServerName, on_hang: OnHang) -> MonitorOn {
             format!("a hang of Tasuki {does}; no watchdog resets a machine that hangs"),
         ),
     };
-    MonitorOn { server: server.clone(), state: found, detail, restarts: 0, failovers: 0 }
+    MonitorOnServer { server: server.clone(), state: found, detail, restarts: 0, failovers: 0 }
 }
 
 /// Refuses operations on the built-in monitor, which cannot be controlled.

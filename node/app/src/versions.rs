@@ -8,7 +8,7 @@ use super::{
     config::Push,
     difference::unified,
     error::Exit,
-    plan::{Plan, Supposed},
+    plan::{Plan, PlanScenario},
     secrets,
 };
 
@@ -61,7 +61,7 @@ impl App {
         let config = version(&state, revision)?;
         let diff = difference(&present(&state)?, &config, "now", &format!("revision {revision}"));
         let text = tasuki_config::to_toml(&config);
-        let supposed = Supposed { config: Some(config), ..Supposed::default() };
+        let supposed = PlanScenario { config: Some(config), ..PlanScenario::default() };
         let plan = self.plan_forecast(by, &supposed).await?;
         let file = format!("revision {revision}");
         let push = self.config_push(by, &text, &file, !confirmed).await?;

@@ -28,7 +28,7 @@ pub struct WebLink {
 
 /// The user that a link logs in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Guest {
+pub struct PendingLogin {
     pub by: Caller,
     /// The key of the certificate that requested the link; `None` for a request on the local socket.
     pub key: Option<Fingerprint>,
@@ -37,22 +37,22 @@ pub struct Guest {
 
 /// The web manager's URL and the unused links. They are kept in this node's memory, so other servers do not
 /// know them.
-pub struct Door {
+pub struct LoginLinks {
     place: String,
     /// It changes with the cluster's keys.
     fingerprint: Box<dyn Fn() -> String + Send + Sync>,
-    waiting: Mutex<BTreeMap<String, Guest>>,
+    waiting: Mutex<BTreeMap<String, PendingLogin>>,
     /// If false, links are issued only while the configuration gives the web manager an address.
     always: bool,
 }
 
-impl fmt::Debug for Door {
+impl fmt::Debug for LoginLinks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Door").field("place", &self.place).finish_non_exhaustive()
     }
 }
 
-impl Door {
+impl LoginLinks {
     /// `place` is the base URL, such as `https://192.0.2.1:29003`. `fingerprint` returns that of its
     /// certificate.
     #[must_use]
@@ -67,7 +67,7 @@ impl Door {
         Self { always, ..self }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<String, Guest>> {
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<String, PendingLogin>> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let now = wall_now();
         waiting.retain(|_, guest| guest.until > now);
@@ -84,20 +84,20 @@ impl Door {
         {
             waiting.remove(&oldest);
         }
-        waiting.insert(kept(&word), Guest { by: by.clone(), key, until });
+        waiting.insert(kept(&word), PendingLogin { by: by.clone(), key, until });
         let link = format!("{}/login/{word}", self.place);
         WebLink { link, until, fingerprint: (self.fingerprint)() }
     }
 
     /// Looks a link up without consuming it.
     #[must_use]
-    pub fn expects(&self, word: &str) -> Option<Guest> {
+    pub fn expects(&self, word: &str) -> Option<PendingLogin> {
         self.waiting().get(&kept(word)).cloned()
     }
 
     /// Consumes a link.
     #[must_use]
-    pub fn let_in(&self, word: &str) -> Option<Guest> {
+    pub fn let_in(&self, word: &str) -> Option<PendingLogin> {
         self.waiting().remove(&kept(word))
     }
 }
@@ -122,7 +122,7 @@ impl App {
                 needs: Role::Viewer,
             });
         }
-        let open = |door: &&Arc<Door>| door.always || self.applied().web_address().is_some();
+        let open = |door: &&Arc<LoginLinks>| door.always || self.applied().web_address().is_some();
         let door = self.web.as_ref().filter(open).ok_or_else(|| AppError::Coded {
             code: "TSK-1685".to_owned(),
             message: "the web manager is off on this server".to_owned(),
@@ -137,6 +137,10 @@ impl App {
 /// The environment variable, set in `/etc/default/tasuki` for example.
 pub const VARIABLE: &str = "TASUKI_WEB";
 
+// Former names.
+#[doc(hidden)]
+pub use self::{LoginLinks as Door, PendingLogin as Guest};
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -144,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_link_is_good_once() {
-        let door = Door::new("https://192.0.2.1:29003".to_owned(), || "ab".to_owned());
+        let door = LoginLinks::new("https://192.0.2.1:29003".to_owned(), || "ab".to_owned());
         let mei = Caller { name: "mei".into(), role: Role::Operator };
         let link = door.link(&mei, None);
         let word = link.link.strip_prefix("https://192.0.2.1:29003/login/").unwrap();
@@ -158,7 +162,7 @@ mod tests {
 
     #[test]
     fn the_oldest_link_goes_for_a_new_one() {
-        let door = Door::new(String::new(), String::new);
+        let door = LoginLinks::new(String::new(), String::new);
         let mei = Caller { name: "mei".into(), role: Role::Viewer };
         let all: Vec<WebLink> = (0..MOST + 5).map(|_| door.link(&mei, None)).collect();
         assert_eq!(door.waiting().len(), MOST);

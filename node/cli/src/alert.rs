@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, process::ExitCode};
 use clap::{Subcommand, builder::PossibleValuesParser};
 use tasuki_app::{
     AppError,
-    alerts::{AlertFilter, NoticeTried},
+    alerts::{AlertFilter, NotificationTestResult},
     wall_now,
 };
 use tasuki_core::registry::alerts::{ALERTS_LIMIT, Alert, Severity};
@@ -128,7 +128,7 @@ pub fn render(alerts: &[Alert], color: bool) -> String {
     table(&["ID", "TIME", "LEVEL", "SERVER", "MESSAGE", "CODE", "SEEN BY"], &rows, color)
 }
 
-fn outcome(tried: &[NoticeTried], color: bool) -> String {
+fn outcome(tried: &[NotificationTestResult], color: bool) -> String {
     let rows: Vec<_> = tried
         .iter()
         .map(|one| {

@@ -12,7 +12,7 @@ pub use self::programs::{
     DemoHttpArgs, GuardArgs, LabArgs, LabVerb, NodeArgs, WatchDatabaseArgs, WitnessArgs, WitnessVerb,
 };
 use super::{
-    alert::AlertVerb, cluster::ClusterVerb, collect::LogVerb, compat::FacesVerb, config::ConfigVerb,
+    alert::AlertVerb, cluster::ClusterVerb, collect::LogVerb, compat::CompatVerb, config::ConfigVerb,
     crew::CrewVerb, event::EventVerb, fence::FenceVerb, group::GroupVerb, history::HistoryArgs,
     keys::KeysVerb, lock::LockArgs, mirror::MirrorVerb, monitor::MonitorVerb, plan::PlanArgs, pool::PoolVerb,
     profile::ProfileVerb, registry::RegistryVerb, resource::ResourceVerb, server::ServerVerb,
@@ -41,7 +41,7 @@ pub struct CommandLine {
     pub options: Options,
     /// The command to run.
     #[command(subcommand)]
-    pub word: Word,
+    pub word: TopCommand,
 }
 
 /// Options that every command accepts.
@@ -85,10 +85,10 @@ pub enum Color {
 
 /// The top-level command.
 #[derive(Debug, Subcommand)]
-pub enum Word {
+pub enum TopCommand {
     /// An administration command.
     #[command(flatten)]
-    Noun(Noun),
+    Noun(AdminCommand),
     /// Run a test cluster on this machine
     Lab(LabArgs),
     /// Run a witness (quorum device) for one or more clusters, on a machine that runs no groups
@@ -105,7 +105,7 @@ pub enum Word {
 
 /// Administration commands.
 #[derive(Debug, Subcommand)]
-pub enum Noun {
+pub enum AdminCommand {
     /// Show the state of the cluster (short for `tasuki cluster status`)
     Status,
     /// Create, inspect and control the cluster
@@ -197,7 +197,7 @@ pub enum Noun {
     },
     /// CLUSTERPRO and Oracle compatibility commands
     #[command(subcommand, visible_alias = "compat")]
-    Faces(FacesVerb),
+    Faces(CompatVerb),
     /// Print a shell completion script
     Completion {
         /// The shell
@@ -232,7 +232,7 @@ pub enum Noun {
 
 /// How long to wait for the outcome.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct Waiting {
+pub struct WaitOptions {
     /// Do not wait for the outcome
     #[arg(long)]
     pub no_wait: bool,
@@ -254,7 +254,7 @@ pub struct Attributes {
 
 /// At least one `--attr` flag.
 #[derive(Clone, Debug, Args)]
-pub struct SomeAttributes {
+pub struct RequiredAttributes {
     /// Set an attribute, like load=3; an empty value restores the type's default
     #[arg(long = "attr", value_name = "KEY=VALUE", value_parser = attribute, required = true)]
     pub attributes: Vec<(String, String)>,
@@ -262,7 +262,7 @@ pub struct SomeAttributes {
 
 /// Options of commands that edit the configuration.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct Editing {
+pub struct EditOptions {
     /// Validate on every server, but change nothing
     #[arg(long)]
     pub dry_run: bool,
@@ -275,6 +275,13 @@ pub(super) fn attribute(text: &str) -> Result<(String, String), String> {
         _ => Err(format!("{text:?} is not KEY=VALUE, like load=3")),
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    AdminCommand as Noun, EditOptions as Editing, RequiredAttributes as SomeAttributes, TopCommand as Word,
+    WaitOptions as Waiting,
+};
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,7 @@ use serde::Serialize;
 use tasuki_app::{
     AppError,
     error::Exit,
-    local::backups::{Backup, BackupError, Kept, Kind, Origin, keep, kept, write_to},
+    local::backups::{Backup, BackupError, Kind, Origin, StoredBackup, keep, kept, write_to},
     registry::{ItemView, dump as items_of},
     wall_now,
 };
@@ -25,7 +25,7 @@ use super::{
 
 /// Summary of a backup, for `check`.
 #[derive(Serialize)]
-struct Checked {
+struct BackupSummary {
     file: PathBuf,
     #[serde(flatten)]
     origin: Origin,
@@ -35,7 +35,7 @@ struct Checked {
 
 /// Full contents of a backup, for `dump`.
 #[derive(Serialize)]
-struct Dumped {
+struct BackupDump {
     #[serde(flatten)]
     origin: Origin,
     items: Vec<ItemView>,
@@ -54,7 +54,7 @@ async fn written(context: &Context) -> Result<Vec<u8>, AppError> {
 }
 
 /// Makes a backup and stores it in this server's data directory.
-pub(super) async fn keep_one(context: &Context) -> Result<Kept, AppError> {
+pub(super) async fn keep_one(context: &Context) -> Result<StoredBackup, AppError> {
     let data = &context.options.data;
     // Fail before the request: a machine that is not a server has nowhere to store it.
     Identity::load(data)?;
@@ -70,7 +70,7 @@ pub(super) fn list(context: &Context) -> Result<(), AppError> {
         if all.is_empty() {
             return "this server has no backup of the registry yet".to_owned();
         }
-        let row = |one: &Kept| -> Vec<Cell> {
+        let row = |one: &StoredBackup| -> Vec<Cell> {
             let Origin { at, revision, .. } = &one.origin;
             let size = format!("{} KiB", one.size.div_ceil(1024));
             let path = one.path.display().to_string();
@@ -90,13 +90,13 @@ pub(super) fn list(context: &Context) -> Result<(), AppError> {
 pub(super) fn check(context: &Context, file: &Path) -> Result<(), AppError> {
     let Backup { origin, state } = Backup::open(file)?;
     let groups = state.groups.iter().filter(|(_, group)| group.config.is_some());
-    let checked = Checked {
+    let checked = BackupSummary {
         file: file.to_owned(),
         origin,
         servers: state.servers.keys().cloned().collect(),
         groups: groups.map(|(name, _)| name.clone()).collect(),
     };
-    context.out.show(&checked, |Checked { file, origin, servers, groups }| {
+    context.out.show(&checked, |BackupSummary { file, origin, servers, groups }| {
         let (servers, groups) = (servers.len(), groups.len());
         format!("{}, with {servers} servers and {groups} groups", short(file, origin))
     })
@@ -109,8 +109,8 @@ fn short(file: &Path, origin: &Origin) -> String {
 
 pub(super) fn dump(context: &Context, file: &Path) -> Result<(), AppError> {
     let Backup { origin, state } = Backup::open(file)?;
-    let dumped = Dumped { origin, items: items_of(&state) };
-    context.out.show(&dumped, |Dumped { origin, items }| {
+    let dumped = BackupDump { origin, items: items_of(&state) };
+    context.out.show(&dumped, |BackupDump { origin, items }| {
         let items: Vec<String> = items.iter().map(one).collect();
         format!("{}\n\n{}", short(file, origin), items.join("\n\n"))
     })

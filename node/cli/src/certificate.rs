@@ -11,12 +11,12 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::json;
 use tasuki_app::{
     AppError,
-    access::{Certificate, Standing},
+    access::{Certificate, CertificateStatus},
 };
 use tasuki_core::{ids::Fingerprint, time::WallTime};
 use tasuki_identity::{Identity, Role};
 use tasuki_render::spans::span;
-use tasuki_rpc::client::{Client, Place, certificate_in, credentials};
+use tasuki_rpc::client::{Client, NodeEndpoint, certificate_in, credentials};
 
 use super::{
     Context,
@@ -154,14 +154,14 @@ async fn note(
     ends: WallTime,
 ) -> Result<(), AppError> {
     let key = fingerprint.ok_or_else(|| AppError::Failed("its key cannot be read".to_owned()))?;
-    let here = Place { address: None, identity: None, ..context.place() };
+    let here = NodeEndpoint { address: None, identity: None, ..context.target_node() };
     here.connect().await?.access_note(key, name.to_owned(), role.to_string(), ends).await?;
     Ok(())
 }
 
 /// Renews the client certificate in use.
 async fn renew(context: &Context) -> Result<(), AppError> {
-    let Some(folder) = context.place().identity else {
+    let Some(folder) = context.target_node().identity else {
         return Err(AppError::Invalid("specify the certificate's directory with --identity".to_owned()));
     };
     let until = replace(context, &folder).await?;
@@ -182,7 +182,7 @@ async fn replace(context: &Context, folder: &Path) -> Result<WallTime, AppError>
 
 /// Renews the client certificate if a server has asked for that. A failure here does not fail the command.
 pub(super) async fn keep(context: &Context) {
-    let Some(folder) = context.place().identity else { return };
+    let Some(folder) = context.target_node().identity else { return };
     if context.asides.renew.load(Ordering::Relaxed)
         && let Err(error) = replace(context, &folder).await
     {
@@ -207,10 +207,10 @@ const SHOWN: usize = 16;
 fn row(one: &Certificate) -> Vec<Cell> {
     let time = |time: Option<WallTime>| time.map(|time| time.to_string()).unwrap_or_default();
     let standing = match one.standing {
-        Standing::Good => "valid".to_owned(),
-        Standing::Unlisted => "valid, not listed".to_owned(),
-        Standing::Ended => "expired".to_owned(),
-        Standing::Revoked => format!("revoked {}", time(one.revoked)).trim_end().to_owned(),
+        CertificateStatus::Good => "valid".to_owned(),
+        CertificateStatus::Unlisted => "valid, not listed".to_owned(),
+        CertificateStatus::Ended => "expired".to_owned(),
+        CertificateStatus::Revoked => format!("revoked {}", time(one.revoked)).trim_end().to_owned(),
     };
     let key = match one.password {
         true => "(password)",

@@ -4,7 +4,7 @@ use std::{process::ExitCode, time::Duration};
 
 use tasuki_app::{
     AppError,
-    health::{Health, Level, health},
+    health::{Health, HealthLevel, health},
 };
 use tasuki_render::{group_because, words};
 use tokio::time::timeout;
@@ -24,8 +24,8 @@ pub(super) async fn perform(context: &Context) -> Result<ExitCode, AppError> {
             }
             health(&status)
         }
-        Ok(Err(error)) => Health::only(Level::Critical, format!("{error} ({})", error.code())),
-        Err(_) => Health::only(Level::Critical, format!("the node did not answer within {WITHIN:?}")),
+        Ok(Err(error)) => Health::only(HealthLevel::Critical, format!("{error} ({})", error.code())),
+        Err(_) => Health::only(HealthLevel::Critical, format!("the node did not answer within {WITHIN:?}")),
     };
     context.out.line(&health, |health| line(health, context.out.color))?;
     Ok(ExitCode::from(health.level as u8))
@@ -35,9 +35,9 @@ pub(super) async fn perform(context: &Context) -> Result<ExitCode, AppError> {
 #[must_use]
 pub fn line(health: &Health, color: bool) -> String {
     let (word, style) = match health.level {
-        Level::Ok => ("OK", Style::Good),
-        Level::Warning => ("WARNING", Style::Warn),
-        Level::Critical => ("CRITICAL", Style::Bad),
+        HealthLevel::Ok => ("OK", Style::Good),
+        HealthLevel::Warning => ("WARNING", Style::Warn),
+        HealthLevel::Critical => ("CRITICAL", Style::Bad),
     };
     let because = health.because.join("; ").split_whitespace().collect::<Vec<_>>().join(" ");
     format!("{}: {because}", style.paint(word, color))

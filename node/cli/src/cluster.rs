@@ -27,14 +27,14 @@ use tasuki_core::{
 };
 use tasuki_identity::{Identity, KeyRequest, Token};
 use tasuki_render::spans::span;
-use tasuki_rpc::client::Joining;
-use tasuki_storage::votes::{Examined, Overwrite, Owner, create, examine};
+use tasuki_rpc::client::JoinAttempt;
+use tasuki_storage::votes::{FileInspection, Overwrite, Owner, create, examine};
 
 use super::{
     Context,
-    args::Waiting,
+    args::WaitOptions,
     certificate::{self, CertificateArgs},
-    leaving::{Before, Who},
+    leaving::{ShutdownTarget, ShutdownWatch},
     recover::{self, RecoverArgs},
 };
 /// `tasuki cluster …`
@@ -87,13 +87,13 @@ pub enum ClusterVerb {
     Shutdown {
         /// What to do with the machines afterwards
         #[command(flatten)]
-        after: After,
+        after: PowerOptions,
         /// Confirm stopping every service of the cluster
         #[arg(long)]
         yes: bool,
         /// How long to wait
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Show all timeouts derived from `detect`, and the names that other cluster managers use for three of
     /// them
@@ -106,7 +106,7 @@ pub enum ClusterVerb {
 
 /// What to do with a machine after a shutdown.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct After {
+pub struct PowerOptions {
     /// Reboot the machine afterwards
     #[arg(long, conflicts_with = "poweroff")]
     pub reboot: bool,
@@ -157,14 +157,14 @@ pub(super) async fn perform(context: &Context, verb: ClusterVerb) -> Result<Exit
 
 async fn shutdown(
     context: &Context,
-    after: After,
+    after: PowerOptions,
     acknowledged: bool,
-    wait: Waiting,
+    wait: WaitOptions,
 ) -> Result<ExitCode, AppError> {
     if !acknowledged {
         return Err(AppError::NotAcknowledged("cluster shutdown"));
     }
-    let before = Before::look(context, Who::Cluster).await?;
+    let before = ShutdownWatch::capture(context, ShutdownTarget::Cluster).await?;
     let accepted = context.connect().await?.cluster_shutdown(after.into(), acknowledged).await?;
     before.until_left(context, accepted, wait).await
 }
@@ -175,12 +175,12 @@ pub(super) fn accepted_as(context: &Context, accepted: Accepted, text: &str) -> 
     context.out.show(&json!({ "revision": revision }), |_| format!("{text} (revision {revision})"))
 }
 
-impl From<After> for AfterStop {
-    fn from(after: After) -> Self {
+impl From<PowerOptions> for AfterStop {
+    fn from(after: PowerOptions) -> Self {
         match after {
-            After { reboot: true, .. } => Self::Reboot,
-            After { poweroff: true, .. } => Self::PowerOff,
-            After { .. } => Self::Nothing,
+            PowerOptions { reboot: true, .. } => Self::Reboot,
+            PowerOptions { poweroff: true, .. } => Self::PowerOff,
+            PowerOptions { .. } => Self::Nothing,
         }
     }
 }
@@ -273,13 +273,13 @@ fn blank(files: &[PathBuf]) -> Result<(), AppError> {
     for path in files {
         let refuse = |why: String| -> AppError { VoteError::NotUsable(why).into() };
         match examine(path) {
-            Ok(Examined::Absent | Examined::Blank) => {}
-            Ok(Examined::Voting(header)) if header.retired => {}
-            Ok(Examined::Voting(header)) => {
+            Ok(FileInspection::Absent | FileInspection::Blank) => {}
+            Ok(FileInspection::Voting(header)) if header.retired => {}
+            Ok(FileInspection::Voting(header)) => {
                 let path = path.display();
                 return Err(refuse(format!("{path} is a voting file of cluster {}", header.cluster)));
             }
-            Ok(Examined::Unknown) => {
+            Ok(FileInspection::Unknown) => {
                 return Err(refuse(format!("{} contains data and is not a voting file", path.display())));
             }
             Err(error) => return Err(refuse(error.to_string())),
@@ -309,7 +309,7 @@ async fn join(
     let data = &context.options.data;
     // Prepared before anything is sent, so that a data directory in use does not waste the token.
     let request = KeyRequest::again(data, &server, &token)?;
-    let joining = Joining { token: &token, server: &server, key: &request, witness: false };
+    let joining = JoinAttempt { token: &token, server: &server, key: &request, witness: false };
     let admission = joining.ask(members, is_busy).await?;
     let raft_id = admission.welcome.raft_id;
     let admitted = request.check(admission.welcome, &token)?;

@@ -13,14 +13,14 @@ use serde::Serialize;
 use tasuki_app::{
     AppError,
     collected::{
-        MISSING, Piece, Wanted,
+        BundleChunk, CollectRequest, MISSING,
         archive::{Archive, name_of},
     },
     wall_now,
 };
 use tasuki_core::ids::ServerName;
 use tasuki_render::spans::since;
-use tasuki_rpc::client::Following;
+use tasuki_rpc::client::ResponseStream;
 
 use super::{Context, history::Since, mirror::tables::bytes, wait::ProgressLine};
 
@@ -47,14 +47,14 @@ pub struct CollectArgs {
 
 /// Summary of a written archive.
 #[derive(Serialize)]
-struct Collected {
+struct ArchiveSummary {
     /// `None` for stdout.
     file: Option<PathBuf>,
-    servers: Vec<OfServer>,
+    servers: Vec<ServerSummary>,
 }
 
 #[derive(Serialize)]
-struct OfServer {
+struct ServerSummary {
     server: ServerName,
     files: usize,
     /// Total size before compression.
@@ -66,7 +66,7 @@ struct OfServer {
 pub(super) async fn perform(context: &Context, verb: LogVerb) -> Result<(), AppError> {
     let LogVerb::Collect(CollectArgs { output, since, server }) = verb;
     let servers = server.into_iter().map(ServerName::new).collect();
-    let wanted = Wanted { since: since.begins(wall_now()), servers, here: false };
+    let wanted = CollectRequest { since: since.begins(wall_now()), servers, here: false };
     collect(context, output, wanted).await
 }
 
@@ -74,7 +74,7 @@ pub(super) async fn perform(context: &Context, verb: LogVerb) -> Result<(), AppE
 pub(super) async fn collect(
     context: &Context,
     output: Option<PathBuf>,
-    wanted: Wanted,
+    wanted: CollectRequest,
 ) -> Result<(), AppError> {
     let client = context.connect().await?;
     if output.as_deref() == Some(Path::new("-")) {
@@ -116,28 +116,28 @@ pub(super) async fn collect(
     if done.is_err() {
         let _left = fs::remove_file(&draft);
     }
-    let collected = Collected { file: Some(place), servers: done? };
-    context.out.show(&collected, |Collected { file, .. }| {
+    let collected = ArchiveSummary { file: Some(place), servers: done? };
+    context.out.show(&collected, |ArchiveSummary { file, .. }| {
         file.as_ref().map_or_else(String::new, |file| file.display().to_string())
     })
 }
 
 async fn write(
     context: &Context,
-    mut pieces: Following<Piece>,
+    mut pieces: ResponseStream<BundleChunk>,
     to: impl Write,
     place: &str,
-) -> Result<Vec<OfServer>, AppError> {
+) -> Result<Vec<ServerSummary>, AppError> {
     let failed = |error: io::Error| AppError::File(format!("{place}: {error}"));
     let mut archive = Archive::new(to, wall_now());
     let mut line = ProgressLine::new(context.out.json);
-    let (mut servers, mut last): (Vec<OfServer>, String) = (Vec::new(), String::new());
+    let (mut servers, mut last): (Vec<ServerSummary>, String) = (Vec::new(), String::new());
     while let Some(piece) = pieces.more().await? {
         archive.add(piece.server.as_str(), &piece.file, &piece.data).map_err(failed)?;
         if servers.last().is_none_or(|of| of.server != piece.server) {
             line.end();
             servers.last().into_iter().for_each(|of| context.out.say(&of.to_string()));
-            servers.push(OfServer { server: piece.server, files: 0, bytes: 0, missing: None });
+            servers.push(ServerSummary { server: piece.server, files: 0, bytes: 0, missing: None });
             last.clear();
         }
         let Some(of) = servers.last_mut() else { continue };
@@ -149,7 +149,7 @@ async fn write(
             missing.push_str(&format!("{between}{}", why.trim_end().replace('\n', "; ")));
         } else if piece.file != last {
             of.files += 1;
-            line.say(&format!("{of}  {}", piece.file));
+            line.show(&format!("{of}  {}", piece.file));
             last = piece.file;
         }
     }
@@ -159,7 +159,7 @@ async fn write(
     Ok(servers)
 }
 
-impl std::fmt::Display for OfServer {
+impl std::fmt::Display for ServerSummary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { server, files, missing, .. } = self;
         match (files, missing) {

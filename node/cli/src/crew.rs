@@ -5,7 +5,7 @@ use std::{process::ExitCode, time::Duration};
 use clap::Subcommand;
 use tasuki_app::{
     AppError,
-    claims::{Program, Shared},
+    claims::{Claimant, LockOrCrew},
 };
 use tokio::time::timeout;
 
@@ -38,7 +38,7 @@ pub(super) async fn perform(context: &Context, verb: CrewVerb) -> Result<ExitCod
     };
     let mut states = client.crew_join(name, says).await?;
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
-    let mut known: Option<Vec<Program>> = None;
+    let mut known: Option<Vec<Claimant>> = None;
     let mut patience = Duration::MAX;
     loop {
         let state = tokio::select! {
@@ -59,8 +59,8 @@ pub(super) async fn perform(context: &Context, verb: CrewVerb) -> Result<ExitCod
 }
 
 /// One line per change: `joined  kiki  10.1.0.7:80`.
-fn changes(before: &[Program], now: &[Program], color: bool) -> String {
-    let line = |word: &str, style: Style, program: &Program| {
+fn changes(before: &[Claimant], now: &[Claimant], color: bool) -> String {
+    let line = |word: &str, style: Style, program: &Claimant| {
         let line = format!("{}  {}  {}", style.paint(word, color), program.server, program.says);
         line.trim_end().to_owned()
     };
@@ -70,11 +70,11 @@ fn changes(before: &[Program], now: &[Program], color: bool) -> String {
     lines.chain(came.map(|program| line("joined", Style::Good, program))).collect::<Vec<_>>().join("\n")
 }
 
-fn list(crews: &[Shared], color: bool) -> String {
+fn list(crews: &[LockOrCrew], color: bool) -> String {
     if crews.is_empty() {
         return "no program is in a crew\n".to_owned();
     }
-    let row = |name: &str, program: &Program| -> Vec<Cell> {
+    let row = |name: &str, program: &Claimant| -> Vec<Cell> {
         vec![
             name.into(),
             program.server.as_str().into(),

@@ -13,7 +13,7 @@ use tasuki_app::{AppError, wall_now};
 use super::args::DemoHttpArgs;
 
 /// Read and write timeout per client.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request line and headers longer than this are cut off.
 const REQUEST: usize = 8 * 1024;
 
@@ -72,8 +72,8 @@ fn bind(listen: std::net::SocketAddr) -> io::Result<TcpListener> {
 }
 
 fn reply(mut client: TcpStream, answer: &str) -> io::Result<()> {
-    client.set_read_timeout(Some(PATIENCE))?;
-    client.set_write_timeout(Some(PATIENCE))?;
+    client.set_read_timeout(Some(CLIENT_TIMEOUT))?;
+    client.set_write_timeout(Some(CLIENT_TIMEOUT))?;
     let mut seen = Vec::with_capacity(512);
     let mut buffer = [0; 512];
     while !seen.windows(4).any(|end| end == b"\r\n\r\n") && seen.len() < REQUEST {

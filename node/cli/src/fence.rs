@@ -53,14 +53,14 @@ pub enum FenceVerb {
 }
 
 #[derive(Serialize)]
-struct Changed {
+struct FenceResult {
     server: String,
     revision: Revision,
 }
 
 /// The result of a device test.
 #[derive(Serialize)]
-struct Tested {
+struct DeviceTestResult {
     device: String,
     answers: bool,
     error: String,
@@ -90,13 +90,13 @@ pub(super) async fn perform(context: &Context, verb: FenceVerb) -> Result<(), Ap
             (client.fence_lift(name(&server)).await?, server, "is no longer fenced")
         }
     };
-    let changed = Changed { server, revision };
+    let changed = FenceResult { server, revision };
     context.out.show(&changed, |changed| format!("{} {done} (revision {})", changed.server, changed.revision))
 }
 
 async fn test(context: &Context, client: &Client, device: String) -> Result<(), AppError> {
     let Some(error) = client.fence_test(FenceName::new(device.as_str())).await? else {
-        let tested = Tested { device, answers: true, error: String::new() };
+        let tested = DeviceTestResult { device, answers: true, error: String::new() };
         return context.out.show(&tested, |tested| format!("{} answers", tested.device));
     };
     Err(AppError::Coded {

@@ -7,7 +7,7 @@ use tasuki_app::{AppError, wall_now};
 use tasuki_core::ids::{GroupName, ServerName};
 use tasuki_rpc::client::{Client, Goal};
 
-use super::{Context, args::Waiting, cluster::accepted_as, wait};
+use super::{Context, args::WaitOptions, cluster::accepted_as, wait};
 /// `tasuki group …`
 #[derive(Debug, Subcommand)]
 pub enum GroupVerb {
@@ -23,7 +23,7 @@ pub enum GroupVerb {
         because: Option<String>,
         /// How long to wait for it.
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Stop a group
     Stop {
@@ -37,7 +37,7 @@ pub enum GroupVerb {
         because: Option<String>,
         /// How long to wait for it.
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Move a group to another server (switchover)
     Move {
@@ -54,7 +54,7 @@ pub enum GroupVerb {
         because: Option<String>,
         /// How long to wait for it.
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Show where groups run and since when, with their resources
     #[command(visible_alias = "list")]

@@ -25,18 +25,18 @@ use tasuki_system::process::{ProcessId, stat};
 
 use super::{
     Context,
-    args::Waiting,
-    wait::{ProgressLine, interrupted, patiently},
+    args::WaitOptions,
+    wait::{ProgressLine, interrupted, wait_interruptibly},
 };
 
 /// Polling interval.
-const BEAT: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Upper bound from a node's exit until its guard's exit is visible.
 const GUARD_ENDS: Duration = Duration::from_secs(2);
 
 /// The target of a shutdown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Who {
+pub(super) enum ShutdownTarget {
     Server(ServerName),
     Cluster,
 }
@@ -51,16 +51,16 @@ enum Progress {
 }
 
 /// The cluster's state before the shutdown was requested.
-pub(super) struct Before {
-    who: Who,
+pub(super) struct ShutdownWatch {
+    who: ShutdownTarget,
     incarnations: BTreeMap<ServerName, Incarnation>,
     here: ServerName,
     /// The queried node's guard, if it runs on this machine.
     guard: Option<ProcessId>,
 }
 
-impl Before {
-    pub(super) async fn look(context: &Context, who: Who) -> Result<Self, AppError> {
+impl ShutdownWatch {
+    pub(super) async fn capture(context: &Context, who: ShutdownTarget) -> Result<Self, AppError> {
         let now = status(context).await?;
         Ok(Self {
             who,
@@ -75,7 +75,7 @@ impl Before {
         &self,
         context: &Context,
         accepted: Accepted,
-        waiting: Waiting,
+        waiting: WaitOptions,
     ) -> Result<ExitCode, AppError> {
         let (revision, name) = (accepted.revision, self.name());
         if waiting.no_wait {
@@ -85,7 +85,9 @@ impl Before {
         }
         let late = format!("{name} has not stopped yet");
         let hint = "`tasuki cluster status` shows it";
-        let Some(()) = patiently(context, waiting.timeout, &late, hint, self.follow(context)).await? else {
+        let Some(()) =
+            wait_interruptibly(context, waiting.timeout, &late, hint, self.follow(context)).await?
+        else {
             return Ok(interrupted());
         };
         let value = json!({ "revision": revision, "stopped": true });
@@ -95,8 +97,8 @@ impl Before {
 
     fn name(&self) -> String {
         match &self.who {
-            Who::Server(server) => server.to_string(),
-            Who::Cluster => "the cluster".to_owned(),
+            ShutdownTarget::Server(server) => server.to_string(),
+            ShutdownTarget::Cluster => "the cluster".to_owned(),
         }
     }
 
@@ -132,8 +134,8 @@ impl Before {
                 }
                 Err(error) => break Err(error),
             };
-            line.say(&format!("{what} ({} s)", began.elapsed().as_secs()));
-            tokio::time::sleep(BEAT).await;
+            line.show(&format!("{what} ({} s)", began.elapsed().as_secs()));
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         line.end();
         done
@@ -141,8 +143,8 @@ impl Before {
 
     fn asks_a_leaver(&self) -> bool {
         match &self.who {
-            Who::Server(server) => *server == self.here,
-            Who::Cluster => true,
+            ShutdownTarget::Server(server) => *server == self.here,
+            ShutdownTarget::Cluster => true,
         }
     }
 
@@ -165,11 +167,11 @@ impl Before {
             self.incarnations.get(server).is_none_or(|before| incarnation > *before)
         };
         let mut leaving = now.servers.iter().filter(|server| match &self.who {
-            Who::Server(name) => server.name == *name,
-            Who::Cluster => matches!(server.state, ServerState::Up | ServerState::Leaving),
+            ShutdownTarget::Server(name) => server.name == *name,
+            ShutdownTarget::Cluster => matches!(server.state, ServerState::Up | ServerState::Leaving),
         });
         match &self.who {
-            Who::Server(_) => {
+            ShutdownTarget::Server(_) => {
                 // A node has exited once it is silent; the queried node still responds.
                 let gone = leaving.clone().all(|server| {
                     is_new(&server.name, server.incarnation)
@@ -179,15 +181,15 @@ impl Before {
                     return Progress::Left;
                 }
             }
-            Who::Cluster if now.confirmed && now.mode == ModeName::Running => {
+            ShutdownTarget::Cluster if now.confirmed && now.mode == ModeName::Running => {
                 let same = leaving.any(|server| !is_new(&server.name, server.incarnation));
                 return if same { Progress::CalledOff } else { Progress::Left };
             }
-            Who::Cluster => {}
+            ShutdownTarget::Cluster => {}
         }
         let groups = now.groups.iter().filter(|group| match &self.who {
-            Who::Server(name) => group.server.as_ref() == Some(name),
-            Who::Cluster => group.server.is_some(),
+            ShutdownTarget::Server(name) => group.server.as_ref() == Some(name),
+            ShutdownTarget::Cluster => group.server.is_some(),
         });
         let (mut names, mut words) = (Vec::new(), Vec::new());
         for group in groups {

@@ -61,10 +61,10 @@ use std::{
 
 use futures::future::LocalBoxFuture;
 use tasuki_app::{AppError, error::Exit};
-use tasuki_rpc::client::{Asides, Client, Place};
+use tasuki_rpc::client::{Client, NodeEndpoint, ResponseFlags};
 
 use self::{
-    args::{Noun, Options},
+    args::{AdminCommand, Options},
     output::Output,
 };
 
@@ -77,18 +77,18 @@ struct Context {
     options: Options,
     out: Output,
     /// Flags that responses have set in their metadata.
-    asides: Arc<Asides>,
+    asides: Arc<ResponseFlags>,
 }
 
 impl Context {
     /// The node to connect to.
-    fn place(&self) -> Place {
+    fn target_node(&self) -> NodeEndpoint {
         let Options { data, address, identity, .. } = self.options.clone();
-        Place { data, address, identity }
+        NodeEndpoint { data, address, identity }
     }
 
     async fn connect(&self) -> Result<Client, AppError> {
-        Ok(self.place().connect().await?.taking_old(self.asides.clone()))
+        Ok(self.target_node().connect().await?.taking_old(self.asides.clone()))
     }
 
     /// Whether prompts are possible.
@@ -117,7 +117,7 @@ impl Context {
 
 /// Runs a command and returns the exit code.
 #[must_use]
-pub fn run(options: Options, noun: Noun, builder: ConfigBuilder) -> ExitCode {
+pub fn run(options: Options, noun: AdminCommand, builder: ConfigBuilder) -> ExitCode {
     let out = Output::new(options.json, options.color);
     let context = Context { builder, options, out, asides: Arc::default() };
     // One thread is enough: a command waits for one thing at a time.
@@ -125,7 +125,7 @@ pub fn run(options: Options, noun: Noun, builder: ConfigBuilder) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return context.out.fail(&AppError::Failed(format!("cannot start: {error}"))),
     };
-    let says_so = matches!(noun, Noun::Status | Noun::Cluster(cluster::ClusterVerb::Status));
+    let says_so = matches!(noun, AdminCommand::Status | AdminCommand::Cluster(cluster::ClusterVerb::Status));
     let done = runtime.block_on(async {
         let done = perform(&context, noun).await;
         certificate::keep(&context).await;
@@ -136,7 +136,7 @@ pub fn run(options: Options, noun: Noun, builder: ConfigBuilder) -> ExitCode {
     match done {
         Ok(code) if code == ExitCode::SUCCESS && context.asides.may_be_old.load(Ordering::Relaxed) => {
             if !says_so {
-                context.out.say(tasuki_render::OLD);
+                context.out.say(tasuki_render::STALE_WARNING);
             }
             ExitCode::from(Exit::Unreachable as u8)
         }
@@ -145,42 +145,42 @@ pub fn run(options: Options, noun: Noun, builder: ConfigBuilder) -> ExitCode {
     }
 }
 
-async fn perform(context: &Context, noun: Noun) -> Result<ExitCode, AppError> {
+async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppError> {
     match noun {
-        Noun::Cluster(verb) => return cluster::perform(context, verb).await,
-        Noun::Status => return cluster::perform(context, cluster::ClusterVerb::Status).await,
-        Noun::Group(verb) => return group::perform(context, verb).await,
-        Noun::Resource(verb) => return resource::perform(context, verb).await,
-        Noun::Type(verb) => type_::perform(context, verb).await?,
-        Noun::Pool(verb) => pool::perform(context, verb).await?,
-        Noun::Fence(verb) => fence::perform(context, verb).await?,
-        Noun::Mirror(verb) => return mirror::perform(context, verb).await,
-        Noun::Monitor(verb) => monitor::perform(context, verb).await?,
-        Noun::Vote(verb) => vote::perform(context, verb).await?,
-        Noun::Single(verb) => single::perform(context, verb).await?,
-        Noun::Stack(verb) => stack::perform(context, verb).await?,
-        Noun::Server(verb) => return server::perform(context, verb).await,
-        Noun::Config(verb) => config::perform(context, verb).await?,
-        Noun::Registry(verb) => registry::perform(context, verb).await?,
-        Noun::Profile(verb) => profile::perform(context, verb).await?,
-        Noun::Alert(verb) => return alert::perform(context, verb).await,
-        Noun::Event(verb) => event::perform(context, verb).await?,
-        Noun::Keys(verb) => keys::perform(context, verb).await?,
-        Noun::Lock(arguments) => return lock::perform(context, arguments).await,
-        Noun::Crew(verb) => return crew::perform(context, verb).await,
-        Noun::Log(verb) => collect::perform(context, verb).await?,
-        Noun::Web(verb) => web::perform(context, verb).await?,
-        Noun::Explain { name } => explain::perform(context, name).await?,
-        Noun::Plan(arguments) => plan::perform(context, arguments).await?,
-        Noun::History(arguments) => history::perform(context, arguments).await?,
-        Noun::Check => return check::perform(context).await,
-        Noun::Replay { id, limit, offline } => replay::perform(context, id, limit, offline).await?,
-        Noun::Faces(verb) => return compat::perform(context, verb).await,
-        Noun::Completion { shell } => completion::perform(shell)?,
-        Noun::Manual { to } => manual::perform(&to)?,
-        Noun::StandIn { name, words } => return stand_in::perform(context, &name, &words).await,
-        Noun::Names { words } => names::perform(context, &words).await,
-        Noun::DemoHttp(arguments) => demo_http::serve(&arguments)?,
+        AdminCommand::Cluster(verb) => return cluster::perform(context, verb).await,
+        AdminCommand::Status => return cluster::perform(context, cluster::ClusterVerb::Status).await,
+        AdminCommand::Group(verb) => return group::perform(context, verb).await,
+        AdminCommand::Resource(verb) => return resource::perform(context, verb).await,
+        AdminCommand::Type(verb) => type_::perform(context, verb).await?,
+        AdminCommand::Pool(verb) => pool::perform(context, verb).await?,
+        AdminCommand::Fence(verb) => fence::perform(context, verb).await?,
+        AdminCommand::Mirror(verb) => return mirror::perform(context, verb).await,
+        AdminCommand::Monitor(verb) => monitor::perform(context, verb).await?,
+        AdminCommand::Vote(verb) => vote::perform(context, verb).await?,
+        AdminCommand::Single(verb) => single::perform(context, verb).await?,
+        AdminCommand::Stack(verb) => stack::perform(context, verb).await?,
+        AdminCommand::Server(verb) => return server::perform(context, verb).await,
+        AdminCommand::Config(verb) => config::perform(context, verb).await?,
+        AdminCommand::Registry(verb) => registry::perform(context, verb).await?,
+        AdminCommand::Profile(verb) => profile::perform(context, verb).await?,
+        AdminCommand::Alert(verb) => return alert::perform(context, verb).await,
+        AdminCommand::Event(verb) => event::perform(context, verb).await?,
+        AdminCommand::Keys(verb) => keys::perform(context, verb).await?,
+        AdminCommand::Lock(arguments) => return lock::perform(context, arguments).await,
+        AdminCommand::Crew(verb) => return crew::perform(context, verb).await,
+        AdminCommand::Log(verb) => collect::perform(context, verb).await?,
+        AdminCommand::Web(verb) => web::perform(context, verb).await?,
+        AdminCommand::Explain { name } => explain::perform(context, name).await?,
+        AdminCommand::Plan(arguments) => plan::perform(context, arguments).await?,
+        AdminCommand::History(arguments) => history::perform(context, arguments).await?,
+        AdminCommand::Check => return check::perform(context).await,
+        AdminCommand::Replay { id, limit, offline } => replay::perform(context, id, limit, offline).await?,
+        AdminCommand::Faces(verb) => return compat::perform(context, verb).await,
+        AdminCommand::Completion { shell } => completion::perform(shell)?,
+        AdminCommand::Manual { to } => manual::perform(&to)?,
+        AdminCommand::StandIn { name, words } => return stand_in::perform(context, &name, &words).await,
+        AdminCommand::Names { words } => names::perform(context, &words).await,
+        AdminCommand::DemoHttp(arguments) => demo_http::serve(&arguments)?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -6,12 +6,12 @@ use clap::{Args, Subcommand};
 use rustix::process::Signal as Sent;
 use tasuki_app::{
     AppError,
-    claims::{LockState, Program, Shared},
+    claims::{Claimant, LockOrCrew, LockState},
     error::Exit,
 };
-use tasuki_core::{registry::claims::MOST_SAID, time::Timestamp};
+use tasuki_core::{registry::claims::LONGEST_DESCRIPTION, time::Timestamp};
 use tasuki_render::spans::span;
-use tasuki_rpc::client::{Client, Following};
+use tasuki_rpc::client::{Client, ResponseStream};
 use tasuki_system::{clock, job::Job};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -90,7 +90,7 @@ pub(super) async fn perform(context: &Context, arguments: LockArgs) -> Result<Ex
 fn says(command: &[OsString]) -> String {
     let program = command.first().and_then(|program| Path::new(program).file_name()).unwrap_or_default();
     let program: String = program.to_string_lossy().chars().filter(|c| !c.is_control()).collect();
-    let mut end = program.len().min(MOST_SAID / 2);
+    let mut end = program.len().min(LONGEST_DESCRIPTION / 2);
     while !program.is_char_boundary(end) {
         end -= 1;
     }
@@ -100,7 +100,7 @@ fn says(command: &[OsString]) -> String {
 async fn until_held(
     context: &Context,
     name: &str,
-    states: &mut Following<LockState>,
+    states: &mut ResponseStream<LockState>,
 ) -> Result<LockState, AppError> {
     let mut told = None;
     loop {
@@ -109,7 +109,7 @@ async fn until_held(
             return Ok(state);
         }
         let holder = state.programs.first().filter(|first| first.token.is_some());
-        if let Some(Program { claim, server, by, says, .. }) = holder
+        if let Some(Claimant { claim, server, by, says, .. }) = holder
             && told.as_ref() != Some(claim)
         {
             context.out.say(&format!("waiting for lock {name}, which is held on {server} by {by}: {says}"));
@@ -132,7 +132,7 @@ async fn give_back(context: &Context, client: &Client, claim: &str) {
 /// Runs the job until its whole process tree has ended, or the lock is lost.
 async fn run(
     client: &Client,
-    mut states: Following<LockState>,
+    mut states: ResponseStream<LockState>,
     name: &str,
     held: &LockState,
     command: &[OsString],
@@ -159,7 +159,7 @@ async fn run(
 
     // On a terminal the command gets these signals too, and decides how to react.
     let _heard_and_not_followed = [SignalKind::interrupt(), SignalKind::quit()].map(signal);
-    let mut passed_on = PassedOn::new().map_err(failed)?;
+    let mut passed_on = ForwardedSignals::new().map_err(failed)?;
     let expired = || "the node did not confirm it in time".to_owned();
     let why = loop {
         job.run_until(deadline);
@@ -218,12 +218,12 @@ fn lost(message: String) -> AppError {
 }
 
 /// Signals that are forwarded to the command.
-struct PassedOn {
+struct ForwardedSignals {
     term: Signal,
     hup: Signal,
 }
 
-impl PassedOn {
+impl ForwardedSignals {
     fn new() -> io::Result<Self> {
         Ok(Self { term: signal(SignalKind::terminate())?, hup: signal(SignalKind::hangup())? })
     }
@@ -237,11 +237,11 @@ impl PassedOn {
     }
 }
 
-fn list(locks: &[Shared], color: bool) -> String {
+fn list(locks: &[LockOrCrew], color: bool) -> String {
     if locks.is_empty() {
         return "no program holds a lock\n".to_owned();
     }
-    let row = |name: &str, program: &Program| {
+    let row = |name: &str, program: &Claimant| {
         let state = match program.token {
             Some(_) => Cell::new("held", Style::Good),
             None => Cell::new("waiting", Style::Warn),

@@ -10,7 +10,7 @@ use clap::Subcommand;
 use serde::Serialize;
 use tasuki_app::{
     AppError,
-    mirrors::{CONFIRM, Order, OrderDone},
+    mirrors::{CONFIRM, MirrorRequest, MirrorRequestResult},
 };
 use tasuki_core::ids::{GroupName, Revision, ServerName, VolumeName};
 use tasuki_rpc::client::Client;
@@ -18,7 +18,7 @@ use tasuki_rpc::client::Client;
 pub use self::tables::{bytes, detail, status, verdict};
 use super::{
     Context,
-    args::{Editing, Waiting, attribute},
+    args::{EditOptions, WaitOptions, attribute},
     config::show_push,
 };
 /// `tasuki mirror …`
@@ -59,7 +59,7 @@ pub enum MirrorVerb {
         keys: Vec<(String, String)>,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// Resync replicas: the blocks that differ, or everything
     Rebuild {
@@ -76,7 +76,7 @@ pub enum MirrorVerb {
         discard: Option<String>,
         /// How long to wait for it.
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Compare the replicas while the disk stays in use
     Verify {
@@ -90,7 +90,7 @@ pub enum MirrorVerb {
         repair: bool,
         /// How long to wait for it.
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Stop a resync or verification; blocks that were not copied stay marked
     Stop {
@@ -127,15 +127,15 @@ pub enum MirrorVerb {
 
 /// The result of a mirror request.
 #[derive(Serialize)]
-struct Ordered {
+struct RequestResult {
     volume: VolumeName,
     #[serde(flatten)]
-    done: OrderDone,
+    done: MirrorRequestResult,
 }
 
 /// The result of `mirror force`.
 #[derive(Serialize)]
-struct Changed {
+struct ForceResult {
     volume: VolumeName,
     server: ServerName,
     revision: Revision,
@@ -168,14 +168,14 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
             let volume = VolumeName::new(volume);
             let is_discard = discard.is_some();
             let server = discard.or(server).map(ServerName::new);
-            let before = follow::Before::look(&client, &volume).await?;
-            let order = Order::Rebuild { server: server.clone(), full, discard: is_discard };
+            let before = follow::VolumeBaseline::capture(&client, &volume).await?;
+            let order = MirrorRequest::Rebuild { server: server.clone(), full, discard: is_discard };
             let done = match client.mirror_order(&volume, &order).await {
                 // Identical replicas are copied anyway if the operator confirms.
                 Err(AppError::Coded { code, .. })
                     if code == "TSK-1817" && !full && context.agrees(&identical(&volume))? =>
                 {
-                    let order = Order::Rebuild { server, full: true, discard: false };
+                    let order = MirrorRequest::Rebuild { server, full: true, discard: false };
                     client.mirror_order(&volume, &order).await?
                 }
                 done => done?,
@@ -184,21 +184,23 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
         }
         MirrorVerb::Verify { volume, server, repair, wait } => {
             let volume = VolumeName::new(volume);
-            let order = Order::Verify { server: server.map(ServerName::new), repair };
+            let order = MirrorRequest::Verify { server: server.map(ServerName::new), repair };
             let done = client.mirror_order(&volume, &order).await?;
             return follow::verify(context, &client, &volume, done, wait).await;
         }
-        MirrorVerb::Stop { volume } => say(context, &client, volume, Order::Stop, "stopped").await?,
-        MirrorVerb::Pause { volume } => say(context, &client, volume, Order::Pause, "paused").await?,
-        MirrorVerb::Resume { volume } => say(context, &client, volume, Order::Resume, "resumed").await?,
+        MirrorVerb::Stop { volume } => say(context, &client, volume, MirrorRequest::Stop, "stopped").await?,
+        MirrorVerb::Pause { volume } => say(context, &client, volume, MirrorRequest::Pause, "paused").await?,
+        MirrorVerb::Resume { volume } => {
+            say(context, &client, volume, MirrorRequest::Resume, "resumed").await?
+        }
         MirrorVerb::Resize { volume } => {
-            let ordered = order(&client, volume, Order::Resize).await?;
+            let ordered = order(&client, volume, MirrorRequest::Resize).await?;
             context.out.show(&ordered, |one| format!("{} has {} now", one.volume, bytes(one.done.size)))?;
         }
         MirrorVerb::Force { volume, server, confirm } => {
             let (volume, server) = (VolumeName::new(volume), ServerName::new(server));
             let forced = client.mirror_force(volume.clone(), server.clone(), confirm.unwrap_or_default());
-            let changed = Changed { revision: forced.await?, volume, server };
+            let changed = ForceResult { revision: forced.await?, volume, server };
             context.out.show(&changed, |one| {
                 let (volume, server, revision) = (&one.volume, &one.server, one.revision);
                 format!("{volume} continues from the replica on {server}; recorded in the history as {CONFIRM:?} (revision {revision})")
@@ -215,8 +217,8 @@ pub(super) async fn begin_rebuild(
     full: bool,
 ) -> Result<ExitCode, AppError> {
     let (client, name) = (context.connect().await?, VolumeName::new(volume.as_str()));
-    let before = follow::Before::look(&client, &name).await?;
-    let wait = Waiting { no_wait: true, wait: false, timeout: None };
+    let before = follow::VolumeBaseline::capture(&client, &name).await?;
+    let wait = WaitOptions { no_wait: true, wait: false, timeout: None };
     let verb = MirrorVerb::Rebuild { volume, server: None, full, discard: None, wait };
     let done = perform(context, verb).await?;
     follow::begun(&client, &name, &before).await?;
@@ -224,22 +226,26 @@ pub(super) async fn begin_rebuild(
 }
 
 /// Waits until every replica is up to date, without starting a resync.
-pub(super) async fn until_good(context: &Context, volume: &str, wait: Waiting) -> Result<ExitCode, AppError> {
+pub(super) async fn until_good(
+    context: &Context,
+    volume: &str,
+    wait: WaitOptions,
+) -> Result<ExitCode, AppError> {
     let client = context.connect().await?;
     follow::until_good(context, &client, &VolumeName::new(volume), wait).await
 }
 
-async fn order(client: &Client, volume: String, order: Order) -> Result<Ordered, AppError> {
+async fn order(client: &Client, volume: String, order: MirrorRequest) -> Result<RequestResult, AppError> {
     let volume = VolumeName::new(volume);
     let done = client.mirror_order(&volume, &order).await?;
-    Ok(Ordered { volume, done })
+    Ok(RequestResult { volume, done })
 }
 
 async fn say(
     context: &Context,
     client: &Client,
     volume: String,
-    what: Order,
+    what: MirrorRequest,
     does: &str,
 ) -> Result<(), AppError> {
     let ordered = order(client, volume, what).await?;

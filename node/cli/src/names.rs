@@ -13,7 +13,7 @@ use super::{
 };
 
 /// Timeout for the query: completion must feel immediate.
-const PATIENCE: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The kind of object that an argument names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ enum Kind {
 
 /// The parts of a partial command line that completion needs.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Typed {
+struct PartialCommand {
     /// The kind of name that the last word takes.
     kind: Option<Kind>,
     /// The prefix of the name typed so far.
@@ -64,7 +64,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) {
         asides: Arc::default(),
         ..*context
     };
-    if let Ok(Ok(names)) = tokio::time::timeout(PATIENCE, names(&asking, kind)).await {
+    if let Ok(Ok(names)) = tokio::time::timeout(QUERY_TIMEOUT, names(&asking, kind)).await {
         for name in names.iter().filter(|name| name.starts_with(&typed.begun) && is_plain(name)) {
             println!("{name}");
         }
@@ -124,8 +124,8 @@ fn of(config: &ClusterConfig, kind: Kind) -> Vec<String> {
 }
 
 /// Parses a partial command line whose last word is incomplete.
-fn read(root: &Command, words: &[String]) -> Typed {
-    let mut typed = Typed::default();
+fn read(root: &Command, words: &[String]) -> PartialCommand {
+    let mut typed = PartialCommand::default();
     let Some((last, before)) = words.split_last() else { return typed };
     let (mut command, mut noun) = (root, "");
     let mut places = 0;
@@ -179,7 +179,7 @@ fn find<'a>(command: &'a Command, option: &str) -> Option<&'a Arg> {
 }
 
 /// Records the options that select the node.
-fn keep(typed: &mut Typed, argument: &Arg, value: &str) {
+fn keep(typed: &mut PartialCommand, argument: &Arg, value: &str) {
     let place = match argument.get_id().as_str() {
         "data" => &mut typed.data,
         "address" => &mut typed.address,
@@ -215,14 +215,14 @@ fn kind(noun: &str, verb: &str, argument: &Arg) -> Option<Kind> {
 mod tests {
     use super::*;
 
-    fn typed(line: &str) -> Typed {
+    fn typed(line: &str) -> PartialCommand {
         let mut root = CommandLine::command();
         root.build();
         read(&root, &line.split(' ').map(str::to_owned).collect::<Vec<_>>())
     }
 
     fn asked(line: &str) -> (Option<Kind>, String) {
-        let Typed { kind, begun, .. } = typed(line);
+        let PartialCommand { kind, begun, .. } = typed(line);
         (kind, begun)
     }
 

@@ -12,11 +12,11 @@ use clap::Args;
 use serde_json::json;
 use tasuki_app::{
     AppError,
-    plan::{self, MatrixRow, Plan, Supposed},
+    plan::{self, MatrixRow, Plan, PlanScenario},
 };
 use tasuki_core::{
     ids::{GroupName, ServerName},
-    placement::forecast::{Interruption, Picture},
+    placement::forecast::{ClusterSnapshot, Interruption},
 };
 pub use tasuki_render::forecast::happens;
 use tasuki_render::forecast::time;
@@ -43,13 +43,13 @@ pub struct PlanArgs {
     pub resume: Vec<String>,
     /// Simulate the failure of a server's link to a network (repeatable)
     #[arg(long, value_name = "SERVER=NETWORK")]
-    pub cable_cut: Vec<CableArg>,
+    pub cable_cut: Vec<LinkArg>,
     /// Simulate moving a group, by default to the next allowed server (repeatable)
     #[arg(long = "move", value_name = "GROUP[=SERVER]")]
-    pub moved: Vec<PlaceArg>,
+    pub moved: Vec<PlacementArg>,
     /// Simulate starting a group, by default on the best allowed server (repeatable)
     #[arg(long, value_name = "GROUP[=SERVER]")]
-    pub start: Vec<PlaceArg>,
+    pub start: Vec<PlacementArg>,
     /// Simulate stopping a group (repeatable)
     #[arg(long, value_name = "GROUP")]
     pub stop: Vec<String>,
@@ -69,12 +69,12 @@ pub struct PlanArgs {
 
 /// A server's link to a network: `kiki=public`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CableArg {
+pub struct LinkArg {
     pub server: String,
     pub network: String,
 }
 
-impl std::str::FromStr for CableArg {
+impl std::str::FromStr for LinkArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -89,12 +89,12 @@ impl std::str::FromStr for CableArg {
 
 /// A group with an optional server: `web` or `web=lala`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlaceArg {
+pub struct PlacementArg {
     pub group: String,
     pub server: Option<String>,
 }
 
-impl std::str::FromStr for PlaceArg {
+impl std::str::FromStr for PlacementArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -135,14 +135,15 @@ pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<()
     context.out.show(&plan, |plan| steps(plan, context.out.color))
 }
 
-fn supposed(context: &Context, arguments: &PlanArgs) -> Result<Supposed, AppError> {
+fn supposed(context: &Context, arguments: &PlanArgs) -> Result<PlanScenario, AppError> {
     let config = arguments.apply.as_deref().map(|file| load(context, file)).transpose()?;
     let servers = |names: &[String]| names.iter().map(|name| name.as_str().into()).collect();
-    let places = |places: &[PlaceArg]| {
-        let place = |place: &PlaceArg| (place.group.as_str().into(), place.server.as_deref().map(Into::into));
+    let places = |places: &[PlacementArg]| {
+        let place =
+            |place: &PlacementArg| (place.group.as_str().into(), place.server.as_deref().map(Into::into));
         places.iter().map(place).collect::<Vec<(GroupName, Option<ServerName>)>>()
     };
-    Ok(Supposed {
+    Ok(PlanScenario {
         config: config.map(|loaded| loaded.config),
         wishes: None,
         server_down: servers(&arguments.server_down),
@@ -174,10 +175,10 @@ async fn save(context: &Context, file: &Path) -> Result<(), AppError> {
     })
 }
 
-fn read(file: &Path) -> Result<Picture, AppError> {
+fn read(file: &Path) -> Result<ClusterSnapshot, AppError> {
     let name = file.display().to_string();
     let text = fs::read_to_string(file).map_err(|error| AppError::File(format!("{name}: {error}")))?;
-    plan::read_picture(&text, &name)
+    plan::read_snapshot(&text, &name)
 }
 
 /// Renders the steps, then the downtime that clients would see.
@@ -266,3 +267,7 @@ pub fn matrix(rows: &[MatrixRow], color: bool) -> String {
         .collect();
     table(&["FAILURE", "DOWN", "ISOLATED", "EFFECT"], &lines, color)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{LinkArg as CableArg, PlacementArg as PlaceArg};

@@ -8,7 +8,7 @@ use tasuki_core::ids::PoolName;
 
 use super::{
     Context,
-    args::Editing,
+    args::EditOptions,
     config::show_push,
     output::{Cell, Style, table},
     resource::text_of,
@@ -28,7 +28,7 @@ pub enum PoolVerb {
         file: Option<PathBuf>,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// Change a server pool; settings that are not given stay unchanged
     Modify {
@@ -39,7 +39,7 @@ pub enum PoolVerb {
         pool: PoolArgs,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// Delete a server pool; its servers are reassigned
     Delete {
@@ -47,7 +47,7 @@ pub enum PoolVerb {
         name: String,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// Show the servers in each pool
     #[command(visible_alias = "list")]

@@ -90,7 +90,7 @@ fn shown(profile: &Profile, signed_by: &str, color: bool) -> String {
 
 /// One copy of the profile on this server.
 #[derive(Serialize)]
-struct Copy {
+struct ProfileCopy {
     place: String,
     sequence: Option<u64>,
     error: Option<String>,
@@ -103,7 +103,7 @@ fn verify(context: &Context) -> Result<(), AppError> {
     let local = LocalRegistry::open(data, identity.server(), wall_now())?;
     let place = local.place().display().to_string();
     let of_local = local.profile().map(|text| SignedProfile::check(&identity, &text, &place)).transpose();
-    let copy = |place: String, found: Result<Option<SignedProfile>, ProfileError>| Copy {
+    let copy = |place: String, found: Result<Option<SignedProfile>, ProfileError>| ProfileCopy {
         place,
         sequence: found.as_ref().ok().and_then(|one| Some(one.as_ref()?.profile().sequence.0)),
         error: match found {
@@ -116,8 +116,8 @@ fn verify(context: &Context) -> Result<(), AppError> {
         copy(profile_file(data).display().to_string(), SignedProfile::load(&identity, data)),
         copy(place, of_local),
     ];
-    let rows = |copies: &[Copy; 2]| {
-        let row = |one: &Copy| {
+    let rows = |copies: &[ProfileCopy; 2]| {
+        let row = |one: &ProfileCopy| {
             vec![
                 one.place.as_str().into(),
                 one.sequence.map_or_else(|| "-".to_owned(), |number| number.to_string()).into(),

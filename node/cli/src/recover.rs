@@ -10,8 +10,8 @@ use tasuki_app::{
     local::{
         backups::Backup,
         recover::{
-            DiskPlan, GroupPlan, Lock, Outcome, Plan, RecoverError, Recovered, finish, look, look_into,
-            unfinished,
+            DiskPlan, GroupPlan, Lock, Outcome, Plan, RecoverError, RecoveryResult, finish, inspect_backup,
+            inspect_survivor, unfinished,
         },
     },
 };
@@ -19,7 +19,7 @@ use tasuki_core::{
     ids::{Epoch, ServerName, VolumeName},
     registry::{
         Author,
-        anew::{Standing, floor},
+        anew::{ReplicaFitness, floor},
     },
 };
 
@@ -61,10 +61,10 @@ struct Source {
 
 /// The result of a recovery, with its plan.
 #[derive(Serialize)]
-struct Done<'a> {
+struct RecoveryReport<'a> {
     plan: Option<&'a Plan>,
     #[serde(flatten)]
-    recovered: &'a Recovered,
+    recovered: &'a RecoveryResult,
 }
 
 pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result<(), AppError> {
@@ -88,8 +88,8 @@ pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result
     }
     let by_word: BTreeSet<VolumeName> = arguments.accept_loss.iter().map(|name| name.trim().into()).collect();
     let mut found = match backup {
-        Some(backup) => look_into(data, backup, server.map(ServerName::new)).await?,
-        None => look(data).await?,
+        Some(backup) => inspect_backup(data, backup, server.map(ServerName::new)).await?,
+        None => inspect_survivor(data).await?,
     };
     if let Some(bound) = arguments.epochs_above {
         found = found.epochs_above(Epoch(bound));
@@ -117,9 +117,9 @@ pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result
     done(context, Some(&plan), &finish(data, &order)?)
 }
 
-fn done(context: &Context, plan: Option<&Plan>, recovered: &Recovered) -> Result<(), AppError> {
-    context.out.show(&Done { plan, recovered }, |Done { recovered, .. }| {
-        let Recovered { cluster, server, kept, votes_missing, .. } = recovered;
+fn done(context: &Context, plan: Option<&Plan>, recovered: &RecoveryResult) -> Result<(), AppError> {
+    context.out.show(&RecoveryReport { plan, recovered }, |RecoveryReport { recovered, .. }| {
+        let RecoveryResult { cluster, server, kept, votes_missing, .. } = recovered;
         let missing: String = votes_missing
             .iter()
             .map(|why| {
@@ -191,25 +191,29 @@ fn group(plan: &GroupPlan) -> Vec<Cell> {
 
 fn disk(plan: &DiskPlan) -> Vec<Cell> {
     let copy = match &plan.standing {
-        Standing::Good => "up to date".to_owned(),
-        Standing::Outdated { good } if good.is_empty() => "unknown: other replicas may be newer".to_owned(),
-        Standing::Outdated { good } => {
+        ReplicaFitness::Good => "up to date".to_owned(),
+        ReplicaFitness::Outdated { good } if good.is_empty() => {
+            "unknown: other replicas may be newer".to_owned()
+        }
+        ReplicaFitness::Outdated { good } => {
             let good: Vec<&str> = good.iter().map(ServerName::as_str).collect();
             format!("outdated: it lacks what {} wrote since", good.join(" and "))
         }
-        Standing::Older { own, known } => format!("outdated: generation {own}, but the newest is {known}"),
-        Standing::Inconsistent => "inconsistent: a resync was interrupted".to_owned(),
-        Standing::Failed => "its disk has failed".to_owned(),
-        Standing::Unusable { why } => why.clone(),
-        Standing::Elsewhere { copies } => {
+        ReplicaFitness::Older { own, known } => {
+            format!("outdated: generation {own}, but the newest is {known}")
+        }
+        ReplicaFitness::Inconsistent => "inconsistent: a resync was interrupted".to_owned(),
+        ReplicaFitness::Failed => "its disk has failed".to_owned(),
+        ReplicaFitness::Unusable { why } => why.clone(),
+        ReplicaFitness::Elsewhere { copies } => {
             let copies: Vec<&str> = copies.iter().map(ServerName::as_str).collect();
             format!("none: it was on {}", copies.join(" and "))
         }
     };
     let then = match plan {
         DiskPlan { accepted: false, goes_on: true, .. } => Cell::new("is used", Style::Good),
-        DiskPlan { standing: Standing::Elsewhere { .. }, .. } => Cell::new("is lost", Style::Bad),
-        DiskPlan { accepted: true, standing: Standing::Unusable { .. }, .. } => {
+        DiskPlan { standing: ReplicaFitness::Elsewhere { .. }, .. } => Cell::new("is lost", Style::Bad),
+        DiskPlan { accepted: true, standing: ReplicaFitness::Unusable { .. }, .. } => {
             Cell::new("is recreated: its data is lost", Style::Bad)
         }
         DiskPlan { accepted: true, .. } => Cell::new("is used, accepting the loss", Style::Warn),

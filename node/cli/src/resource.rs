@@ -10,8 +10,8 @@ use clap::{Subcommand, ValueEnum};
 use tasuki_app::{
     AppError,
     resources::{
-        Acted,
-        log::{Asked, PrintedLine},
+        AffectedInstance,
+        log::{OutputLine, OutputRequest},
     },
     wall_now,
 };
@@ -25,7 +25,7 @@ use tasuki_system::printed::harmless;
 
 use super::{
     Context,
-    args::{Attributes, Editing, SomeAttributes, Waiting},
+    args::{Attributes, EditOptions, RequiredAttributes, WaitOptions},
     config::show_push,
     history::Since,
     output::Style,
@@ -55,7 +55,7 @@ pub enum ResourceVerb {
         file: Option<PathBuf>,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// Change attributes of a resource; the others stay unchanged
     Modify {
@@ -63,10 +63,10 @@ pub enum ResourceVerb {
         name: String,
         /// The attributes to change.
         #[command(flatten)]
-        attributes: SomeAttributes,
+        attributes: RequiredAttributes,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// Stop a resource and delete it from the configuration
     Delete {
@@ -74,7 +74,7 @@ pub enum ResourceVerb {
         name: String,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// Start all stopped instances of a resource
     Start {
@@ -85,7 +85,7 @@ pub enum ResourceVerb {
         on: Option<String>,
         /// How long to wait for it.
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Stop all running instances of a resource
     Stop {
@@ -99,7 +99,7 @@ pub enum ResourceVerb {
         force: bool,
         /// How long to wait for it.
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Move one instance to another server
     Relocate {
@@ -116,7 +116,7 @@ pub enum ResourceVerb {
         force: bool,
         /// How long to wait for it.
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Allow a disabled resource to start again
     Enable {
@@ -152,13 +152,13 @@ pub enum ResourceVerb {
         name: Option<String>,
         /// Output format (default: `list` for one resource, `table` for all)
         #[arg(long, value_enum, value_name = "FORM")]
-        format: Option<Form>,
+        format: Option<StatusFormat>,
     },
 }
 
 /// Output formats of `resource status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Form {
+pub enum StatusFormat {
     /// One line per instance, local resources first
     Table,
     /// NAME, TYPE, TARGET and STATE of each resource
@@ -195,11 +195,11 @@ pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<Exi
             let (name, from, to) =
                 (ResourceName::new(name), from.map(ServerName::new), to.map(ServerName::new));
             let acted = client.resource_relocate(name.clone(), from, to.clone(), force).await?;
-            let goal = |acted: &Acted| Goal::Online { on: to.clone(), not_on: acted.from.clone() };
+            let goal = |acted: &AffectedInstance| Goal::Online { on: to.clone(), not_on: acted.from.clone() };
             return follow(context, &client, name, acted, goal, wait).await;
         }
         ResourceVerb::Log { name, server, lines, since, follow } => {
-            let asked = Asked {
+            let asked = OutputRequest {
                 name: ResourceName::new(name),
                 server: server.map(ServerName::new),
                 lines: match lines {
@@ -232,7 +232,7 @@ async fn start(
     client: &Client,
     name: ResourceName,
     on: Option<ServerName>,
-    waiting: Waiting,
+    waiting: WaitOptions,
 ) -> Result<ExitCode, AppError> {
     let mut acted = client.resource_start(name.clone(), on.clone()).await?;
     for later in &acted {
@@ -243,7 +243,7 @@ async fn start(
     if !waiting.no_wait {
         acted.retain(|acted| acted.waits_for.is_none());
     }
-    let goal = |_: &Acted| Goal::Online { on: on.clone(), not_on: None };
+    let goal = |_: &AffectedInstance| Goal::Online { on: on.clone(), not_on: None };
     follow(context, client, name, acted, goal, waiting).await
 }
 
@@ -252,13 +252,14 @@ async fn follow(
     context: &Context,
     client: &Client,
     name: ResourceName,
-    acted: Vec<Acted>,
-    goal: impl Fn(&Acted) -> Goal,
-    waiting: Waiting,
+    acted: Vec<AffectedInstance>,
+    goal: impl Fn(&AffectedInstance) -> Goal,
+    waiting: WaitOptions,
 ) -> Result<ExitCode, AppError> {
     if waiting.no_wait {
         context.out.show(&acted, |acted| {
-            let line = |acted: &Acted| format!("{}: accepted (revision {})", acted.unit, acted.revision);
+            let line =
+                |acted: &AffectedInstance| format!("{}: accepted (revision {})", acted.unit, acted.revision);
             acted.iter().map(line).collect::<Vec<_>>().join("\n")
         })?;
         return Ok(ExitCode::SUCCESS);
@@ -268,13 +269,18 @@ async fn follow(
     if wait::each(context, &goals, waiting.timeout, &hint).await?.is_none() {
         return Ok(wait::interrupted());
     }
-    status(context, client, Some(name), Some(Form::Table)).await?;
+    status(context, client, Some(name), Some(StatusFormat::Table)).await?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn log(context: &Context, client: &Client, mut asked: Asked, follow: bool) -> Result<(), AppError> {
-    let ask = |asked: &Asked| {
-        let Asked { name, server, lines, since, here } = asked.clone();
+async fn log(
+    context: &Context,
+    client: &Client,
+    mut asked: OutputRequest,
+    follow: bool,
+) -> Result<(), AppError> {
+    let ask = |asked: &OutputRequest| {
+        let OutputRequest { name, server, lines, since, here } = asked.clone();
         client.resource_log(name, server, lines, since, here)
     };
     let printed = ask(&asked).await?;
@@ -294,7 +300,7 @@ async fn log(context: &Context, client: &Client, mut asked: Asked, follow: bool)
         };
     }
     let mut lines = printed.lines;
-    let mut seen: Vec<PrintedLine> = Vec::new();
+    let mut seen: Vec<OutputLine> = Vec::new();
     loop {
         for line in lines.iter().filter(|line| !seen.contains(line)) {
             context.out.line(line, |line| shown(context, line))?;
@@ -312,7 +318,7 @@ async fn log(context: &Context, client: &Client, mut asked: Asked, follow: bool)
 }
 
 /// Renders a log line, with the program's own escape sequences neutralised.
-fn shown(context: &Context, line: &PrintedLine) -> String {
+fn shown(context: &Context, line: &OutputLine) -> String {
     let text = harmless(line.text.trim_end_matches('\r'), false);
     let place = format!("{}  {}", line.at, line.server);
     format!("{}  {text}", Style::Dim.paint(&place, context.out.color))
@@ -322,12 +328,12 @@ async fn status(
     context: &Context,
     client: &Client,
     name: Option<ResourceName>,
-    form: Option<Form>,
+    form: Option<StatusFormat>,
 ) -> Result<(), AppError> {
-    let form = form.unwrap_or(if name.is_some() { Form::List } else { Form::Table });
+    let form = form.unwrap_or(if name.is_some() { StatusFormat::List } else { StatusFormat::Table });
     context.out.show(&client.resource_status(name).await?, |views| match form {
-        Form::Table => resources::table(views),
-        Form::List => resources::list(views),
-        Form::Full => resources::full(views),
+        StatusFormat::Table => resources::table(views),
+        StatusFormat::List => resources::list(views),
+        StatusFormat::Full => resources::full(views),
     })
 }

@@ -11,10 +11,10 @@ use tasuki_rpc::client::Client;
 
 use super::{
     Context,
-    args::{Editing, Waiting},
-    cluster::{After, accepted_as, show_token},
+    args::{EditOptions, WaitOptions},
+    cluster::{PowerOptions, accepted_as, show_token},
     config,
-    leaving::{Before, Who},
+    leaving::{ShutdownTarget, ShutdownWatch},
     standby,
 };
 /// `tasuki server …`
@@ -29,10 +29,10 @@ pub enum ServerVerb {
         server: String,
         /// What to do with the machine afterwards
         #[command(flatten)]
-        after: After,
+        after: PowerOptions,
         /// How long to wait
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Drain a server: move its groups away and place none on it until it is resumed; it keeps its vote
     Standby {
@@ -49,7 +49,7 @@ pub enum ServerVerb {
         because: Option<String>,
         /// How long to wait
         #[command(flatten)]
-        wait: Waiting,
+        wait: WaitOptions,
     },
     /// Take a server off standby
     Resume {
@@ -101,7 +101,7 @@ pub struct NewServerArgs {
     pub expires: Duration,
     /// Dry-run option.
     #[command(flatten)]
-    pub edit: Editing,
+    pub edit: EditOptions,
 }
 
 /// An address on a network: `public=10.1.0.85`.
@@ -123,7 +123,7 @@ impl std::str::FromStr for AddressArg {
 }
 
 /// Polling interval while a server stops.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitCode, AppError> {
     let client = context.connect().await?;
@@ -136,12 +136,12 @@ pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitC
         }
         ServerVerb::Shutdown { server, after, wait } => {
             let server = ServerName::new(server);
-            let before = Before::look(context, Who::Server(server.clone())).await?;
+            let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
             let accepted = client.server_shutdown(server, after.into()).await?;
             return before.until_left(context, accepted, wait).await;
         }
         ServerVerb::Standby { server, lasts, force, because, wait } => {
-            let emptied = standby::Emptied::foresee(context, ServerName::new(server), force).await?;
+            let emptied = standby::ServerDrain::foresee(context, ServerName::new(server), force).await?;
             return emptied.on_standby(context, lasts, because.unwrap_or_default(), wait).await;
         }
         ServerVerb::Resume { server, because } => {
@@ -188,7 +188,7 @@ async fn remove(
                     context.out.say(&format!("{server} is moving its groups away and will then stop\n"));
                     told = true;
                 }
-                tokio::time::sleep(LOOK_AGAIN).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Removal::Removed(push) => {
                 let value = json!({ "server": server, "revision": push.revision });

@@ -29,7 +29,7 @@ pub enum SingleVerb {
         /// A network with this server's address, like public=10.1.0.85/24 (repeatable); clients use the one
         /// named public
         #[arg(long, required = true, value_name = "NETWORK=ADDRESS/PREFIX")]
-        at: Vec<PlaceArg>,
+        at: Vec<InterfaceArg>,
         /// Validate, but change nothing
         #[arg(long)]
         dry_run: bool,
@@ -38,13 +38,13 @@ pub enum SingleVerb {
 
 /// `public=10.1.0.85/24`
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlaceArg {
+pub struct InterfaceArg {
     network: NetworkName,
     address: IpAddr,
     prefix: u8,
 }
 
-impl std::str::FromStr for PlaceArg {
+impl std::str::FromStr for InterfaceArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -61,7 +61,7 @@ impl std::str::FromStr for PlaceArg {
     }
 }
 
-impl PlaceArg {
+impl InterfaceArg {
     fn network(&self) -> Network {
         let uses =
             if self.network.as_str() == "public" { NetworkUse::Public } else { NetworkUse::Interconnect };
@@ -116,7 +116,7 @@ fn own_addresses() -> Vec<IpAddr> {
     addresses.filter(|address| !address.is_loopback()).collect()
 }
 
-async fn open(context: &Context, at: &[PlaceArg], dry_run: bool) -> Result<(), AppError> {
+async fn open(context: &Context, at: &[InterfaceArg], dry_run: bool) -> Result<(), AppError> {
     let client = context.connect().await?;
     let shown = client.config_show().await?;
     let before: ClusterConfig = serde_json::from_str(&shown.config_json)
@@ -152,16 +152,16 @@ mod tests {
 
     #[test]
     fn a_place_is_an_address_with_its_network() {
-        let place: PlaceArg = "public=10.1.7.85/20".parse().unwrap();
+        let place: InterfaceArg = "public=10.1.7.85/20".parse().unwrap();
         assert_eq!(
             (place.network().subnet.to_string().as_str(), place.network().uses[0]),
             ("10.1.0.0", NetworkUse::Public)
         );
-        let place: PlaceArg = "x=fd00::1:2/64".parse().unwrap();
+        let place: InterfaceArg = "x=fd00::1:2/64".parse().unwrap();
         assert_eq!(place.network().subnet.to_string(), "fd00::");
-        assert_eq!("x=10.1.7.85/0".parse::<PlaceArg>().unwrap().network().subnet.to_string(), "0.0.0.0");
+        assert_eq!("x=10.1.7.85/0".parse::<InterfaceArg>().unwrap().network().subnet.to_string(), "0.0.0.0");
         for wrong in ["", "10.1.0.85", "a=10.1.0.85", "a=10.1.0.85/33", "=10.1.0.85/24", "a=b/24"] {
-            assert!(wrong.parse::<PlaceArg>().unwrap_err().contains("public=10.1.0.85/24"), "{wrong}");
+            assert!(wrong.parse::<InterfaceArg>().unwrap_err().contains("public=10.1.0.85/24"), "{wrong}");
         }
     }
 }

@@ -4,12 +4,12 @@ use std::{env, path::Path, process::ExitCode};
 
 use tasuki_app::{
     AppError,
-    stand_in::{self, ALONE, Ask, Caller, Instance, Place, Server},
+    stand_in::{self, ALONE, AttributeKey, Caller, Instance, Server, ShimRequest},
     status::{ClusterStatus, GroupStatus, MemberKind, ServerState},
 };
 use tasuki_core::{
     config::GroupConfig,
-    registry::{roles::Noted, state::ResourceState},
+    registry::{roles::AgentAttribute, state::ResourceState},
     types::{OcfAgent, PROMOTED},
 };
 use tasuki_identity::Identity;
@@ -39,26 +39,26 @@ pub(super) async fn perform(
     let ask = stand_in::ask(command, words, &by).map_err(AppError::Invalid)?;
     let alone = env::var_os(ALONE).is_some();
     let said = match ask {
-        Ask::Say(text) => Some(text),
-        Ask::Note(..) if alone => return Ok(ExitCode::SUCCESS),
-        Ask::Note(Place { name, server }, value, until_reboot) => {
+        ShimRequest::Say(text) => Some(text),
+        ShimRequest::Note(..) if alone => return Ok(ExitCode::SUCCESS),
+        ShimRequest::Note(AttributeKey { name, server }, value, until_reboot) => {
             let server = server.map(|server| server.as_str().into());
             context.connect().await?.agent_note(name, server, value, until_reboot).await?;
             return Ok(ExitCode::SUCCESS);
         }
-        Ask::Read(_, _, default) if alone => default,
-        Ask::Read(place, form, default) => {
+        ShimRequest::Read(_, _, default) if alone => default,
+        ShimRequest::Read(place, form, default) => {
             let noted = noted(&context.connect().await?, &place).await?;
             noted.map(|value| stand_in::answer(&place, form, &value)).or(default)
         }
-        Ask::Cluster if alone => Some(stand_in::cluster(&[], &[])),
-        Ask::Cluster => {
+        ShimRequest::Cluster if alone => Some(stand_in::cluster(&[], &[])),
+        ShimRequest::Cluster => {
             let client = context.connect().await?;
             let status = client.cluster_status().await?;
             Some(stand_in::cluster(&servers(&status), &instances(&client, &status).await?))
         }
-        Ask::Servers(_) if alone => None,
-        Ask::Servers(what) => {
+        ShimRequest::Servers(_) if alone => None,
+        ShimRequest::Servers(what) => {
             let status = context.connect().await?.cluster_status().await?;
             Some(stand_in::servers(what, &servers(&status), &by))
         }
@@ -74,10 +74,10 @@ fn own_name() -> Option<String> {
     Some(identity.server().to_string())
 }
 
-async fn noted(client: &Client, place: &Place) -> Result<Option<String>, AppError> {
+async fn noted(client: &Client, place: &AttributeKey) -> Result<Option<String>, AppError> {
     let (items, _) = client.registry_list(format!("notes/{}", place.name)).await?;
     let Some(item) = items.into_iter().next() else { return Ok(None) };
-    let noted: Noted = serde_json::from_value(item.value)
+    let noted: AgentAttribute = serde_json::from_value(item.value)
         .map_err(|error| AppError::Failed(format!("{} cannot be read: {error}", item.key)))?;
     Ok(match &place.server {
         Some(server) => noted.servers.get(&server.as_str().into()).map(|of| of.value.clone()),

@@ -9,29 +9,29 @@ use std::{
 use serde_json::json;
 use tasuki_app::{
     AppError,
-    plan::{Plan, Supposed},
+    plan::{Plan, PlanScenario},
     status::{ClusterStatus, GroupStatus},
 };
 use tasuki_core::ids::{GroupName, ServerName};
 
 use super::{
     Context,
-    args::Waiting,
-    wait::{ProgressLine, interrupted, patiently},
+    args::WaitOptions,
+    wait::{ProgressLine, interrupted, wait_interruptibly},
 };
 
 /// Polling interval.
-const BEAT: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A server that is being drained.
-pub(super) struct Emptied {
+pub(super) struct ServerDrain {
     server: ServerName,
     force: bool,
     /// The groups that cannot move away.
     stays: BTreeSet<GroupName>,
 }
 
-impl Emptied {
+impl ServerDrain {
     /// Simulates the standby to find the groups that would stay.
     pub(super) async fn foresee(
         context: &Context,
@@ -48,7 +48,7 @@ impl Emptied {
         context: &Context,
         lasts: Option<Duration>,
         because: String,
-        waiting: Waiting,
+        waiting: WaitOptions,
     ) -> Result<ExitCode, AppError> {
         let Self { server, force, stays } = self;
         for group in stays {
@@ -72,7 +72,7 @@ impl Emptied {
         let late = format!("{server} still has groups that should leave it");
         let hint = "`tasuki server list` shows it";
         let following = self.follow(context);
-        let Some(left) = patiently(context, waiting.timeout, &late, hint, following).await? else {
+        let Some(left) = wait_interruptibly(context, waiting.timeout, &late, hint, following).await? else {
             return Ok(interrupted());
         };
         let value = json!({ "revision": revision, "stays": left });
@@ -106,12 +106,12 @@ impl Emptied {
                 break Ok(here);
             }
             let what = if leaving.is_empty() { "the next group".to_owned() } else { leaving.join(", ") };
-            line.say(&format!(
+            line.show(&format!(
                 "{} is waiting for {what} to leave ({} s)",
                 self.server,
                 began.elapsed().as_secs()
             ));
-            tokio::time::sleep(BEAT).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         line.end();
         done
@@ -126,7 +126,7 @@ fn on<'a>(now: &'a ClusterStatus, server: &'a ServerName) -> impl Iterator<Item 
 async fn staying(context: &Context, server: &ServerName) -> Result<BTreeSet<GroupName>, AppError> {
     let client = context.connect().await?;
     let now = client.cluster_status().await?;
-    let supposed = Supposed { standby: vec![server.clone()], ..Supposed::default() };
+    let supposed = PlanScenario { standby: vec![server.clone()], ..PlanScenario::default() };
     let plan = client.plan_forecast(supposed, String::new()).await?;
     let leaves = |plan: &Plan, group: &GroupName| {
         plan.steps.iter().any(|step| {

@@ -8,7 +8,7 @@ use tasuki_core::ids::TypeName;
 
 use super::{
     Context,
-    args::Editing,
+    args::EditOptions,
     config::show_push,
     output::{Cell, Style, table},
     resource::text_of,
@@ -32,7 +32,7 @@ pub enum TypeVerb {
         file: Option<PathBuf>,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// List all types with their base types
     List,
@@ -47,7 +47,7 @@ pub enum TypeVerb {
         name: String,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
 }
 
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attributes_of_types_are_said_in_one_word() {
+    fn type_attributes_are_given_as_one_argument() {
         let of = |text| {
             let a = new_attribute(text).unwrap().0;
             (a.name, a.kind, a.default, a.required, a.min, a.max)

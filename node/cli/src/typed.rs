@@ -11,9 +11,9 @@ use super::output::Output;
 const LONGEST: u64 = 4096;
 
 /// Disables terminal echo until it is dropped.
-struct Quiet(Termios);
+struct NoEchoGuard(Termios);
 
-impl Quiet {
+impl NoEchoGuard {
     fn begin() -> io::Result<Self> {
         let before = tcgetattr(io::stdin())?;
         let mut quiet = before.clone();
@@ -24,7 +24,7 @@ impl Quiet {
     }
 }
 
-impl Drop for Quiet {
+impl Drop for NoEchoGuard {
     fn drop(&mut self) {
         // The terminal may be gone.
         let _ = tcsetattr(io::stdin(), SetArg::TCSAFLUSH, &self.0);
@@ -44,7 +44,7 @@ pub(super) fn twice(out: &Output, what: &str) -> Result<String, AppError> {
     }
     let ask = |question: &str| -> Result<String, AppError> {
         out.say(question);
-        let _quiet = Quiet::begin().map_err(unreadable)?;
+        let _quiet = NoEchoGuard::begin().map_err(unreadable)?;
         let keys = io::stdin().lock().bytes().map_while(Result::ok);
         line_of(keys).ok_or_else(|| AppError::Invalid("cancelled: nothing has changed".to_owned()))
     };

@@ -7,7 +7,7 @@ use tasuki_app::{AppError, votes::VoteView};
 
 use super::{
     Context,
-    args::Editing,
+    args::EditOptions,
     config::show_push,
     output::{Cell, Style, table},
 };
@@ -29,7 +29,7 @@ pub enum VoteVerb {
         force: bool,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// Remove voting files from the configuration
     Remove {
@@ -41,7 +41,7 @@ pub enum VoteVerb {
         yes: bool,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
     /// Replace a voting file with another
     Replace {
@@ -54,7 +54,7 @@ pub enum VoteVerb {
         force: bool,
         /// Dry-run option.
         #[command(flatten)]
-        edit: Editing,
+        edit: EditOptions,
     },
 }
 

@@ -49,7 +49,7 @@ pub(super) async fn each(
         let mut reached = Vec::new();
         for (group, goal) in goals {
             let mut line = ProgressLine::new(context.out.json);
-            let done = context.place().until(group, goal, &mut |text| line.say(text)).await;
+            let done = context.target_node().until(group, goal, &mut |text| line.show(text)).await;
             line.end();
             reached.push(done?);
         }
@@ -57,11 +57,11 @@ pub(super) async fn each(
     };
     let names: Vec<&str> = goals.iter().map(|(group, _)| group.as_str()).collect();
     let late = format!("group {} has not reached the requested state", names.join(", "));
-    patiently(context, limit, &late, hint, waiting).await
+    wait_interruptibly(context, limit, &late, hint, waiting).await
 }
 
 /// Awaits `waiting` for at most `limit`; `None` after Ctrl-C.
-pub(super) async fn patiently<T>(
+pub(super) async fn wait_interruptibly<T>(
     context: &Context,
     limit: Option<Duration>,
     late: &str,
@@ -96,7 +96,7 @@ pub(super) async fn counting<T>(context: &Context, what: &str, work: impl Future
             return done;
         }
         if second > 1 {
-            line.say(&format!("{what}: {second} s"));
+            line.show(&format!("{what}: {second} s"));
         }
     }
     work.await
@@ -113,7 +113,7 @@ impl ProgressLine {
         Self { shown: !json && std::io::stderr().is_terminal(), last: String::new() }
     }
 
-    pub(super) fn say(&mut self, text: &str) {
+    pub(super) fn show(&mut self, text: &str) {
         if self.shown && text != self.last {
             eprint!("\r\u{1b}[K{}", harmless(text, false));
             let _ = std::io::stderr().flush();

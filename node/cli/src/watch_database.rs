@@ -15,9 +15,9 @@ use std::{
 use tasuki_app::{AppError, error::Exit, wall_now};
 use tasuki_core::{
     config::{TypedConfig, Value},
-    monitor::{LookError, LookOrder},
+    monitor::{ProbeError, ProbeRequest},
 };
-use tasuki_probes::{Places, look, look_here};
+use tasuki_probes::{BlockingSlots, probe_in_process, probe_type};
 use tokio::{
     net::{UnixListener, UnixStream},
     time::{Instant, sleep_until},
@@ -98,13 +98,13 @@ impl Database {
         }
     }
 
-    fn order(&self, user: &str, password: &str, query: String, limit: Duration) -> LookOrder {
+    fn probe_request(&self, user: &str, password: &str, query: String, limit: Duration) -> ProbeRequest {
         let given = [("user", user.to_owned()), ("password", password.to_owned()), ("query", query)];
         let given = given.into_iter().map(|(key, text)| (key, Value::String(text)));
         let values = self.values.iter().cloned().chain(given).map(|(key, value)| (key.to_owned(), value));
         let what =
             TypedConfig { name: self.kind.into(), values: values.collect(), per_server: Default::default() };
-        LookOrder { what, program: None, limit, for_lease: false }
+        ProbeRequest { what, program: None, limit, for_lease: false }
     }
 }
 
@@ -129,30 +129,35 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
         _ => "root".to_owned(),
     });
     let order = |query| {
-        database.order(&user, &password.clone().unwrap_or_default(), query, Duration::from_secs(reply.into()))
+        database.probe_request(
+            &user,
+            &password.clone().unwrap_or_default(),
+            query,
+            Duration::from_secs(reply.into()),
+        )
     };
-    let of = look(database.kind).map(|look| (look.check)(&order(String::new()).what));
+    let of = probe_type(database.kind).map(|look| (look.check)(&order(String::new()).what));
     if let Some(Err(fault)) = of {
         return Err(AppError::Invalid(format!("{} of {connect:?} {}", fault.key, fault.why)));
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| AppError::Failed(format!("cannot start: {error}")))?;
     let watched = async {
-        let told_to_end = Door::open(&id)?;
+        let told_to_end = StopListener::open(&id)?;
         let looking = async {
             let mut bad = 0;
             loop {
                 let next = Instant::now() + Duration::from_secs(interval.into());
                 let mut found = Ok(());
                 for query in database.queries(&table, &id, wall_now().0) {
-                    found = look_here(order(query), Places::default()).await.map(drop);
+                    found = probe_in_process(order(query), BlockingSlots::default()).await.map(drop);
                     if found.is_err() {
                         break;
                     }
                 }
                 match found {
                     Ok(()) => bad = 0,
-                    Err(LookError::NotRun(why)) => return AppError::Invalid(why),
+                    Err(ProbeError::NotRun(why)) => return AppError::Invalid(why),
                     Err(error) => {
                         bad += 1;
                         out.say(&format!("{id}: {error} ({bad} of {})", retries + 1));
@@ -175,7 +180,7 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
     done
 }
 
-fn gone(id: &str, error: &LookError) -> AppError {
+fn gone(id: &str, error: &ProbeError) -> AppError {
     AppError::Coded {
         code: "TSK-1795".to_owned(),
         message: format!("{id}: the database is not responding: {error}"),
@@ -187,13 +192,13 @@ fn gone(id: &str, error: &LookError) -> AppError {
 
 /// The abstract socket on which a watcher receives `--stop`. There is one per name, and it disappears with
 /// the process.
-struct Door(UnixListener);
+struct StopListener(UnixListener);
 
 fn address(id: &str) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(format!("tasuki-watch-database/{id}"))
 }
 
-impl Door {
+impl StopListener {
     fn open(id: &str) -> Result<Self, AppError> {
         let opened = address(id).and_then(|address| StdListener::bind_addr(&address)).and_then(|listener| {
             listener.set_nonblocking(true)?;

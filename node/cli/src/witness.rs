@@ -8,14 +8,14 @@ use serde_json::json;
 use tasuki_app::{
     AppError,
     bootstrap::Bootstrap,
-    local::witness::{DEFAULT_FOLDER, Membership, RecordFile, WitnessFolder},
+    local::witness::{DEFAULT_DIRECTORY, Membership, RecordFile, WitnessDirectory},
 };
 use tasuki_core::{
     config::Role,
     ids::{Lineage, ServerName},
 };
 use tasuki_identity::{KeyRequest, Token};
-use tasuki_rpc::client::Joining;
+use tasuki_rpc::client::JoinAttempt;
 
 use super::{
     args::{Options, WitnessArgs, WitnessVerb},
@@ -25,14 +25,14 @@ use super::{
 
 /// Runs the witness, or the given subcommand.
 #[must_use]
-pub fn run(options: &Options, arguments: WitnessArgs, serve: fn(&WitnessFolder) -> ExitCode) -> ExitCode {
+pub fn run(options: &Options, arguments: WitnessArgs, serve: fn(&WitnessDirectory) -> ExitCode) -> ExitCode {
     let out = Output::new(options.json, options.color);
     let place = if options.data == Path::new("/var/lib/tasuki") {
-        Path::new(DEFAULT_FOLDER)
+        Path::new(DEFAULT_DIRECTORY)
     } else {
         options.data.as_path()
     };
-    let done = match (WitnessFolder::new(place), arguments.verb) {
+    let done = match (WitnessDirectory::new(place), arguments.verb) {
         (Err(error), _) => Err(error.into()),
         (Ok(folder), None) => return serve(&folder),
         (Ok(folder), Some(WitnessVerb::Join { member, others, token, name })) => {
@@ -55,7 +55,7 @@ pub fn run(options: &Options, arguments: WitnessArgs, serve: fn(&WitnessFolder) 
 
 async fn join(
     out: &Output,
-    folder: &WitnessFolder,
+    folder: &WitnessDirectory,
     members: &[String],
     token: &str,
     name: ServerName,
@@ -65,7 +65,7 @@ async fn join(
     // Prepared before anything is sent, as for a server.
     let begun = folder.begin(&token)?;
     let request = KeyRequest::again(&begun, &name, &token)?;
-    let joining = Joining { token: &token, server: &name, key: &request, witness: true };
+    let joining = JoinAttempt { token: &token, server: &name, key: &request, witness: true };
     let admission = joining.ask(members, is_busy).await?;
     let raft_id = admission.welcome.raft_id;
     let admitted = request.check(admission.welcome, &token)?;
@@ -83,7 +83,7 @@ async fn join(
     out.show(&value, |_| {
         let next = if folder.is_served() {
             "The running witness serves it immediately.".to_owned()
-        } else if folder.place() == Path::new(DEFAULT_FOLDER) {
+        } else if folder.place() == Path::new(DEFAULT_DIRECTORY) {
             "Start it:  systemctl enable --now tasuki-witness".to_owned()
         } else {
             format!("Start it:  tasuki witness --data {}", folder.place().display())
@@ -94,7 +94,7 @@ async fn join(
 
 /// One row of `witness list`.
 #[derive(Debug, Serialize)]
-struct Listed {
+struct WitnessRow {
     cluster: String,
     name: ServerName,
     lineage: Lineage,
@@ -108,7 +108,7 @@ struct Listed {
     folder: String,
 }
 
-fn list(out: &Output, folder: &WitnessFolder) -> Result<(), AppError> {
+fn list(out: &Output, folder: &WitnessDirectory) -> Result<(), AppError> {
     let mut listed = Vec::new();
     for place in folder.clusters()? {
         match Membership::load(&place) {
@@ -143,7 +143,7 @@ fn list(out: &Output, folder: &WitnessFolder) -> Result<(), AppError> {
     })
 }
 
-fn row(membership: &Membership) -> Listed {
+fn row(membership: &Membership) -> WitnessRow {
     let (identity, role) = (&membership.identity, membership.role());
     let read = matches!(role, Role::Register { .. })
         .then(|| RecordFile::new(&membership.folder, identity.lineage().clone()).read());
@@ -154,7 +154,7 @@ fn row(membership: &Membership) -> Listed {
         Some(Ok(Some(record))) => (Some(record.to_string()), None),
         Some(Err(error)) => (None, Some(format!("{error} ({})", error.code()))),
     };
-    Listed {
+    WitnessRow {
         cluster: identity.cluster().to_owned(),
         name: identity.server().clone(),
         lineage: identity.lineage().clone(),
@@ -166,7 +166,7 @@ fn row(membership: &Membership) -> Listed {
     }
 }
 
-fn leave(out: &Output, folder: &WitnessFolder, cluster: &str, yes: bool) -> Result<(), AppError> {
+fn leave(out: &Output, folder: &WitnessDirectory, cluster: &str, yes: bool) -> Result<(), AppError> {
     let place = folder.find(cluster)?;
     if !yes {
         return Err(AppError::Invalid(format!(

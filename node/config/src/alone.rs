@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_file_says_itself_stays() {
+    fn explicit_values_in_the_file_are_kept() {
         let whole = include_str!("../../../deploy/samples/three-servers.toml");
         assert_eq!(complete(whole, "kiki"), whole);
         let named = "[cluster]\nname = \"shop\"\ndetect = \"3s\"\n";

@@ -17,8 +17,8 @@ use toml::Spanned;
 use crate::{
     draft::{
         DefinitionDraft, Draft, FenceDraft, FloatingIpDraft, GroupDraft, HeartbeatDraft, HeartbeatKind,
-        KindDraft, MirrorDraft, MonitorDraft, MonitorKindDraft, Name, Placed, PoolDraft, ResourceDraft,
-        TieBreakWord, VotesDraft, WitnessDraft, WitnessKind,
+        KindDraft, MirrorDraft, MonitorDraft, MonitorKindDraft, Name, PoolDraft, ResourceDraft,
+        TieBreakKeyword, VotesDraft, WithSpan, WitnessDraft, WitnessKind,
     },
     net::bits,
     scripts::Owner,
@@ -184,13 +184,13 @@ fn assemble_votes(
     let addresses = votes.addresses.into_iter().map(Spanned::into_inner).collect();
     let tie_break = match votes.tie_break.map(Spanned::into_inner) {
         None => unsaid,
-        Some(TieBreakWord::None) => TieBreak::None,
-        Some(TieBreakWord::Witness) => {
+        Some(TieBreakKeyword::None) => TieBreak::None,
+        Some(TieBreakKeyword::Witness) => {
             register.map_or(TieBreak::None, |(witness, _)| TieBreak::Witness { witness: witness.clone() })
         }
-        Some(TieBreakWord::VotingFiles) => TieBreak::VotingFiles,
-        Some(TieBreakWord::Fence) => TieBreak::Fence,
-        Some(TieBreakWord::UnsafePing) => TieBreak::UnsafePing { addresses },
+        Some(TieBreakKeyword::VotingFiles) => TieBreak::VotingFiles,
+        Some(TieBreakKeyword::Fence) => TieBreak::Fence,
+        Some(TieBreakKeyword::UnsafePing) => TieBreak::UnsafePing { addresses },
     };
     Votes { tie_break, files, disk_timeout: votes.disk_timeout }
 }
@@ -255,7 +255,7 @@ fn pool_names(names: Vec<Name>) -> Vec<PoolName> {
     names.into_iter().map(|name| PoolName::new(name.into_inner())).collect()
 }
 
-fn values<T>(placed: Vec<Placed<T>>) -> Vec<T> {
+fn values<T>(placed: Vec<WithSpan<T>>) -> Vec<T> {
     placed.into_iter().map(|(value, _)| value).collect()
 }
 

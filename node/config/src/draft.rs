@@ -20,7 +20,7 @@ use crate::{net::Subnet, source::Span};
 pub(crate) type Name = Spanned<String>;
 
 /// A computed value with its span.
-pub(crate) type Placed<T> = (T, Span);
+pub(crate) type WithSpan<T> = (T, Span);
 
 /// The name, or a placeholder.
 pub(crate) fn label(name: Option<&Name>) -> &str {
@@ -97,14 +97,14 @@ pub(crate) struct ClusterDraft {
 
 pub(crate) struct VotesDraft {
     pub(crate) files: Vec<Spanned<PathBuf>>,
-    pub(crate) tie_break: Option<Spanned<TieBreakWord>>,
+    pub(crate) tie_break: Option<Spanned<TieBreakKeyword>>,
     pub(crate) addresses: Vec<Spanned<IpAddr>>,
     pub(crate) disk_timeout: Duration,
 }
 
 /// The values of `tie_break`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TieBreakWord {
+pub(crate) enum TieBreakKeyword {
     None,
     Witness,
     VotingFiles,
@@ -191,8 +191,8 @@ pub(crate) struct GroupDraft {
     pub(crate) load: u32,
     pub(crate) enabled: bool,
     pub(crate) on_quorum_loss: Option<Spanned<QuorumLoss>>,
-    pub(crate) start: Vec<Placed<StartDependency>>,
-    pub(crate) stop: Vec<Placed<StopDependency>>,
+    pub(crate) start: Vec<WithSpan<StartDependency>>,
+    pub(crate) stop: Vec<WithSpan<StopDependency>>,
     pub(crate) resources: Vec<ResourceDraft>,
 }
 
@@ -238,8 +238,8 @@ pub(crate) struct DefinitionDraft {
     pub(crate) enabled: bool,
     pub(crate) failover: Automatic,
     pub(crate) failback: Automatic,
-    pub(crate) start: Vec<Placed<StartDependency>>,
-    pub(crate) stop: Vec<Placed<StopDependency>>,
+    pub(crate) start: Vec<WithSpan<StartDependency>>,
+    pub(crate) stop: Vec<WithSpan<StopDependency>>,
 }
 
 pub(crate) struct ResourceDraft {
@@ -274,7 +274,7 @@ impl ResourceDraft {
     }
 
     /// Its implicit dependencies, each with the span of the key that implies it.
-    pub(crate) fn brings(&self) -> Vec<Placed<(Vec<StartDependency>, Vec<StopDependency>)>> {
+    pub(crate) fn brings(&self) -> Vec<WithSpan<(Vec<StartDependency>, Vec<StopDependency>)>> {
         let by_type = self.of.zip(self.type_name.as_ref()).map(|(of, name)| (of.brings(), name.span()));
         let of_address = match &self.kind {
             Some(KindDraft::FloatingIp(address)) => {

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_hands_over_is_named() {
+    fn a_handover_in_a_script_is_named() {
         for (line, named) in [
             ("systemctl start mysqld", "systemctl start"),
             ("/usr/bin/systemctl --no-block restart mysqld", "systemctl restart"),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_looks_like_it_is_let_through() {
+    fn handover_lookalikes_are_accepted() {
         for line in [
             "/usr/sbin/mysqld --user=mysql",
             "systemctl reload nginx",

@@ -6,13 +6,13 @@ use std::{fs::File, io::Read as _, path::Path};
 const MOST: u64 = 256;
 
 /// Why a program cannot be run, with what to do.
-pub(crate) struct Wrong {
+pub(crate) struct ProgramError {
     pub(crate) found: String,
     pub(crate) remedy: String,
 }
 
 /// Checks the first line of an executable file. `finds` tells whether a program is in `PATH`.
-pub(crate) fn check(script: &Path, finds: impl Fn(&str) -> bool) -> Result<(), Wrong> {
+pub(crate) fn check(script: &Path, finds: impl Fn(&str) -> bool) -> Result<(), ProgramError> {
     let mut begin = Vec::new();
     // An unreadable executable is a binary, or another user's script.
     let read = File::open(script).and_then(|file| file.take(MOST).read_to_end(&mut begin));
@@ -20,7 +20,7 @@ pub(crate) fn check(script: &Path, finds: impl Fn(&str) -> bool) -> Result<(), W
         return Ok(());
     }
     let shown = script.display();
-    let wrong = |found: String, remedy: String| Err(Wrong { found, remedy });
+    let wrong = |found: String, remedy: String| Err(ProgramError { found, remedy });
     if begin.starts_with(&[0xff, 0xfe]) || begin.starts_with(&[0xfe, 0xff]) {
         return wrong(
             format!("{shown} is encoded as UTF-16, which shells cannot read"),
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_kernel_can_start_is_let_through() {
+    fn programs_that_the_kernel_can_start_are_accepted() {
         let fine: [&[u8]; 7] = [
             b"#!/bin/sh\nexit 0\r\n",
             b"#! /bin/sh -e\n",
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_cannot_start_is_named() {
+    fn programs_that_the_kernel_cannot_start_are_named() {
         let wrong: [(&[u8], &str); 5] = [
             (b"#!/bin/sh\r\nexit 0\r\n", "has Windows line endings"),
             (

@@ -181,7 +181,7 @@ fn read(text: &str, source: Source, running: BTreeSet<Vec<String>>) -> Result<Lo
         check::check(&reading, draft);
         warnings = warn::warnings(&reading, draft);
     }
-    let places = draft.as_ref().map(check::whole::Places::of);
+    let places = draft.as_ref().map(check::whole::ConfigSpans::of);
     let assembled = draft.and_then(assemble::assemble);
     if let (Some(places), Some((config, _))) = (places, &assembled) {
         warnings.extend(check::whole::check(&reading, &places, config));

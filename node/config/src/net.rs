@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_addresses_say_what_to_do() {
+    fn bad_addresses_give_a_remedy() {
         for (text, hint) in [
             ("10.0.0.300", "above 255"),
             ("10.0.0", "has 3 numbers"),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_subnets_say_what_to_do() {
+    fn bad_subnets_give_a_remedy() {
         for (text, hint) in [
             ("10.1.0.0", "add the prefix"),
             ("10.1.0.0/99", "from 1 to 32"),

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_says_where_it_comes_from_in_one_line() {
+    fn a_file_states_its_origin_in_one_line() {
         let plain = "# ours\r\n[cluster]\n";
         assert_eq!(Origin::of(plain), None);
         let marked = at(42).mark(plain);

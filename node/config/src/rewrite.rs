@@ -12,7 +12,7 @@ use crate::{
     edit::MEMBER,
     layout::{Edit, Layout, Value, apply, end},
     parse_unnumbered,
-    write::{Item, Sheet, sheets},
+    write::{Item, TomlSection, sheets},
 };
 
 /// The longest text that is stored, in bytes.
@@ -47,9 +47,9 @@ struct Id {
     name: String,
 }
 
-fn named(config: &ClusterConfig) -> Vec<(Id, Sheet)> {
+fn named(config: &ClusterConfig) -> Vec<(Id, TomlSection)> {
     let (mut group, mut nameless) = (String::new(), 0);
-    let mut id = |sheet: &Sheet| {
+    let mut id = |sheet: &TomlSection| {
         let name = match &sheet.name {
             _ if !sheet.header.starts_with("[[") => String::new(),
             name if name.is_empty() => {
@@ -69,7 +69,7 @@ fn named(config: &ClusterConfig) -> Vec<(Id, Sheet)> {
 
 fn edits(text: &str, from: &ClusterConfig, to: &ClusterConfig, spelling: bool) -> Option<Vec<Edit>> {
     let root = DeTable::parse(text).ok()?;
-    let places = Places { layout: Layout { text }, root: root.get_ref(), spelling };
+    let places = SectionLocator { layout: Layout { text }, root: root.get_ref(), spelling };
     let (mut before, mut after) = (named(from), named(to));
     // The group that `[web]` creates has no section of its own.
     if root.get_ref().contains_key("web") {
@@ -92,14 +92,14 @@ fn edits(text: &str, from: &ClusterConfig, to: &ClusterConfig, spelling: bool) -
 }
 
 /// Locates sections and values in the text.
-struct Places<'a> {
+struct SectionLocator<'a> {
     layout: Layout<'a>,
     root: &'a DeTable<'a>,
     /// Keep the formatting of command lines.
     spelling: bool,
 }
 
-impl<'a> Places<'a> {
+impl<'a> SectionLocator<'a> {
     fn find(&self, id: &Id) -> Option<&'a Value<'a>> {
         match id.header.trim_matches(['[', ']']).split_once('.') {
             None => section(self.root, id.header.trim_matches(['[', ']']), &id.name),
@@ -111,7 +111,7 @@ impl<'a> Places<'a> {
     }
 
     /// Gives a section the values that have changed.
-    fn change(&self, section: &'a Value<'a>, old: &Sheet, new: &Sheet) -> Option<Vec<Edit>> {
+    fn change(&self, section: &'a Value<'a>, old: &TomlSection, new: &TomlSection) -> Option<Vec<Edit>> {
         let table = section.get_ref().as_table()?;
         let mut added = String::new();
         let mut edits = Vec::new();

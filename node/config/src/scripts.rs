@@ -16,7 +16,7 @@ use tasuki_core::{
 
 use crate::{
     Loaded,
-    interpreter::{self, Wrong},
+    interpreter::{self, ProgramError},
     problem::{Code, ConfigErrors, Problem},
 };
 
@@ -166,7 +166,7 @@ fn commands(exec: &ExecConfig) -> impl Iterator<Item = (&'static str, &Vec<Strin
 }
 
 /// Resolves a program to an executable file. A name with a slash is a path; any other is searched in `PATH`.
-fn find_program(program: &str, base: &Path) -> Result<PathBuf, Wrong> {
+fn find_program(program: &str, base: &Path) -> Result<PathBuf, ProgramError> {
     if program.contains('/') {
         let path = base.join(program);
         return executable(&path).map(|()| path);
@@ -181,7 +181,7 @@ fn find_program(program: &str, base: &Path) -> Result<PathBuf, Wrong> {
             } else {
                 "install it, or give its path".to_owned()
             };
-            Wrong { found: format!("no program `{program}` in PATH"), remedy }
+            ProgramError { found: format!("no program `{program}` in PATH"), remedy }
         })
 }
 
@@ -199,9 +199,9 @@ fn perhaps_torn(command: &[String]) -> Option<String> {
     (goes_on && !program.contains('/')).then(|| format!("{program} {next}"))
 }
 
-fn executable(path: &Path) -> Result<(), Wrong> {
+fn executable(path: &Path) -> Result<(), ProgramError> {
     let shown = path.display();
-    let meta = path.metadata().map_err(|error| Wrong {
+    let meta = path.metadata().map_err(|error| ProgramError {
         found: format!("{shown}: {error}"),
         remedy: "create the script, or correct the path; a relative path starts at the configuration \
              file's directory"
@@ -209,11 +209,11 @@ fn executable(path: &Path) -> Result<(), Wrong> {
     })?;
     if !meta.is_file() {
         let remedy = "give the path of the script itself".to_owned();
-        return Err(Wrong { found: format!("{shown} is not a file"), remedy });
+        return Err(ProgramError { found: format!("{shown} is not a file"), remedy });
     }
     if meta.permissions().mode() & 0o111 == 0 {
         let found = format!("{shown} is not executable (mode {:04o})", meta.permissions().mode() & 0o7777);
-        return Err(Wrong { found, remedy: format!("chmod +x {shown}") });
+        return Err(ProgramError { found, remedy: format!("chmod +x {shown}") });
     }
     Ok(())
 }

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_only_a_shell_understands_is_found() {
+    fn shell_only_syntax_is_detected() {
         for (line, found) in [
             ("x.sh > log 2>&1 && y", ">"),
             ("x.sh >log", ">log"),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_meant_as_it_stands_is_not() {
+    fn literal_arguments_are_not_flagged() {
         for line in [
             "curl http://10.1.0.1/?a=1&b=2",
             "x '>' \"&&\" \\> '$HOME'",

@@ -56,7 +56,7 @@ pub(crate) fn report(reading: &Reading, errors: &[toml::de::Error]) -> bool {
     whole
 }
 
-struct Slip {
+struct SyntaxHint {
     span: Span,
     message: String,
     found: Option<String>,
@@ -69,7 +69,7 @@ fn list_in_single_brackets<'a>(reading: &'a Reading, span: &Span) -> Option<&'a 
     LISTS.contains(&name).then_some(name)
 }
 
-fn twice(span: &Span, list: Option<&str>) -> Slip {
+fn twice(span: &Span, list: Option<&str>) -> SyntaxHint {
     let (message, remedy) = match list {
         Some(name) => (
             format!("a second section [{name}]"),
@@ -77,13 +77,13 @@ fn twice(span: &Span, list: Option<&str>) -> Slip {
         ),
         None => ("duplicate key or section".to_owned(), "remove one of the two".to_owned()),
     };
-    Slip { span: span.clone(), message, found: None, remedy }
+    SyntaxHint { span: span.clone(), message, found: None, remedy }
 }
 
-fn slip(reading: &Reading, span: &Span, parser: &str) -> Slip {
+fn slip(reading: &Reading, span: &Span, parser: &str) -> SyntaxHint {
     let (start, line) = reading.source.whole_line(span);
     let at = span.start.saturating_sub(start).min(line.len());
-    character(start, line).or_else(|| value(start, line, at)).unwrap_or_else(|| Slip {
+    character(start, line).or_else(|| value(start, line, at)).unwrap_or_else(|| SyntaxHint {
         span: span.clone(),
         message: format!("invalid TOML: {parser}"),
         found: None,
@@ -94,7 +94,7 @@ fn slip(reading: &Reading, span: &Span, parser: &str) -> Slip {
 }
 
 /// Detects a look-alike of a TOML character, as pasted from a word processor or a web page.
-fn character(start: usize, line: &str) -> Option<Slip> {
+fn character(start: usize, line: &str) -> Option<SyntaxHint> {
     let (at, found) = stray(line)?;
     let (name, instead) = look_alike(found)?;
     let shown = if name.contains("space") || name.contains("invisible") {
@@ -102,7 +102,7 @@ fn character(start: usize, line: &str) -> Option<Slip> {
     } else {
         format!(" `{found}`")
     };
-    Some(Slip {
+    Some(SyntaxHint {
         span: start + at..start + at + found.len_utf8(),
         message: format!("this line contains {name}{shown}"),
         found: Some(format!("U+{:04X}", u32::from(found))),
@@ -151,7 +151,7 @@ fn look_alike(c: char) -> Option<(&'static str, Option<char>)> {
 }
 
 /// Detects an unquoted string, or a boolean in another spelling.
-fn value(start: usize, line: &str, at: usize) -> Option<Slip> {
+fn value(start: usize, line: &str, at: usize) -> Option<SyntaxHint> {
     let from = line.get(..at)?.rfind(['=', ',', '[', '{']).map(|at| at + 1)?;
     // Not in a header, nor in a list over several lines.
     let key = line[..from].split_once('=')?.0.trim();
@@ -159,7 +159,7 @@ fn value(start: usize, line: &str, at: usize) -> Option<Slip> {
     let text = whole.trim();
     let begin = start + from + (whole.len() - whole.trim_start().len());
     let span = begin..begin + text.len();
-    let slip = |message: String, remedy| Some(Slip { span, message, found: None, remedy });
+    let slip = |message: String, remedy| Some(SyntaxHint { span, message, found: None, remedy });
     if text.is_empty() {
         let rest = line[from..].trim_start();
         let empty = line[..from].ends_with('=') && (rest.is_empty() || rest.starts_with('#'));
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stands_in_a_text_or_a_comment_is_its_authors() {
+    fn strings_and_comments_are_left_to_their_author() {
         assert_eq!(stray("a = \"“so”\" # – and so"), None);
         assert_eq!(stray("a = 'x' ”"), Some((8, '”')));
         assert_eq!(stray("a = \"so”"), Some((7, '”')), "nothing else closes it");

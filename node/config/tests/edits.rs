@@ -207,7 +207,7 @@ fn types_pools_and_monitors_are_added_and_changed() {
 }
 
 #[test]
-fn what_others_need_stays() {
+fn objects_with_dependents_are_not_removed() {
     let config = cluster();
     for (kind, name, by) in [
         (Kind::Resource, "web-server", "resource `db`"),
@@ -281,7 +281,7 @@ fn refusals_name_the_attribute() {
 }
 
 #[test]
-fn a_server_is_added_behind_all_others_and_removed_without_a_new_number_for_anybody() {
+fn a_server_is_appended_and_removed_without_renumbering_others() {
     let before = cluster();
     let count = u32::try_from(before.servers.len()).unwrap();
     let kiki = &before.servers[&"kiki".into()];

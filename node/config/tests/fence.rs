@@ -58,7 +58,7 @@ fn the_manuals_example_is_taken() {
 }
 
 #[test]
-fn what_is_written_is_read_again() {
+fn fence_configuration_round_trips() {
     let loaded = example();
     let again = parse(&to_toml(&loaded.config), "again.toml").unwrap_or_else(|errors| panic!("{errors}"));
     assert_eq!(again.config, loaded.config);

@@ -119,7 +119,7 @@ fn the_worked_example_reads_with_the_values_of_the_reference() {
 }
 
 #[test]
-fn scripts_of_checks_resources_outside_groups_and_monitors_are_looked_at_too() {
+fn scripts_of_checks_standalone_resources_and_monitors_are_checked_too() {
     let text = include_str!("warn/all_of_the_resource_engine.toml");
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("cluster.toml");
@@ -145,7 +145,7 @@ fn scripts_of_checks_resources_outside_groups_and_monitors_are_looked_at_too() {
 }
 
 #[test]
-fn a_missing_file_a_folder_and_bytes_are_unreadable() {
+fn a_missing_file_a_directory_and_bytes_are_unreadable() {
     let dir = tempfile::tempdir().unwrap();
     let bytes = dir.path().join("bytes.toml");
     fs::write(&bytes, b"name = \"\xff\"").unwrap();
@@ -157,7 +157,7 @@ fn a_missing_file_a_folder_and_bytes_are_unreadable() {
 }
 
 #[test]
-fn scripts_are_found_from_the_files_folder_and_must_be_executable() {
+fn scripts_are_relative_to_the_files_directory_and_must_be_executable() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("cluster.toml");
     fs::write(&file, sample_with("scripts/postgres-watch/start.sh")).unwrap();
@@ -197,7 +197,7 @@ fn a_parsed_text_keeps_relative_paths_and_is_checked_from_a_base() {
 }
 
 #[test]
-fn a_program_without_a_slash_is_looked_for_in_path() {
+fn a_program_without_a_slash_is_searched_in_path() {
     let with = |program: &str| {
         let text = sample_with(program).replace("scripts/postgres/st", "/bin/sh -c st");
         parse(&text, "f").unwrap()

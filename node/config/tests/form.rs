@@ -1,7 +1,7 @@
 //! Forms: input into a field changes that key in the text, and nothing else.
 
 use tasuki_config::{
-    form::{Field, Input, Part, Place, Written, listed},
+    form::{Field, FormDocument, Input, SectionKind, SectionRef, listed},
     parse,
 };
 
@@ -10,11 +10,11 @@ const SAMPLE: &str = include_str!("../../../deploy/samples/three-servers.toml");
 const ODD: [&str; 6] =
     ["it's \"x\" <b>&amp;</b>", "two\nlines", "名前 \\ # no comment", "'''", "= [[group]]", "a, b"];
 
-fn now(text: &str) -> Written<'_> {
-    Written::read(text).unwrap_or_else(|| panic!("no TOML any more:\n{text}"))
+fn now(text: &str) -> FormDocument<'_> {
+    FormDocument::read(text).unwrap_or_else(|| panic!("no TOML any more:\n{text}"))
 }
 
-fn field(text: &str, place: Place, key: &str) -> Field {
+fn field(text: &str, place: SectionRef, key: &str) -> Field {
     let found = now(text).fields(place).into_iter().find(|field| field.key == key);
     found.unwrap_or_else(|| panic!("{place} has no {key}"))
 }
@@ -48,7 +48,7 @@ fn examples(input: &Input) -> Vec<String> {
 }
 
 /// Sets each field, reads it back, and takes it out again.
-fn each_field_of(text: &str, place: Place) -> usize {
+fn each_field_of(text: &str, place: SectionRef) -> usize {
     let fields = now(text).fields(place);
     for field in &fields {
         let before = now(text).set(place, field, "");
@@ -65,12 +65,12 @@ fn each_field_of(text: &str, place: Place) -> usize {
 #[test]
 fn every_field_of_every_type_can_be_set_read_back_and_taken_out() {
     let mut fields = 0;
-    for part in Part::ALL {
+    for part in SectionKind::ALL {
         let (text, place) = now(SAMPLE).add(part, 0);
         let (text, place) =
-            if part.is_single() { (SAMPLE.to_owned(), Place::of(part, 0)) } else { (text, place) };
+            if part.is_single() { (SAMPLE.to_owned(), SectionRef::of(part, 0)) } else { (text, place) };
         fields += each_field_of(&text, place);
-        if ![Part::Member, Part::Resource, Part::Monitor].contains(&part) {
+        if ![SectionKind::Member, SectionKind::Resource, SectionKind::Monitor].contains(&part) {
             continue;
         }
         let of_type = field(&text, place, "type");
@@ -87,7 +87,7 @@ fn every_field_of_every_type_can_be_set_read_back_and_taken_out() {
 }
 
 #[test]
-fn comments_and_order_stay_where_somebody_put_them() {
+fn comments_and_order_are_preserved() {
     for (place, key, typed, old, new) in [
         ("cluster/0", "detect", "2s", "detect = \"1s\"  ", "detect = \"2s\"  "),
         ("server/0", "addresses.public", "10.1.0.90", "public = \"10.1.0.85\"", "public = \"10.1.0.90\""),
@@ -135,7 +135,7 @@ fn tables_are_changed_however_they_are_written() {
     }
     let short = "server = [{ name = \"a\" }, { name = \"b\" }]\n";
     assert_eq!(set(short, "server/1", "comment", "x"), short.replace("\"b\"", "\"b\", comment = \"x\""));
-    let (more, place) = now(short).add(Part::Server, 0);
+    let (more, place) = now(short).add(SectionKind::Server, 0);
     assert_eq!(set(&more, &place.to_string(), "name", "c"), short.replace("}]", "}, { name = \"c\" }]"));
     assert_eq!(now(short).remove("server/0".parse().unwrap()), "server = [{ name = \"b\" }]\n");
     assert_eq!(
@@ -146,18 +146,19 @@ fn tables_are_changed_however_they_are_written() {
 
 #[test]
 fn sections_come_and_go_with_their_comments() {
-    let member = Place { part: Part::Member, group: 0, number: 2 };
+    let member = SectionRef { part: SectionKind::Member, group: 0, number: 2 };
     let without = now(SAMPLE).remove(member);
     assert!(!without.contains("Keeps running") && !without.contains("database-watch"), "{without}");
     assert!(SAMPLE.starts_with(&without));
-    let (more, place) = now(&without).add(Part::Member, 0);
+    let (more, place) = now(&without).add(SectionKind::Member, 0);
     assert_eq!((place, more.trim_end()), (member, format!("{without}\n[[group.resource]]").as_str()));
-    let (more, place) = now(SAMPLE).add(Part::Server, 0);
+    let (more, place) = now(SAMPLE).add(SectionKind::Server, 0);
     assert_eq!(place.to_string(), "server/3");
     assert!(more.contains("192.168.0.3\" }\n\n[[server]]\n\n# In order of priority."), "{more}");
 
     let first = now(SAMPLE).earlier("heartbeat/1".parse().unwrap());
-    let networks = [0, 1].map(|number| now(&first).text_of(Place::of(Part::Heartbeat, number), "network"));
+    let networks =
+        [0, 1].map(|number| now(&first).text_of(SectionRef::of(SectionKind::Heartbeat, number), "network"));
     assert_eq!(networks, ["public", "interconnect"]);
     assert_eq!(parse(&first, "").unwrap().config.groups, parse(SAMPLE, "").unwrap().config.groups);
     // What stands last has no empty line after it, and none is lost.
@@ -169,7 +170,7 @@ fn sections_come_and_go_with_their_comments() {
 fn a_file_can_begin_with_nothing() {
     let text = set("", "cluster/0", "name", "ours");
     assert_eq!(text, "[cluster]\nname = \"ours\"\n");
-    let (text, place) = now(&text).add(Part::Network, 0);
+    let (text, place) = now(&text).add(SectionKind::Network, 0);
     assert_eq!(
         set(&text, &place.to_string(), "name", "public"),
         "[cluster]\nname = \"ours\"\n\n[[network]]\nname = \"public\"\n"
@@ -213,9 +214,9 @@ fn a_value_in_the_wrong_quotes_is_known() {
 }
 
 #[test]
-fn what_an_agent_is_told_has_fields_of_its_own() {
+fn agent_parameters_have_their_own_fields() {
     let text = "[[resource]]\nname = \"ip\"\ntype = \"ocf:heartbeat:IPaddr2\"\nparameters = { ip = \"10.1.0.9\", nic = \"d0\" }\n";
-    let place = Place::of(Part::Resource, 0);
+    let place = SectionRef::of(SectionKind::Resource, 0);
     assert_eq!(now(text).entries(place, "parameters"), ["ip", "nic"]);
     let changed = now(text).set(place, &Field::told("cidr_netmask"), "24");
     assert!(changed.contains(r#"{ ip = "10.1.0.9", nic = "d0", cidr_netmask = 24 }"#), "{changed}");

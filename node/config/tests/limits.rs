@@ -39,7 +39,7 @@ fn only(config: &ClusterConfig) -> &ResourceDefinition {
 }
 
 #[test]
-fn a_program_is_held_to_its_limits_and_told_of_a_return() {
+fn a_program_is_held_to_its_limits_and_notified_of_a_return() {
     let config = read(
         r#"
 [[resource]]

@@ -6,7 +6,7 @@ use tasuki_config::{Code, parse};
 const LEVEL: &str = "acknowledge = \"receive\"";
 
 #[test]
-fn r33_a_level_at_which_a_good_copy_may_lack_an_answered_write_is_refused() {
+fn r33_a_level_at_which_a_good_replica_may_lack_an_acked_write_is_refused() {
     let receive = crate::golden::patched(include_str!("bad/mirror_answers_early.diff"));
     assert!(receive.contains(LEVEL));
     for level in

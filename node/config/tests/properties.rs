@@ -298,7 +298,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn what_is_written_reads_back(config in whole()) {
+    fn a_written_configuration_reads_back(config in whole()) {
         let text = to_toml(&config);
         match parse(&text, "written.toml") {
             Ok(loaded) => prop_assert_eq!(loaded.config, config),

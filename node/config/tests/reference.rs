@@ -15,7 +15,7 @@ use tasuki_core::{
     config::Value,
     types::{AttributeKind, BuiltIn, Preset, ResourceType, TYPES, find},
 };
-use tasuki_probes::{LOOKS, Look};
+use tasuki_probes::{PROBE_TYPES, ProbeType};
 
 const BEGINNING: &str = r#"# Configuration reference
 
@@ -183,7 +183,7 @@ fn table(of: &ResourceType) -> Part {
 }
 
 /// A kind of monitor that is a table.
-fn look(look: &Look) -> Part {
+fn look(look: &ProbeType) -> Part {
     let mut text = format!("`[[monitor]]` with `type = \"{}\"`: {}.\n\n", look.name, look.doc);
     text.push_str("| key | meaning | default |\n|---|---|---|\n");
     for row in look.keys {
@@ -223,12 +223,12 @@ fn parts() -> Vec<Part> {
     let at = SECTIONS.iter().position(|name| *name == "resource_type").unwrap();
     parts.splice(at..at, TYPES.into_iter().filter(|of| of.gives_way()).map(table));
     let at = parts.iter().position(|part| part.title == "`[[monitor]]`").unwrap() + 1;
-    parts.splice(at..at, LOOKS.iter().filter(|look| !look.keys.is_empty()).map(look));
+    parts.splice(at..at, PROBE_TYPES.iter().filter(|look| !look.keys.is_empty()).map(look));
     parts
 }
 
 #[test]
-fn the_page_is_what_the_tables_say() {
+fn the_page_matches_the_tables() {
     let mut page = BEGINNING.to_owned();
     for Part { title, text } in parts() {
         write!(page, "\n## {title}\n\n{text}\n").unwrap();

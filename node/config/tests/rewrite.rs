@@ -129,7 +129,7 @@ fn a_key_that_has_its_default_again_goes_with_its_line() {
 }
 
 #[test]
-fn what_is_new_stands_behind_its_like() {
+fn new_sections_follow_those_of_their_kind() {
     let (went, came) = difference(|config| {
         let config = edit_define(config, Kind::Pool, "front", &said(&[("min", "1")])).unwrap();
         let more = said(&[("type", "exec"), ("start", "/bin/more")]);
@@ -167,7 +167,7 @@ fn servers_come_and_go() {
 }
 
 #[test]
-fn what_is_not_simple_is_not_tried() {
+fn complex_rewrites_are_not_attempted() {
     let before = means(OWN);
     let changes = said(&[("environment.LANG", "de")]);
     let after = edit_modify(&before, Kind::Resource, "app", &changes).unwrap();

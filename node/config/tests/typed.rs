@@ -102,7 +102,7 @@ fn with(resource: &str) -> String {
 }
 
 #[test]
-fn what_an_agent_is_told_is_written_back_as_it_was_read() {
+fn agent_parameters_are_written_back_as_read() {
     let resource = r#"name = "ip"
 type = "ocf:heartbeat:IPaddr2"
 parameters = { arp_bg = false, cidr_netmask = 24, ip = "10.1.0.88" }
@@ -223,7 +223,7 @@ start = "/usr/local/bin/door"
 "#;
 
 #[test]
-fn what_addresses_and_listeners_ask_of_others_comes_with_their_type() {
+fn dependencies_of_addresses_and_listeners_come_with_their_type() {
     let file =
         format!("{}{ADDRESSES}", FILE.split("[[fence]]").next().unwrap().replace("fence = \"disks\"\n", ""));
     let loaded = parse(&file, "addresses.toml").unwrap_or_else(|errors| panic!("{errors}"));

@@ -14,7 +14,7 @@ use tokio_rustls::rustls::{
 use tonic::transport::{self, ClientTlsConfig, Endpoint};
 
 use super::{
-    IdentityError, Registered,
+    IdentityError, RevocationCheck,
     dates::in_any_year,
     pki::key_in,
     tls::{choose_provider, server_domain},
@@ -23,13 +23,13 @@ use super::{
 /// Accepts the certificate of the expected server, ignoring its validity dates, unless the registry has
 /// revoked its key.
 #[derive(Debug)]
-pub(super) struct Answering {
+pub(super) struct MemberVerifier {
     signed: Arc<WebPkiServerVerifier>,
-    registered: Registered,
+    registered: RevocationCheck,
 }
 
-impl Answering {
-    pub fn of(authorities: RootCertStore, registered: Registered) -> Result<Self, IdentityError> {
+impl MemberVerifier {
+    pub fn of(authorities: RootCertStore, registered: RevocationCheck) -> Result<Self, IdentityError> {
         choose_provider();
         let signed = WebPkiServerVerifier::builder(Arc::new(authorities)).build();
         let signed = signed.map_err(|error| IdentityError::Crypto(error.to_string()))?;
@@ -37,7 +37,7 @@ impl Answering {
     }
 
     /// Configures `endpoint` to verify the server `to`, and to present the client identity in `shown`.
-    pub fn way(
+    pub fn configure_endpoint(
         self,
         endpoint: Endpoint,
         to: &ServerName,
@@ -47,7 +47,7 @@ impl Answering {
     }
 }
 
-impl ServerCertVerifier for Answering {
+impl ServerCertVerifier for MemberVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

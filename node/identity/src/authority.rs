@@ -29,8 +29,8 @@ use tokio_rustls::{
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use super::{
-    Caller, IdentityError, Registered, Token,
-    answering::Answering,
+    Caller, IdentityError, RevocationCheck, Token,
+    answering::MemberVerifier,
     caller::names_of,
     dates::in_any_year,
     pki,
@@ -51,8 +51,8 @@ impl Authority {
     /// If the CA cannot be used.
     pub fn way(&self, endpoint: Endpoint) -> Result<Endpoint, IdentityError> {
         let roots = RootCertStore::from_iter([self.anchor.clone()]);
-        let answering = Answering::of(roots, Registered::default())?;
-        let way = answering.way(endpoint, &self.server, ClientTlsConfig::new());
+        let answering = MemberVerifier::of(roots, RevocationCheck::default())?;
+        let way = answering.configure_endpoint(endpoint, &self.server, ClientTlsConfig::new());
         way.map_err(|error| IdentityError::Crypto(error.to_string()))
     }
 }

@@ -90,7 +90,7 @@ pub fn key_of(extensions: &Extensions) -> Option<Fingerprint> {
 
 /// The holder of a connection's certificate, without checking its cluster ID or revocation.
 #[must_use]
-pub fn vouched_for(extensions: &Extensions) -> Option<Caller> {
+pub fn certificate_holder(extensions: &Extensions) -> Option<Caller> {
     let chain = extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?;
     names_of(chain.first()?).ok().map(|(caller, _)| caller)
 }

@@ -9,7 +9,7 @@ use tokio_rustls::rustls::{
 };
 
 use super::{
-    Registered,
+    RevocationCheck,
     caller::{Caller, Role, names_of},
     keys::Keys,
     pki::key_in,
@@ -17,25 +17,25 @@ use super::{
 
 /// Accepts certificates signed by a CA that the cluster trusts at the time of the handshake.
 #[derive(Debug)]
-pub(super) struct Clients {
+pub(super) struct ClientVerifier {
     pub keys: Keys,
     /// The CA names in the certificate request. Some TLS libraries select a certificate by them.
     pub hints: Vec<DistinguishedName>,
     /// Set for volume exports, which require a certificate. Other ports authorise each call, and some calls
     /// need none.
-    pub exports: Option<Exports>,
+    pub exports: Option<ExportAccess>,
 }
 
 /// Access control for volume exports over TCP. They bypass the file system, so only servers and
 /// administrators may use them.
 #[derive(Debug)]
-pub(super) struct Exports {
+pub(super) struct ExportAccess {
     /// The cluster ID that certificates must name (R24).
     pub lineage: Lineage,
-    pub registered: Registered,
+    pub registered: RevocationCheck,
 }
 
-impl Exports {
+impl ExportAccess {
     fn are_for(&self, certificate: &CertificateDer<'_>) -> bool {
         match names_of(certificate) {
             Ok((caller @ (Caller::Server(_) | Caller::Operator { role: Role::Admin, .. }), lineage)) => {
@@ -47,7 +47,7 @@ impl Exports {
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.exports.is_some()
     }
@@ -62,7 +62,7 @@ impl ClientCertVerifier for Clients {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self.keys.now().check(certificate, chain, now)?;
+        let verified = self.keys.current_ring().check(certificate, chain, now)?;
         let may = self.exports.as_ref().is_none_or(|exports| exports.are_for(certificate));
         may.then_some(verified).ok_or_else(|| CertificateError::ApplicationVerificationFailure.into())
     }
@@ -73,7 +73,7 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.keys.now().signed.verify_tls12_signature(message, certificate, signature)
+        self.keys.current_ring().signed.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -82,10 +82,10 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.keys.now().signed.verify_tls13_signature(message, certificate, signature)
+        self.keys.current_ring().signed.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.keys.now().signed.supported_verify_schemes()
+        self.keys.current_ring().signed.supported_verify_schemes()
     }
 }

@@ -14,16 +14,16 @@ use rcgen::KeyPair;
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{
     ids::{Incarnation, ServerName},
-    registry::keys::{Held, Stage},
+    registry::keys::{MemberKeySets, Stage},
 };
 use tasuki_system::layout::make_private;
 
 use super::{
-    Facts, Identity, IdentityError, Role,
+    Identity, IdentityError, IdentityRecord, Role,
     caller::{Caller, names_of},
     keys::Keys,
-    new_keys::Second,
-    next_certificate::Renewed,
+    new_keys::SecondKeySet,
+    next_certificate::PendingRenewal,
     pki::{self, Credentials, Pki},
 };
 
@@ -54,7 +54,7 @@ pub fn identity_folder(data: &Path) -> PathBuf {
 /// # Errors
 /// If there is no identity, or the counter cannot be read or written.
 pub fn next_incarnation(data: &Path) -> Result<Incarnation, IdentityError> {
-    let folder = Folder::open(data)?;
+    let folder = IdentityDirectory::open(data)?;
     let text = folder.read_text(INCARNATION)?;
     let last: u64 =
         text.trim().parse().map_err(|_| folder.damaged(INCARNATION, "it is not a number".into()))?;
@@ -63,11 +63,11 @@ pub fn next_incarnation(data: &Path) -> Result<Incarnation, IdentityError> {
     Ok(next)
 }
 
-pub(super) struct Folder {
+pub(super) struct IdentityDirectory {
     place: PathBuf,
 }
 
-impl Folder {
+impl IdentityDirectory {
     /// Creates the directory for a new identity.
     pub fn create(data: &Path) -> Result<Self, IdentityError> {
         let folder = Self { place: identity_folder(data) };
@@ -117,7 +117,7 @@ impl Folder {
     }
 
     pub fn store(&self, identity: &Identity, last: Incarnation) -> Result<(), IdentityError> {
-        let (facts, held) = (&identity.facts, identity.keys.now().held.clone());
+        let (facts, held) = (&identity.facts, identity.keys.current_ring().held.clone());
         self.write_first(&held.first)?;
         self.write_second(held.second.as_ref())?;
         self.write(INCARNATION, format!("{last}\n").as_bytes())?;
@@ -135,12 +135,12 @@ impl Folder {
 
     fn write_second(&self, second: Option<&(Arc<Pki>, Stage)>) -> Result<(), IdentityError> {
         let Some((pki, stage)) = second else { return self.remove(SECOND) };
-        self.write_json(SECOND, &Second::new(pki, *stage))
+        self.write_json(SECOND, &SecondKeySet::new(pki, *stage))
     }
 
     /// Stores changed key sets. The first set spans several files, so for crash safety it is first written
     /// whole to `second.json`, marked [`Stage::Alone`].
-    pub fn store_keys(&self, held: &Held<Arc<Pki>>) -> Result<(), IdentityError> {
+    pub fn store_keys(&self, held: &MemberKeySets<Arc<Pki>>) -> Result<(), IdentityError> {
         let kept = self.read_text(CA_PEM).ok().filter(|pem| *pem == held.first.ca_pem);
         if kept.is_none() {
             self.write_second(Some(&(held.first.clone(), Stage::Alone)))?;
@@ -152,17 +152,17 @@ impl Folder {
 
     /// Stores this server's new key and certificates. They span several files, so for crash safety they are
     /// first written whole to `renewed.json`.
-    pub fn store_renewed(&self, renewed: &Renewed) -> Result<(), IdentityError> {
+    pub fn store_renewed(&self, renewed: &PendingRenewal) -> Result<(), IdentityError> {
         self.write_json(RENEWED, renewed)?;
         self.finish_renewal()
     }
 
-    /// Completes a pending [`Folder::store_renewed`], if there is one.
+    /// Completes a pending [`IdentityDirectory::store_renewed`], if there is one.
     fn finish_renewal(&self) -> Result<(), IdentityError> {
-        let Some(renewed) = self.read_json::<Renewed>(RENEWED)? else { return Ok(()) };
+        let Some(renewed) = self.read_json::<PendingRenewal>(RENEWED)? else { return Ok(()) };
         let wrong = |why| self.damaged(RENEWED, why);
         let server_pem = renewed.by(&self.read_text(CA_PEM)?).map_err(wrong)?;
-        if let Some(mut second) = self.read_json::<Second>(SECOND)? {
+        if let Some(mut second) = self.read_json::<SecondKeySet>(SECOND)? {
             second.offer.server_pem = renewed.by(&second.offer.ca_pem).map_err(wrong)?.to_owned();
             self.write_json(SECOND, &second)?;
         }
@@ -200,7 +200,7 @@ impl Folder {
     }
 
     fn second(&self, server_key: &str) -> Result<Option<(Arc<Pki>, Stage)>, IdentityError> {
-        let Some(second) = self.read_json::<Second>(SECOND)? else { return Ok(None) };
+        let Some(second) = self.read_json::<SecondKeySet>(SECOND)? else { return Ok(None) };
         let stage = second.stage;
         let pki = second.offer.into_pki(server_key).map_err(|why| self.damaged(SECOND, why))?;
         Ok(Some((Arc::new(pki), stage)))
@@ -242,7 +242,7 @@ impl Folder {
         let mut second = self.second(&server_key)?;
         if let Some((alone, Stage::Alone)) = second.take_if(|(_, stage)| *stage == Stage::Alone) {
             // A crash interrupted the replacement of the first set.
-            self.store_keys(&Held { first: alone, second: None })?;
+            self.store_keys(&MemberKeySets { first: alone, second: None })?;
         }
         let link_key = <[u8; 32]>::try_from(self.read(LINK_KEY)?)
             .map_err(|bytes| self.damaged(LINK_KEY, format!("it has {} bytes instead of 32", bytes.len())))?;
@@ -260,11 +260,11 @@ impl Folder {
         if let Some((pki, _)) = &second {
             self.check_parts(&facts, pki)?;
         }
-        Ok(Identity { facts, keys: Keys::new(Held { first: Arc::new(pki), second })? })
+        Ok(Identity { facts, keys: Keys::new(MemberKeySets { first: Arc::new(pki), second })? })
     }
 
     /// Detects files mixed from two identities, which would otherwise cause a puzzling TLS error later.
-    pub fn check_parts(&self, facts: &Facts, pki: &Pki) -> Result<(), IdentityError> {
+    pub fn check_parts(&self, facts: &IdentityRecord, pki: &Pki) -> Result<(), IdentityError> {
         let chain = self.certificates(SERVER_PEM, &pki.server_pem)?;
         let (holder, lineage) = names_of(&chain[0]).map_err(|e| self.damaged(SERVER_PEM, e))?;
         if lineage != facts.lineage {
@@ -298,7 +298,7 @@ impl Folder {
         Ok(())
     }
 
-    fn facts(&self) -> Result<Facts, IdentityError> {
+    fn facts(&self) -> Result<IdentityRecord, IdentityError> {
         serde_json::from_slice(&self.read(FACTS)?).map_err(|e| self.damaged(FACTS, e.to_string()))
     }
 

@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use tasuki_core::{ids::Fingerprint, time::WallTime};
 
-use super::{Identity, IdentityError, Role, folder::Folder};
+use super::{Identity, IdentityError, Role, folder::IdentityDirectory};
 
 impl Identity {
     /// Creates `folder` with the CA certificate (`ca.pem`), a new certificate (`NAME.pem`) and its key
@@ -27,7 +27,7 @@ impl Identity {
         }
         // Issue first, so that a failure writes nothing.
         let (issued, end) = self.issue_operator(name, role, valid)?;
-        let folder = Folder::empty(folder)?;
+        let folder = IdentityDirectory::empty(folder)?;
         folder.write_authority(&self.ca_pem())?;
         folder.write_credentials(name, &issued)?;
         Ok((end, issued.fingerprint()))
@@ -40,7 +40,7 @@ impl Identity {
 /// # Errors
 /// If a file cannot be written.
 pub fn replace(certificate: &Path, with: &str, authorities: &str) -> Result<(), IdentityError> {
-    let folder = Folder::of(certificate.parent().unwrap_or(Path::new(".")));
+    let folder = IdentityDirectory::of(certificate.parent().unwrap_or(Path::new(".")));
     folder.write_authority(authorities)?;
     folder.write(&certificate.file_name().unwrap_or_default().to_string_lossy(), with.as_bytes())
 }

@@ -4,7 +4,7 @@
 use std::{fmt, sync::Arc};
 
 use ring::hmac;
-use tasuki_core::{ids::Fingerprint, registry::keys::Held};
+use tasuki_core::{ids::Fingerprint, registry::keys::MemberKeySets};
 use tokio::sync::watch;
 use tokio_rustls::rustls::{
     self, RootCertStore,
@@ -18,29 +18,29 @@ use tokio_rustls::rustls::{
 };
 
 use super::{
-    IdentityError, Registered,
-    answering::Answering,
+    IdentityError, RevocationCheck,
+    answering::MemberVerifier,
     caller::{Caller, names_of},
     dates::in_any_year,
-    folder::Folder,
-    next_certificate::Renewed,
+    folder::IdentityDirectory,
+    next_certificate::PendingRenewal,
     pki::{self, Pki},
     tls::choose_provider,
 };
 
 /// The current key sets, with the verifiers derived from them.
-pub struct Ring {
-    pub(super) held: Held<Arc<Pki>>,
+pub struct KeyRing {
+    pub(super) held: MemberKeySets<Arc<Pki>>,
     /// Verifies client certificates against the trusted CAs.
     pub(super) signed: Arc<dyn ClientCertVerifier>,
     authorities: RootCertStore,
     /// The certificate and key that this server presents.
     shown: Arc<CertifiedKey>,
-    links: Links,
+    links: HmacKeys,
 }
 
-impl Ring {
-    pub fn new(held: Held<Arc<Pki>>) -> Result<Self, IdentityError> {
+impl KeyRing {
+    pub fn new(held: MemberKeySets<Arc<Pki>>) -> Result<Self, IdentityError> {
         choose_provider();
         let wrong = |error: &dyn fmt::Display| IdentityError::Crypto(error.to_string());
         let mut authorities = RootCertStore::empty();
@@ -59,7 +59,7 @@ impl Ring {
             signed: signed.map_err(|error| wrong(&error))?,
             authorities,
             shown: Arc::new(CertifiedKey::new(chain, key)),
-            links: Links { used: link(used), other: held.trusted().get(1).map(|other| link(other)) },
+            links: HmacKeys { used: link(used), other: held.trusted().get(1).map(|other| link(other)) },
             held,
         })
     }
@@ -84,37 +84,41 @@ impl Ring {
 /// The current keys, shared by all clones of the identity.
 #[derive(Clone)]
 pub(super) struct Keys {
-    ring: Arc<watch::Sender<Arc<Ring>>>,
+    ring: Arc<watch::Sender<Arc<KeyRing>>>,
     /// The registry's view of other parties' keys.
-    pub registered: Registered,
+    pub registered: RevocationCheck,
 }
 
 impl Keys {
-    pub fn new(held: Held<Arc<Pki>>) -> Result<Self, IdentityError> {
-        let ring = Arc::new(watch::Sender::new(Arc::new(Ring::new(held)?)));
-        Ok(Self { ring, registered: Registered::default() })
+    pub fn new(held: MemberKeySets<Arc<Pki>>) -> Result<Self, IdentityError> {
+        let ring = Arc::new(watch::Sender::new(Arc::new(KeyRing::new(held)?)));
+        Ok(Self { ring, registered: RevocationCheck::default() })
     }
 
-    pub fn one(pki: Pki) -> Result<Self, IdentityError> {
-        Self::new(Held { first: Arc::new(pki), second: None })
+    pub fn from_single(pki: Pki) -> Result<Self, IdentityError> {
+        Self::new(MemberKeySets { first: Arc::new(pki), second: None })
     }
 
-    pub fn now(&self) -> Arc<Ring> {
+    pub fn current_ring(&self) -> Arc<KeyRing> {
         self.ring.borrow().clone()
     }
 
-    pub fn changes(&self) -> watch::Receiver<Arc<Ring>> {
+    pub fn changes(&self) -> watch::Receiver<Arc<KeyRing>> {
         self.ring.subscribe()
     }
 
     /// The server verifier for calls to other members.
-    pub fn answering(&self) -> Result<Answering, IdentityError> {
-        Answering::of(self.now().authorities.clone(), self.registered.clone())
+    pub fn answering(&self) -> Result<MemberVerifier, IdentityError> {
+        MemberVerifier::of(self.current_ring().authorities.clone(), self.registered.clone())
     }
 
     /// Stores new key sets and switches to them.
-    pub fn change(&self, folder: &Folder, held: Held<Arc<Pki>>) -> Result<(), IdentityError> {
-        let ring = Ring::new(held)?;
+    pub fn change(
+        &self,
+        folder: &IdentityDirectory,
+        held: MemberKeySets<Arc<Pki>>,
+    ) -> Result<(), IdentityError> {
+        let ring = KeyRing::new(held)?;
         folder.store_keys(&ring.held)?;
         self.ring.send_replace(Arc::new(ring));
         Ok(())
@@ -123,21 +127,21 @@ impl Keys {
     /// Stores a new server key and its certificates, and switches to them.
     pub fn renew(
         &self,
-        folder: &Folder,
-        renewed: &Renewed,
-        held: Held<Arc<Pki>>,
+        folder: &IdentityDirectory,
+        renewed: &PendingRenewal,
+        held: MemberKeySets<Arc<Pki>>,
     ) -> Result<(), IdentityError> {
-        let ring = Ring::new(held)?;
+        let ring = KeyRing::new(held)?;
         folder.store_renewed(renewed)?;
         self.ring.send_replace(Arc::new(ring));
         Ok(())
     }
 
     /// The CA fingerprint of each key set.
-    pub fn known(&self) -> Held<Fingerprint> {
-        let held = &self.now().held;
+    pub fn ca_fingerprints(&self) -> MemberKeySets<Fingerprint> {
+        let held = &self.current_ring().held;
         let name = |pki: &Arc<Pki>| Fingerprint::new(pki.fingerprint.as_str());
-        Held {
+        MemberKeySets {
             first: name(&held.first),
             second: held.second.as_ref().map(|(pki, stage)| (name(pki), *stage)),
         }
@@ -146,13 +150,13 @@ impl Keys {
 
 /// Signals key changes, so that TLS configurations and connections can be rebuilt.
 pub struct KeyChanges {
-    ring: watch::Receiver<Arc<Ring>>,
+    ring: watch::Receiver<Arc<KeyRing>>,
     trusted: String,
 }
 
 impl KeyChanges {
     pub(super) fn of(keys: &Keys) -> Self {
-        Self { ring: keys.changes(), trusted: keys.now().authorities() }
+        Self { ring: keys.changes(), trusted: keys.current_ring().authorities() }
     }
 
     /// Whether the keys have changed since the last call.
@@ -179,19 +183,19 @@ impl KeyChanges {
 
 impl fmt::Debug for Keys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.known().fmt(f)
+        self.ca_fingerprints().fmt(f)
     }
 }
 
 impl ResolvesServerCert for Keys {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.now().shown.clone())
+        Some(self.current_ring().shown.clone())
     }
 }
 
 /// The HMAC keys for heartbeats.
 #[derive(Clone)]
-struct Links {
+struct HmacKeys {
     /// Signs outgoing heartbeats.
     used: hmac::Key,
     /// Also accepted, during a key rotation.
@@ -204,8 +208,8 @@ pub struct LinkKeys(Source);
 
 #[derive(Clone)]
 enum Source {
-    Ring(watch::Receiver<Arc<Ring>>),
-    Fixed(Box<Links>),
+    Ring(watch::Receiver<Arc<KeyRing>>),
+    Fixed(Box<HmacKeys>),
 }
 
 impl LinkKeys {
@@ -216,10 +220,10 @@ impl LinkKeys {
     #[doc(hidden)]
     #[must_use]
     pub fn fixed(key: &[u8; 32]) -> Self {
-        Self(Source::Fixed(Box::new(Links { used: hmac::Key::new(hmac::HMAC_SHA256, key), other: None })))
+        Self(Source::Fixed(Box::new(HmacKeys { used: hmac::Key::new(hmac::HMAC_SHA256, key), other: None })))
     }
 
-    fn with<T>(&self, act: impl FnOnce(&Links) -> T) -> T {
+    fn with<T>(&self, act: impl FnOnce(&HmacKeys) -> T) -> T {
         match &self.0 {
             Source::Ring(ring) => act(&ring.borrow().links),
             Source::Fixed(links) => act(links),

@@ -60,23 +60,23 @@ use tokio::sync::watch;
 
 pub use self::{
     authority::{Authority, verify_authority},
-    caller::{Caller, Role, caller_from_certificates, caller_of, key_of, vouched_for},
+    caller::{Caller, Role, caller_from_certificates, caller_of, certificate_holder, key_of},
     error::IdentityError,
     folder::{identity_folder, next_incarnation},
     hand_out::replace,
     keys::{KeyChanges, LinkKeys},
-    new_keys::{Made, NextKeys, Offer},
-    next_certificate::{NextKey, end_of},
-    password::{digest_of, is_known_by},
+    new_keys::{GeneratedKeys, KeyOffer, NextKeys},
+    next_certificate::{NextKey, expiry_of},
+    password::{digest_of, verify_password},
     pki::{Credentials, key_sent},
-    registered::{Registered, is_good},
+    registered::{RevocationCheck, check_certificate},
     serve_error::ServeError,
     tls::{explain_tls, server_domain},
     token::Token,
-    vouching::Voucher,
-    welcome::{Admitted, KeyRequest, Welcome},
+    vouching::TokenSigner,
+    welcome::{AdmittedIdentity, JoinGrant, KeyRequest},
 };
-use self::{folder::Folder, keys::Keys, pki::Pki};
+use self::{folder::IdentityDirectory, keys::Keys, pki::Pki};
 
 /// The Raft id of the server that founds a cluster.
 pub const FOUNDER: RaftId = RaftId(1);
@@ -91,7 +91,7 @@ pub fn check_name(name: &str) -> Result<(), IdentityError> {
 
 /// What identifies a server, apart from its keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Facts {
+struct IdentityRecord {
     /// The format version of the identity directory.
     #[serde(default)]
     format: Format,
@@ -104,7 +104,7 @@ struct Facts {
 /// This server's identity and keys. `Debug` omits the keys.
 #[derive(Clone)]
 pub struct Identity {
-    facts: Facts,
+    facts: IdentityRecord,
     /// Shared by all clones, so that a change reaches every part of the node.
     keys: Keys,
 }
@@ -126,18 +126,18 @@ pub fn create_cluster(
     server: &ServerName,
     addresses: &[IpAddr],
 ) -> Result<Identity, IdentityError> {
-    let folder = Folder::create(data)?;
+    let folder = IdentityDirectory::create(data)?;
     let lineage = Lineage::new(pki::hex(&pki::random::<16>()?));
     let (pki, admin) = Pki::create(cluster, &lineage, server, addresses)?;
     let identity = Identity {
-        facts: Facts {
+        facts: IdentityRecord {
             format: Format::default(),
             server: server.clone(),
             raft_id: FOUNDER,
             lineage,
             cluster: cluster.to_owned(),
         },
-        keys: Keys::one(pki)?,
+        keys: Keys::from_single(pki)?,
     };
     folder.write_credentials("admin", &admin)?;
     folder.store(&identity, Incarnation(0))?;
@@ -167,11 +167,11 @@ impl Identity {
         addresses: &[IpAddr],
         last: Incarnation,
     ) -> Result<Self, IdentityError> {
-        let Facts { server, cluster, .. } = &self.facts;
+        let IdentityRecord { server, cluster, .. } = &self.facts;
         let (pki, admin) = self.used().renew(cluster, &lineage, server, addresses)?;
-        let facts = Facts { raft_id, lineage, ..self.facts.clone() };
-        let identity = Self { facts, keys: Keys::one(pki)? };
-        let folder = Folder::create(to)?;
+        let facts = IdentityRecord { raft_id, lineage, ..self.facts.clone() };
+        let identity = Self { facts, keys: Keys::from_single(pki)? };
+        let folder = IdentityDirectory::create(to)?;
         folder.write_credentials("admin", &admin)?;
         folder.store(&identity, last)?;
         Ok(identity)
@@ -182,7 +182,7 @@ impl Identity {
     pub fn judges(&self, other: &Self) -> Result<Caller, IdentityError> {
         let chain = pki::certificates(&other.used().server_pem).map_err(IdentityError::Crypto)?;
         let now = tokio_rustls::rustls::pki_types::UnixTime::now();
-        let checked = self.keys.now().check(&chain[0], &chain[1..], now);
+        let checked = self.keys.current_ring().check(&chain[0], &chain[1..], now);
         checked.map_err(|error| IdentityError::Crypto(error.to_string()))?;
         caller_from_certificates(&chain, self.lineage())
     }
@@ -201,7 +201,7 @@ impl Identity {
     /// # Errors
     /// If there is none, its keys have insecure permissions, or its files do not match.
     pub fn load(data: &Path) -> Result<Self, IdentityError> {
-        Folder::open(data)?.load()
+        IdentityDirectory::open(data)?.load()
     }
 
     /// Checks that this identity has the expected server and cluster names.
@@ -261,7 +261,7 @@ impl Identity {
 
     /// The active key set.
     fn used(&self) -> Arc<Pki> {
-        self.keys.now().held.used().clone()
+        self.keys.current_ring().held.used().clone()
     }
 
     /// The HMAC keys for heartbeats.
@@ -279,7 +279,7 @@ impl Identity {
     /// The CA certificate in PEM; both CAs during a key rotation.
     #[must_use]
     pub fn ca_pem(&self) -> String {
-        self.keys.now().authorities()
+        self.keys.current_ring().authorities()
     }
 
     /// SHA-256 of the authority's certificate, in hexadecimal.
@@ -308,7 +308,7 @@ impl Identity {
         valid: Duration,
     ) -> Result<(Credentials, WallTime), IdentityError> {
         let end = pki::from_now(valid);
-        let pki = self.keys.now().held.for_people().clone();
+        let pki = self.keys.current_ring().held.for_people().clone();
         let issued = pki.issue_operator(&self.facts.cluster, &self.facts.lineage, name, role, end)?;
         Ok((issued, end))
     }
@@ -326,16 +326,16 @@ impl Identity {
         addresses: &[IpAddr],
         public_key: &[u8],
         last: Incarnation,
-    ) -> Result<Welcome, IdentityError> {
-        let Facts { cluster, lineage, .. } = &self.facts;
-        let (held, ends) = (self.keys.now().held.clone(), self.keys.registered.end());
+    ) -> Result<JoinGrant, IdentityError> {
+        let IdentityRecord { cluster, lineage, .. } = &self.facts;
+        let (held, ends) = (self.keys.current_ring().held.clone(), self.keys.registered.end());
         let offer = |pki: &Pki| pki.offer(cluster, lineage, server, addresses, public_key, ends);
         let second = match &held.second {
             Some((second, stage)) => Some(NextKeys { keys: offer(second)?, stage: *stage }),
             None => None,
         };
-        let Offer { ca_pem, ca_key, link_key, server_pem } = offer(&held.first)?;
-        Ok(Welcome {
+        let KeyOffer { ca_pem, ca_key, link_key, server_pem } = offer(&held.first)?;
+        Ok(JoinGrant {
             server: server.clone(),
             raft_id,
             lineage: lineage.clone(),
@@ -349,6 +349,14 @@ impl Identity {
         })
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    AdmittedIdentity as Admitted, GeneratedKeys as Made, JoinGrant as Welcome, KeyOffer as Offer,
+    RevocationCheck as Registered, TokenSigner as Voucher, certificate_holder as vouched_for,
+    check_certificate as is_good, expiry_of as end_of, verify_password as is_known_by,
+};
 
 #[cfg(test)]
 mod tests;

@@ -9,20 +9,20 @@ use tasuki_core::{
     config,
     format::Format,
     ids::{Fingerprint, Lineage, ServerName},
-    registry::keys::{Held, Stage},
+    registry::keys::{MemberKeySets, Stage},
     time::WallTime,
 };
 
 use super::{
     Credentials, Identity, IdentityError, Role,
-    folder::Folder,
+    folder::IdentityDirectory,
     keys::KeyChanges,
     pki::{self, Pki, RawKey},
 };
 
 /// A key set as sent to a member, with a certificate for that member's own key.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Offer {
+pub struct KeyOffer {
     /// The CA certificate, PEM.
     pub ca_pem: String,
     /// The CA key, PEM; empty for a witness.
@@ -38,12 +38,12 @@ pub struct Offer {
 #[derive(Clone)]
 pub struct NextKeys {
     /// The key set.
-    pub keys: Offer,
+    pub keys: KeyOffer,
     /// The rotation stage on the answering server.
     pub stage: Stage,
 }
 
-impl Offer {
+impl KeyOffer {
     /// Restricts the keys to a member's role. A witness gets no CA key. A register witness sends no
     /// heartbeats, so it also gets a random, useless link key.
     ///
@@ -83,8 +83,8 @@ impl Pki {
         addresses: &[IpAddr],
         public_key: &[u8],
         ends: Option<WallTime>,
-    ) -> Result<Offer, IdentityError> {
-        Ok(Offer {
+    ) -> Result<KeyOffer, IdentityError> {
+        Ok(KeyOffer {
             ca_pem: self.ca_pem.clone(),
             ca_key: self.ca_key.clone(),
             link_key: self.link_key.to_vec(),
@@ -95,26 +95,26 @@ impl Pki {
 
 /// The content of `second.json`.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Second {
+pub(super) struct SecondKeySet {
     #[serde(default)]
     format: Format,
     pub stage: Stage,
     #[serde(flatten)]
-    pub offer: Offer,
+    pub offer: KeyOffer,
 }
 
-impl Second {
+impl SecondKeySet {
     pub fn new(pki: &Pki, stage: Stage) -> Self {
         let Pki { ca_pem, ca_key, server_pem, link_key, .. } = pki.clone();
-        let offer = Offer { ca_pem, ca_key, link_key: link_key.to_vec(), server_pem };
+        let offer = KeyOffer { ca_pem, ca_key, link_key: link_key.to_vec(), server_pem };
         Self { format: Format::default(), stage, offer }
     }
 }
 
 /// A newly generated key set that is not stored yet.
-pub struct Made(Pki);
+pub struct GeneratedKeys(Pki);
 
-impl Made {
+impl GeneratedKeys {
     /// The fingerprint of its CA certificate.
     #[must_use]
     pub fn authority(&self) -> Fingerprint {
@@ -127,34 +127,34 @@ impl Identity {
     ///
     /// # Errors
     /// On a witness, which cannot sign, or if key generation fails.
-    pub fn make_keys(&self, addresses: &[IpAddr]) -> Result<Made, IdentityError> {
+    pub fn make_keys(&self, addresses: &[IpAddr]) -> Result<GeneratedKeys, IdentityError> {
         let used = self.used();
         if used.ca_key.is_empty() {
             return Err(IdentityError::NoAuthority);
         }
         let key = KeyPair::from_pem(&used.server_key).map_err(pki::crypto)?;
         let made = Pki::create_for(&key, self.cluster(), self.lineage(), self.server(), addresses)?;
-        Ok(Made(made))
+        Ok(GeneratedKeys(made))
     }
 
     /// Stores a generated key set, and trusts it from now on.
     ///
     /// # Errors
     /// If it cannot be written.
-    pub fn keep_keys(&self, data: &Path, made: Made) -> Result<(), IdentityError> {
-        let held = self.keys.now().held.take(Arc::new(made.0));
-        self.keys.change(&Folder::open(data)?, held)
+    pub fn keep_keys(&self, data: &Path, made: GeneratedKeys) -> Result<(), IdentityError> {
+        let held = self.keys.current_ring().held.take(Arc::new(made.0));
+        self.keys.change(&IdentityDirectory::open(data)?, held)
     }
 
     /// Stores a key set from another member, and trusts it from now on.
     ///
     /// # Errors
     /// If its parts do not match, or it cannot be written.
-    pub fn take_keys(&self, data: &Path, offer: Offer) -> Result<(), IdentityError> {
-        let folder = Folder::open(data)?;
+    pub fn take_keys(&self, data: &Path, offer: KeyOffer) -> Result<(), IdentityError> {
+        let folder = IdentityDirectory::open(data)?;
         let new = offer.into_pki(&self.used().server_key).map_err(IdentityError::Crypto)?;
         folder.check_parts(&self.facts, &new)?;
-        self.keys.change(&folder, self.keys.now().held.take(Arc::new(new)))
+        self.keys.change(&folder, self.keys.current_ring().held.take(Arc::new(new)))
     }
 
     /// Advances the rotation to `stage`.
@@ -162,13 +162,13 @@ impl Identity {
     /// # Errors
     /// If the change cannot be written.
     pub fn go_on_with_keys(&self, data: &Path, stage: Stage) -> Result<(), IdentityError> {
-        self.keys.change(&Folder::open(data)?, self.keys.now().held.go(stage))
+        self.keys.change(&IdentityDirectory::open(data)?, self.keys.current_ring().held.go(stage))
     }
 
     /// The CA fingerprint of each key set.
     #[must_use]
-    pub fn known_keys(&self) -> Held<Fingerprint> {
-        self.keys.known()
+    pub fn known_keys(&self) -> MemberKeySets<Fingerprint> {
+        self.keys.ca_fingerprints()
     }
 
     /// Subscribes to changes of this server's certificates and trusted CAs.
@@ -196,8 +196,8 @@ impl Identity {
         server: &ServerName,
         addresses: &[IpAddr],
         public_key: &[u8],
-    ) -> Result<Option<Offer>, IdentityError> {
-        let ring = self.keys.now();
+    ) -> Result<Option<KeyOffer>, IdentityError> {
+        let ring = self.keys.current_ring();
         let Some(pki) = ring.held.trusted().into_iter().find(|pki| pki.fingerprint == authority.as_str())
         else {
             return Ok(None);
@@ -217,7 +217,7 @@ impl Identity {
         end: WallTime,
         public_key: &[u8],
     ) -> Result<(String, String), IdentityError> {
-        let ring = self.keys.now();
+        let ring = self.keys.current_ring();
         let key = RawKey::checked(public_key)?;
         let pem = ring.held.for_people().certify(self.cluster(), self.lineage(), name, role, end, &key)?;
         Ok((pem, ring.authorities()))

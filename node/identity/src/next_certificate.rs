@@ -5,11 +5,11 @@ use std::{net::IpAddr, path::Path, sync::Arc};
 
 use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
-use tasuki_core::{format::Format, ids::ServerName, registry::keys::Held, time::WallTime};
+use tasuki_core::{format::Format, ids::ServerName, registry::keys::MemberKeySets, time::WallTime};
 
 use super::{
     Identity, IdentityError, dates,
-    folder::Folder,
+    folder::IdentityDirectory,
     pki::{self, Pki, key_in},
 };
 
@@ -34,7 +34,7 @@ impl NextKey {
 
 /// The content of `renewed.json`: a member's key, with a certificate from each trusted CA.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Renewed {
+pub(super) struct PendingRenewal {
     #[serde(default)]
     format: Format,
     pub server_key: String,
@@ -42,7 +42,7 @@ pub(super) struct Renewed {
     certificates: Vec<String>,
 }
 
-impl Renewed {
+impl PendingRenewal {
     /// The certificate that this CA issued.
     pub fn by(&self, ca_pem: &str) -> Result<&str, String> {
         let authority = pki::certificates(ca_pem)?.remove(0);
@@ -53,7 +53,7 @@ impl Renewed {
         found.ok_or_else(|| "it has no certificate from a trusted certificate authority".to_owned())
     }
 
-    fn instead_of(&self, held: &Held<Arc<Pki>>) -> Result<Held<Arc<Pki>>, String> {
+    fn instead_of(&self, held: &MemberKeySets<Arc<Pki>>) -> Result<MemberKeySets<Arc<Pki>>, String> {
         let renewed = |pki: &Arc<Pki>| -> Result<Arc<Pki>, String> {
             let (server_pem, server_key) = (self.by(&pki.ca_pem)?.to_owned(), self.server_key.clone());
             Ok(Arc::new(Pki { server_pem, server_key, ..Pki::clone(pki) }))
@@ -62,7 +62,7 @@ impl Renewed {
             Some((second, stage)) => Some((renewed(second)?, *stage)),
             None => None,
         };
-        Ok(Held { first: renewed(&held.first)?, second })
+        Ok(MemberKeySets { first: renewed(&held.first)?, second })
     }
 }
 
@@ -70,7 +70,7 @@ impl Renewed {
 ///
 /// # Errors
 /// If it cannot be parsed.
-pub fn end_of(pem: &str) -> Result<WallTime, IdentityError> {
+pub fn expiry_of(pem: &str) -> Result<WallTime, IdentityError> {
     let chain = pki::certificates(pem).map_err(IdentityError::Crypto)?;
     let end = chain.first().and_then(dates::end_of);
     end.ok_or_else(|| IdentityError::Crypto("the certificate has no readable expiry date".to_owned()))
@@ -82,7 +82,7 @@ impl Identity {
     /// # Errors
     /// If it cannot be parsed.
     pub fn ends(&self) -> Result<WallTime, IdentityError> {
-        end_of(&self.used().server_pem)
+        expiry_of(&self.used().server_pem)
     }
 
     /// Issues a certificate for a member's key from each trusted CA.
@@ -95,7 +95,7 @@ impl Identity {
         addresses: &[IpAddr],
         public_key: &[u8],
     ) -> Result<Vec<String>, IdentityError> {
-        let (held, ends) = (self.keys.now().held.clone(), self.keys.registered.end());
+        let (held, ends) = (self.keys.current_ring().held.clone(), self.keys.registered.end());
         let issue = |pki: &Arc<Pki>| {
             pki.issue_server(self.cluster(), self.lineage(), server, addresses, public_key, ends)
         };
@@ -116,9 +116,9 @@ impl Identity {
         let key = chain.map_err(IdentityError::Crypto)?.first().and_then(key_in);
         let is_next = key == Some(pki::key_sent(&next.public_key()));
         let server_key = if is_next { next.0.serialize_pem() } else { self.used().server_key.clone() };
-        let renewed = Renewed { format: Format::default(), server_key, certificates };
-        let held = renewed.instead_of(&self.keys.now().held).map_err(IdentityError::Crypto)?;
-        let folder = Folder::open(data)?;
+        let renewed = PendingRenewal { format: Format::default(), server_key, certificates };
+        let held = renewed.instead_of(&self.keys.current_ring().held).map_err(IdentityError::Crypto)?;
+        let folder = IdentityDirectory::open(data)?;
         held.trusted().into_iter().try_for_each(|pki| folder.check_parts(&self.facts, pki))?;
         self.keys.renew(&folder, &renewed, held)
     }

@@ -16,7 +16,7 @@ const KIND: &str = "pbkdf2-sha256";
 const LONG: usize = 32;
 
 /// A dummy hash, so that an unknown user takes as long to reject as a wrong password.
-static NOBODY: LazyLock<String> = LazyLock::new(|| written(ROUNDS, &[0; 16], &[0; LONG]));
+static DUMMY_HASH: LazyLock<String> = LazyLock::new(|| written(ROUNDS, &[0; 16], &[0; LONG]));
 
 fn written(rounds: u32, salt: &[u8], digest: &[u8]) -> String {
     format!("${KIND}$i={rounds}${}${}", BASE64.encode(salt), BASE64.encode(digest))
@@ -35,8 +35,8 @@ pub fn digest_of(password: &str) -> Result<String, IdentityError> {
 
 /// Verifies a password. Without a digest it returns `false`, and takes just as long.
 #[must_use]
-pub fn is_known_by(password: &str, digest: Option<&str>) -> bool {
-    let fits = fits(password, digest.unwrap_or(&NOBODY));
+pub fn verify_password(password: &str, digest: Option<&str>) -> bool {
+    let fits = fits(password, digest.unwrap_or(&DUMMY_HASH));
     fits == Some(true) && digest.is_some()
 }
 
@@ -64,8 +64,8 @@ mod tests {
             one != other && one.starts_with("$pbkdf2-sha256$i=600000$") && !one.contains("sash"),
             "{one}"
         );
-        assert!(is_known_by(word, Some(&one)));
-        assert!(!is_known_by("a sash over one shoulder", Some(&one)) && !is_known_by(word, None));
+        assert!(verify_password(word, Some(&one)));
+        assert!(!verify_password("a sash over one shoulder", Some(&one)) && !verify_password(word, None));
     }
 
     #[test]
@@ -79,12 +79,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_digest_fits_nothing() {
+    fn an_invalid_digest_matches_nothing() {
         let no_rounds = "$pbkdf2-sha256$i=0$AAAA$AAAA";
         let too_many = written(u32::MAX, &[0; 16], &[0; LONG]);
         for wrong in ["", "$", "x", "$scrypt$i=1$AAAA$AAAA", no_rounds, "$pbkdf2-sha256$i=1$AAAA$", &too_many]
         {
-            assert!(!is_known_by("", Some(wrong)), "{wrong}");
+            assert!(!verify_password("", Some(wrong)), "{wrong}");
         }
     }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use tasuki_core::{
     ids::Fingerprint,
-    registry::{State, access::Known, certified::GOOD_FOR},
+    registry::{State, access::CallerStatus, certified::GOOD_FOR},
     time::WallTime,
 };
 use tasuki_system::clock::wall_now;
@@ -19,12 +19,12 @@ use super::{Caller, IdentityError, pki::from_now};
 ///
 /// # Errors
 /// If it was revoked or has expired, or belongs to a server that is not a member.
-pub fn is_good(caller: &Caller, key: &Fingerprint, registry: &State) -> Result<(), IdentityError> {
+pub fn check_certificate(caller: &Caller, key: &Fingerprint, registry: &State) -> Result<(), IdentityError> {
     match caller {
         Caller::Server(server) => match registry.known(server, key) {
-            Known::Member => Ok(()),
-            Known::Unknown => Err(IdentityError::NotAMember(caller.to_string())),
-            Known::Revoked => Err(IdentityError::Revoked(caller.to_string())),
+            CallerStatus::Member => Ok(()),
+            CallerStatus::Unknown => Err(IdentityError::NotAMember(caller.to_string())),
+            CallerStatus::Revoked => Err(IdentityError::Revoked(caller.to_string())),
         },
         Caller::Operator { name, .. } if !registry.admits(name, key) => {
             Err(IdentityError::Revoked(caller.to_string()))
@@ -39,15 +39,15 @@ pub fn is_good(caller: &Caller, key: &Fingerprint, registry: &State) -> Result<(
 /// A late-bound handle to the local registry, for listeners that are created before it. Until it is bound,
 /// they accept every certificate of the cluster.
 #[derive(Clone, Default)]
-pub struct Registered(Arc<Mutex<Option<watch::Receiver<Arc<State>>>>>);
+pub struct RevocationCheck(Arc<Mutex<Option<watch::Receiver<Arc<State>>>>>);
 
-impl fmt::Debug for Registered {
+impl fmt::Debug for RevocationCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registered").finish_non_exhaustive()
     }
 }
 
-impl Registered {
+impl RevocationCheck {
     /// From now on, checks certificates against this registry.
     pub fn follow(&self, registry: watch::Receiver<Arc<State>>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(registry);
@@ -58,12 +58,12 @@ impl Registered {
         registry.as_ref().map(|registry| registry.borrow().clone())
     }
 
-    /// Like [`is_good`], against the currently applied state.
+    /// Like [`check_certificate`], against the currently applied state.
     ///
     /// # Errors
-    /// As [`is_good`].
+    /// As [`check_certificate`].
     pub fn judge(&self, caller: &Caller, key: &Fingerprint) -> Result<(), IdentityError> {
-        self.state().map_or(Ok(()), |registry| is_good(caller, key, &registry))
+        self.state().map_or(Ok(()), |registry| check_certificate(caller, key, &registry))
     }
 
     /// The expiry for a member's certificate issued now; `None` while the cluster's feature level does not

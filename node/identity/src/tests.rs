@@ -15,7 +15,7 @@ use tokio_rustls::rustls::{
 use tokio_stream::wrappers::TcpListenerStream;
 
 use super::{
-    clients::{Clients, Exports},
+    clients::{ClientVerifier, ExportAccess},
     *,
 };
 
@@ -29,7 +29,7 @@ fn found(data: &Path) -> Identity {
 fn with(identity: &Identity, change: impl FnOnce(&mut Pki)) -> Identity {
     let mut pki = Pki::clone(&identity.used());
     change(&mut pki);
-    Identity { keys: Keys::one(pki).unwrap(), ..identity.clone() }
+    Identity { keys: Keys::from_single(pki).unwrap(), ..identity.clone() }
 }
 
 fn join(founder: &Identity, data: &Path, name: &str) -> Identity {
@@ -57,7 +57,7 @@ fn token_text_round_trips() {
 }
 
 #[test]
-fn token_errors_say_which_part_is_wrong() {
+fn token_errors_name_the_wrong_part() {
     let (id, secret, authority) = ("0".repeat(16), "1".repeat(32), "2".repeat(32));
     let cases = [
         (String::new(), "four parts"),
@@ -93,7 +93,7 @@ fn a_new_cluster_can_be_loaded_again() {
 }
 
 #[test]
-fn a_folder_with_an_identity_is_left_alone() {
+fn a_directory_with_an_identity_is_left_alone() {
     let data = TempDir::new().unwrap();
     let made = found(data.path());
     let error = create_cluster(data.path(), "other", &"lala".into(), &[]).unwrap_err();
@@ -104,7 +104,7 @@ fn a_folder_with_an_identity_is_left_alone() {
 }
 
 #[test]
-fn the_folder_of_another_server_or_cluster_is_refused() {
+fn the_directory_of_another_server_or_cluster_is_refused() {
     let data = TempDir::new().unwrap();
     let identity = found(data.path());
     for (cluster, server) in [(Some("other"), None), (None, Some(ServerName::new("lala")))] {
@@ -115,7 +115,7 @@ fn the_folder_of_another_server_or_cluster_is_refused() {
 }
 
 #[test]
-fn no_identity_is_said_so() {
+fn a_missing_identity_is_reported() {
     let data = TempDir::new().unwrap();
     assert_eq!(Identity::load(data.path()).unwrap_err().code(), "TSK-1102");
     assert_eq!(next_incarnation(data.path()).unwrap_err().code(), "TSK-1102");
@@ -136,7 +136,7 @@ fn keys_that_others_may_read_are_refused() {
 }
 
 #[test]
-fn files_mixed_from_two_folders_are_refused() {
+fn files_mixed_from_two_directories_are_refused() {
     let (one, two) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     found(one.path());
     let other = found(two.path());
@@ -205,7 +205,7 @@ fn an_answer_of_another_cluster_is_not_kept() {
 }
 
 #[test]
-fn certificates_say_who_holds_them() {
+fn certificates_identify_their_holder() {
     let data = TempDir::new().unwrap();
     let identity = found(data.path());
     let lineage = identity.lineage();
@@ -256,7 +256,7 @@ async fn serve(identity: &Identity) -> std::net::SocketAddr {
 }
 
 #[test]
-fn a_certificate_is_handed_out_in_a_folder_of_its_own() {
+fn a_certificate_is_issued_in_its_own_directory() {
     let data = TempDir::new().unwrap();
     let identity = found(data.path());
     let folder = data.path().join("for/mei");
@@ -342,8 +342,9 @@ async fn health_with(
 fn exports_are_for_servers_and_administrators_of_this_registry() {
     let data = TempDir::new().unwrap();
     let (identity, other) = (found(&data.path().join("one")), found(&data.path().join("other")));
-    let exports = Exports { lineage: identity.lineage().clone(), registered: Registered::default() };
-    let clients = Clients { keys: identity.keys.clone(), hints: Vec::new(), exports: Some(exports) };
+    let exports =
+        ExportAccess { lineage: identity.lineage().clone(), registered: RevocationCheck::default() };
+    let clients = ClientVerifier { keys: identity.keys.clone(), hints: Vec::new(), exports: Some(exports) };
     let may = |pem: &str| {
         let chain = pki::certificates(pem).unwrap();
         clients.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).is_ok()
@@ -390,7 +391,7 @@ async fn a_copied_authority_certificate_is_not_enough() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_not_another_cluster() {
+async fn an_unreachable_server_is_not_taken_for_another_cluster() {
     let data = TempDir::new().unwrap();
     let token = found(data.path()).new_token().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

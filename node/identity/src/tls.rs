@@ -13,8 +13,8 @@ use tokio_rustls::rustls::{
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity as PemIdentity};
 
 use super::{
-    Credentials, Identity, IdentityError, Registered,
-    clients::{Clients, Exports},
+    Credentials, Identity, IdentityError, RevocationCheck,
+    clients::{ClientVerifier, ExportAccess},
     pki::{certificates, fingerprint},
 };
 
@@ -37,8 +37,8 @@ impl Identity {
     /// when the trusted CAs change, because it advertises their names.
     #[must_use]
     pub fn server_tls(&self) -> Arc<rustls::ServerConfig> {
-        let hints = self.keys.now().signed.root_hint_subjects().to_vec();
-        let mut config = self.shown_to(Clients { keys: self.keys.clone(), hints, exports: None });
+        let hints = self.keys.current_ring().signed.root_hint_subjects().to_vec();
+        let mut config = self.shown_to(ClientVerifier { keys: self.keys.clone(), hints, exports: None });
         config.alpn_protocols = vec![b"h2".to_vec()];
         Arc::new(config)
     }
@@ -46,13 +46,13 @@ impl Identity {
     /// The configuration for volume exports over TCP. It requires a valid certificate of a server or an
     /// administrator of this cluster.
     #[must_use]
-    pub fn export_tls(&self, registered: Registered) -> Arc<rustls::ServerConfig> {
-        let exports = Some(Exports { lineage: self.lineage().clone(), registered });
-        Arc::new(self.shown_to(Clients { keys: self.keys.clone(), hints: Vec::new(), exports }))
+    pub fn export_tls(&self, registered: RevocationCheck) -> Arc<rustls::ServerConfig> {
+        let exports = Some(ExportAccess { lineage: self.lineage().clone(), registered });
+        Arc::new(self.shown_to(ClientVerifier { keys: self.keys.clone(), hints: Vec::new(), exports }))
     }
 
     /// Session resumption is off, so that every connection's certificate is verified.
-    fn shown_to(&self, clients: Clients) -> rustls::ServerConfig {
+    fn shown_to(&self, clients: ClientVerifier) -> rustls::ServerConfig {
         choose_provider();
         let config = rustls::ServerConfig::builder().with_client_cert_verifier(Arc::new(clients));
         let mut config = config.with_cert_resolver(Arc::new(self.keys.clone()));
@@ -95,7 +95,10 @@ impl Identity {
             .timeout(patience);
         let wrong = |error: tonic::transport::Error| IdentityError::Crypto(words(&error));
         let endpoint = Endpoint::from_shared(format!("https://{at}")).map_err(wrong)?;
-        self.keys.answering()?.way(endpoint.connect_timeout(patience), to, shown).map_err(wrong)
+        self.keys
+            .answering()?
+            .configure_endpoint(endpoint.connect_timeout(patience), to, shown)
+            .map_err(wrong)
     }
 
     /// A client configuration that enforces validity dates, as third-party clients do. Members never call
@@ -103,7 +106,7 @@ impl Identity {
     #[must_use]
     pub fn client_tls(&self, to: &ServerName) -> ClientTlsConfig {
         choose_provider();
-        let (keys, used) = (self.keys.now(), self.used());
+        let (keys, used) = (self.keys.current_ring(), self.used());
         ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(keys.authorities()))
             .identity(PemIdentity::from_pem(&used.server_pem, &used.server_key))

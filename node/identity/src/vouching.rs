@@ -8,18 +8,18 @@ use rcgen::{KeyPair, SigningKey as _};
 use tasuki_core::{ids::Lineage, registry::State};
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
-use super::{Caller, Identity, IdentityError, caller_from_certificates, is_good, keys::Keys, pki};
+use super::{Caller, Identity, IdentityError, caller_from_certificates, check_certificate, keys::Keys, pki};
 
 /// Domain separation from what TLS signs with the same key. Changing it invalidates all tokens.
 const BEGINS: &str = "what a server of a Tasuki cluster vouches for: ";
 
 /// Signs and verifies tokens.
-pub struct Voucher {
+pub struct TokenSigner {
     lineage: Lineage,
     keys: Keys,
 }
 
-impl fmt::Debug for Voucher {
+impl fmt::Debug for TokenSigner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Voucher").field("lineage", &self.lineage).finish_non_exhaustive()
     }
@@ -30,21 +30,21 @@ impl Identity {
     ///
     /// # Errors
     /// If the server's key cannot be parsed.
-    pub fn voucher(&self) -> Result<Voucher, IdentityError> {
+    pub fn voucher(&self) -> Result<TokenSigner, IdentityError> {
         KeyPair::from_pem(&self.used().server_key).map_err(pki::crypto)?;
-        Ok(Voucher { lineage: self.lineage().clone(), keys: self.keys.clone() })
+        Ok(TokenSigner { lineage: self.lineage().clone(), keys: self.keys.clone() })
     }
 }
 
-impl Voucher {
+impl TokenSigner {
     /// Signs `content` for one purpose. The token is not encrypted.
     ///
     /// # Errors
     /// If the key cannot be used.
     pub fn vouch(&self, purpose: &str, content: &[u8]) -> Result<String, IdentityError> {
-        let used = self.keys.now().held.used().clone();
+        let used = self.keys.current_ring().held.used().clone();
         let key = KeyPair::from_pem(&used.server_key).map_err(pki::crypto)?;
-        let signature = key.sign(&self.words(purpose, content)).map_err(pki::crypto)?;
+        let signature = key.sign(&self.signed_bytes(purpose, content)).map_err(pki::crypto)?;
         let certificate = pki::certificates(&used.server_pem).map_err(IdentityError::Crypto)?.remove(0);
         let parts: [&[u8]; 3] = [content, &signature, &certificate];
         Ok(parts.map(|part| BASE64.encode(part)).join("."))
@@ -61,25 +61,25 @@ impl Voucher {
         };
         let certificate = CertificateDer::from(certificate.as_slice());
         let parsed = webpki::EndEntityCert::try_from(&certificate).map_err(|error| error.to_string())?;
-        let words = self.words(purpose, content);
+        let words = self.signed_bytes(purpose, content);
         parsed
             .verify_signature(webpki::ring::ECDSA_P256_SHA256, &words, signature)
             .map_err(|_| "the signature does not match the content".to_owned())?;
-        let signed = self.keys.now().check(&certificate, &[], UnixTime::now());
+        let signed = self.keys.current_ring().check(&certificate, &[], UnixTime::now());
         signed.map_err(|error| error.to_string())?;
         let chain = [certificate.clone()];
         let by = caller_from_certificates(&chain, &self.lineage).map_err(|error| error.to_string())?;
         let key = pki::key_in(&certificate).ok_or("its certificate has no key")?;
         match &by {
             Caller::Server(server) if registry.speaks_for_others(server) => {
-                is_good(&by, &key, registry).map_err(|error| error.to_string())?;
+                check_certificate(&by, &key, registry).map_err(|error| error.to_string())?;
             }
             other => return Err(format!("{other} may not sign tokens")),
         }
         Ok(content.clone())
     }
 
-    fn words(&self, purpose: &str, content: &[u8]) -> Vec<u8> {
+    fn signed_bytes(&self, purpose: &str, content: &[u8]) -> Vec<u8> {
         [BEGINS.as_bytes(), purpose.as_bytes(), b"\0", self.lineage.as_str().as_bytes(), b"\0", content]
             .concat()
     }

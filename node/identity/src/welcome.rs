@@ -10,12 +10,12 @@ use tasuki_core::{
     config::Role,
     format::Format,
     ids::{Incarnation, Lineage, RaftId, ServerName},
-    registry::keys::Held,
+    registry::keys::MemberKeySets,
 };
 
 use super::{
-    Facts, Identity, IdentityError, NextKeys, Offer, Token,
-    folder::{Folder, check_server_name},
+    Identity, IdentityError, IdentityRecord, KeyOffer, NextKeys, Token,
+    folder::{IdentityDirectory, check_server_name},
     keys::Keys,
     pki,
 };
@@ -24,12 +24,12 @@ use super::{
 pub struct KeyRequest {
     server: ServerName,
     key: KeyPair,
-    folder: Folder,
+    folder: IdentityDirectory,
 }
 
 /// The response to a join: the new member's identity and keys.
 #[derive(Clone)]
-pub struct Welcome {
+pub struct JoinGrant {
     /// The server that joins.
     pub server: ServerName,
     /// The Raft id it was given.
@@ -52,15 +52,15 @@ pub struct Welcome {
     pub second: Option<NextKeys>,
 }
 
-impl Welcome {
-    /// Restricts the keys to a member's role: see [`Offer::for_role`].
+impl JoinGrant {
+    /// Restricts the keys to a member's role: see [`KeyOffer::for_role`].
     ///
     /// # Errors
     /// If the system's random number generator fails.
     pub fn for_role(self, role: Role) -> Result<Self, IdentityError> {
         let Self { ca_pem, ca_key, link_key, server_pem, second, .. } = self;
-        let Offer { ca_pem, ca_key, link_key, server_pem } =
-            Offer { ca_pem, ca_key, link_key, server_pem }.for_role(role)?;
+        let KeyOffer { ca_pem, ca_key, link_key, server_pem } =
+            KeyOffer { ca_pem, ca_key, link_key, server_pem }.for_role(role)?;
         let second = match second {
             Some(next) => Some(NextKeys { keys: next.keys.for_role(role)?, ..next }),
             None => None,
@@ -76,7 +76,7 @@ impl KeyRequest {
     /// If `data` already holds an identity or cannot be written, or the name is invalid in a certificate.
     pub fn new(data: &Path, server: &ServerName) -> Result<Self, IdentityError> {
         check_server_name(server)?;
-        let folder = Folder::create(data)?;
+        let folder = IdentityDirectory::create(data)?;
         let key = KeyPair::generate().map_err(pki::crypto)?;
         Ok(Self { server: server.clone(), key, folder })
     }
@@ -104,8 +104,8 @@ impl KeyRequest {
     /// Checks the answer against the token and keeps it.
     ///
     /// # Errors
-    /// As [`KeyRequest::check`] and [`Admitted::keep`].
-    pub fn store(self, welcome: Welcome, token: &Token) -> Result<Identity, IdentityError> {
+    /// As [`KeyRequest::check`] and [`AdmittedIdentity::keep`].
+    pub fn store(self, welcome: JoinGrant, token: &Token) -> Result<Identity, IdentityError> {
         self.check(welcome, token)?.keep()
     }
 
@@ -113,25 +113,25 @@ impl KeyRequest {
     ///
     /// # Errors
     /// When the answer is not for this server or not from the token's cluster.
-    pub fn check(self, welcome: Welcome, token: &Token) -> Result<Admitted, IdentityError> {
+    pub fn check(self, welcome: JoinGrant, token: &Token) -> Result<AdmittedIdentity, IdentityError> {
         let wrong = |why: String| IdentityError::WrongCluster { address: "the other end".into(), why };
         if welcome.server != self.server {
             return Err(wrong(format!("it answered for server {}", welcome.server)));
         }
         let server_key = self.key.serialize_pem();
-        let Welcome { ca_pem, ca_key, link_key, server_pem, .. } = welcome;
-        let first = Offer { ca_pem, ca_key, link_key, server_pem }.into_pki(&server_key).map_err(wrong)?;
+        let JoinGrant { ca_pem, ca_key, link_key, server_pem, .. } = welcome;
+        let first = KeyOffer { ca_pem, ca_key, link_key, server_pem }.into_pki(&server_key).map_err(wrong)?;
         let second = match welcome.second {
             Some(NextKeys { keys, stage }) => {
                 Some((Arc::new(keys.into_pki(&server_key).map_err(wrong)?), stage))
             }
             None => None,
         };
-        let held = Held { first: Arc::new(first), second };
+        let held = MemberKeySets { first: Arc::new(first), second };
         if !held.trusted().iter().any(|pki| token.is_of(&pki.fingerprint)) {
             return Err(wrong("it sent a certificate authority that does not match the token".into()));
         }
-        let facts = Facts {
+        let facts = IdentityRecord {
             format: Format::default(),
             server: welcome.server,
             raft_id: welcome.raft_id,
@@ -140,19 +140,19 @@ impl KeyRequest {
         };
         held.trusted().iter().try_for_each(|pki| self.folder.check_parts(&facts, pki))?;
         let identity = Identity { facts, keys: Keys::new(held)? };
-        Ok(Admitted { identity, last: welcome.last_incarnation, folder: self.folder })
+        Ok(AdmittedIdentity { identity, last: welcome.last_incarnation, folder: self.folder })
     }
 }
 
 /// The identity of an admitted server. The join completes when it is stored, and can be retried until then.
-pub struct Admitted {
+pub struct AdmittedIdentity {
     /// The new identity.
     pub identity: Identity,
     last: Incarnation,
-    folder: Folder,
+    folder: IdentityDirectory,
 }
 
-impl Admitted {
+impl AdmittedIdentity {
     /// Writes the identity.
     ///
     /// # Errors

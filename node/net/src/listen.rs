@@ -34,8 +34,8 @@ use tonic::{
     transport::{Server, server::TcpIncoming},
 };
 
-use super::listen::connection::Reception;
-use crate::places::{Places, Room, rested};
+use super::listen::connection::ConnectionAcceptor;
+use crate::places::{ConnectionLimits, ConnectionSlots, pause_after_error};
 
 /// A dead connection is noticed after about this: two keepalives.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -101,12 +101,13 @@ pub async fn serve_tcp_apart(
     faces: &Handle,
     shutdown: CancellationToken,
 ) -> Result<(), ServeError> {
-    serve_in(&Places::new(Room::default()), listeners, identity, routes, faces, shutdown).await
+    serve_in(&ConnectionSlots::new(ConnectionLimits::default()), listeners, identity, routes, faces, shutdown)
+        .await
 }
 
 /// Like [`serve_tcp_apart`], with the given connection limits.
 pub async fn serve_in(
-    places: &Places,
+    places: &ConnectionSlots,
     listeners: Vec<TcpListener>,
     identity: Identity,
     routes: Routes,
@@ -124,7 +125,7 @@ pub async fn serve_in(
 /// Serves one listener. When the trusted CAs change, clients must reconnect; running calls finish on their
 /// old connection.
 async fn serve_one(
-    places: Places,
+    places: ConnectionSlots,
     listener: TcpListener,
     identity: Identity,
     routes: Routes,
@@ -133,7 +134,7 @@ async fn serve_one(
 ) {
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true)).with_keepalive(Some(KEEPALIVE));
     let mut guests = Box::pin(places.guests(incoming));
-    let mut reception = Reception::new(places.clone(), identity.server_tls(), routes, faces);
+    let mut reception = ConnectionAcceptor::new(places.clone(), identity.server_tls(), routes, faces);
     let mut keys = identity.key_changes();
     let served = shutdown.child_token();
     // Closes the connections if this future is dropped.
@@ -231,7 +232,7 @@ pub async fn serve_those(
     may_enter: impl Fn(&tokio::net::UnixStream) -> bool + Sync,
 ) -> Result<(), ServeError> {
     let LocalSocket { listener, file } = socket;
-    let incoming = UnixListenerStream::new(listener).then(rested);
+    let incoming = UnixListenerStream::new(listener).then(pause_after_error);
     let incoming = incoming.filter(|accepted| ready(accepted.as_ref().map_or(true, &may_enter)));
     let served =
         server().add_routes(routes).serve_with_incoming_shutdown(incoming, shutdown.cancelled_owned()).await;

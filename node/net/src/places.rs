@@ -14,7 +14,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, stream};
-use tasuki_identity::{Caller, vouched_for};
+use tasuki_identity::{Caller, certificate_holder};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -27,13 +27,13 @@ use tonic::{
 };
 
 /// The pause after a failed accept. Without free descriptors, every attempt would fail at once.
-const REST: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The minimum interval between log lines about it.
-const SAID_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The connection limits.
 #[derive(Clone, Copy, Debug)]
-pub struct Room {
+pub struct ConnectionLimits {
     /// Connections without a certificate of the cluster, or without a call so far.
     pub strangers: usize,
     /// Connections of clients with a certificate.
@@ -45,7 +45,7 @@ pub struct Room {
     pub stay: Duration,
 }
 
-impl Default for Room {
+impl Default for ConnectionLimits {
     fn default() -> Self {
         Self {
             strangers: 256,
@@ -58,66 +58,66 @@ impl Default for Room {
 
 /// The class of a connection's peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum PeerClass {
     Stranger,
     Person,
     Server,
 }
 
-impl Room {
-    fn of(&self, standing: Standing) -> usize {
+impl ConnectionLimits {
+    fn limit_for(&self, standing: PeerClass) -> usize {
         match standing {
-            Standing::Stranger => self.strangers,
-            Standing::Person => self.people,
-            Standing::Server => usize::MAX,
+            PeerClass::Stranger => self.strangers,
+            PeerClass::Person => self.people,
+            PeerClass::Server => usize::MAX,
         }
     }
 }
 
 /// Passes on the result of an accept, after a pause if it failed.
-pub async fn rested<T>(accepted: io::Result<T>) -> io::Result<T> {
+pub async fn pause_after_error<T>(accepted: io::Result<T>) -> io::Result<T> {
     if accepted.is_err() {
-        sleep(REST).await;
+        sleep(ACCEPT_BACKOFF).await;
     }
     accepted
 }
 
 /// A connection's remote and local address.
-pub type Way = (SocketAddr, SocketAddr);
+pub type ConnectionAddresses = (SocketAddr, SocketAddr);
 
 /// The connection slots of all listeners.
 #[derive(Clone, Debug)]
-pub struct Places {
-    room: Room,
-    taken: Arc<Mutex<Taken>>,
+pub struct ConnectionSlots {
+    room: ConnectionLimits,
+    taken: Arc<Mutex<SlotTable>>,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct SlotTable {
     /// The number of connections accepted so far.
     count: u64,
-    all: BTreeMap<Way, Place>,
+    all: BTreeMap<ConnectionAddresses, ConnectionSlot>,
 }
 
 #[derive(Clone, Debug)]
-struct Place {
+struct ConnectionSlot {
     number: u64,
-    standing: Standing,
+    standing: PeerClass,
     has_called: CancellationToken,
     given_up: CancellationToken,
     free_again: CancellationToken,
 }
 
-impl Place {
-    fn new(number: u64, standing: Standing) -> Self {
+impl ConnectionSlot {
+    fn new(number: u64, standing: PeerClass) -> Self {
         let [has_called, given_up, free_again] = std::array::from_fn(|_| CancellationToken::new());
         Self { number, standing, has_called, given_up, free_again }
     }
 }
 
-impl Taken {
+impl SlotTable {
     /// The connection to evict when a class exceeds `room`; never the one that has just arrived.
-    fn too_many(&self, standing: Standing, room: usize, came: u64) -> Option<Way> {
+    fn too_many(&self, standing: PeerClass, room: usize, came: u64) -> Option<ConnectionAddresses> {
         let alike = || self.all.iter().filter(|(_, place)| place.standing == standing);
         if alike().count() <= room {
             return None;
@@ -130,19 +130,19 @@ impl Taken {
     }
 
     /// Evicts one connection if a class exceeds `room`.
-    fn keep(&mut self, standing: Standing, room: usize, came: u64) {
+    fn keep(&mut self, standing: PeerClass, room: usize, came: u64) {
         if let Some(place) = self.too_many(standing, room, came).and_then(|way| self.all.remove(&way)) {
             place.given_up.cancel();
         }
     }
 }
 
-impl Places {
-    pub fn new(room: Room) -> Self {
+impl ConnectionSlots {
+    pub fn new(room: ConnectionLimits) -> Self {
         Self { room, taken: Arc::default() }
     }
 
-    fn taken(&self) -> MutexGuard<'_, Taken> {
+    fn taken(&self) -> MutexGuard<'_, SlotTable> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -150,7 +150,7 @@ impl Places {
     pub fn guests(
         &self,
         incoming: impl Stream<Item = io::Result<TcpStream>> + Unpin,
-    ) -> impl Stream<Item = io::Result<Guest>> {
+    ) -> impl Stream<Item = io::Result<LimitedConnection>> {
         let places = self.clone();
         stream::unfold((incoming, None::<Instant>), move |(mut incoming, mut said)| {
             let places = places.clone();
@@ -160,19 +160,19 @@ impl Places {
                     let error = match incoming.next().await? {
                         Ok(stream) => match (stream.peer_addr(), stream.local_addr()) {
                             (Ok(from), Ok(to)) => {
-                                let guest = Guest::new(stream, places.take((from, to)));
+                                let guest = LimitedConnection::new(stream, places.assign_slot((from, to)));
                                 return Some((Ok(guest), (incoming, said)));
                             }
                             _ => continue,
                         },
                         Err(error) => error,
                     };
-                    if said.is_none_or(|at| at.elapsed() >= SAID_EVERY) {
+                    if said.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                         tracing::warn!(%error, "a connection could not be accepted; closing unauthenticated connections to make room");
                         said = Some(Instant::now());
                     }
                     places.make_room();
-                    sleep(REST).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
             }
         })
@@ -190,19 +190,19 @@ impl Places {
     }
 
     /// Assigns a slot to a new connection.
-    pub fn take(&self, way: Way) -> Seat {
+    pub fn assign_slot(&self, way: ConnectionAddresses) -> SlotGuard {
         let mut taken = self.taken();
         taken.count += 1;
-        let place = Place::new(taken.count, Standing::Stranger);
+        let place = ConnectionSlot::new(taken.count, PeerClass::Stranger);
         taken.all.insert(way, place.clone());
-        taken.keep(Standing::Stranger, self.room.strangers, place.number);
+        taken.keep(PeerClass::Stranger, self.room.strangers, place.number);
         drop(taken);
-        Seat { places: self.clone(), way, place }
+        SlotGuard { places: self.clone(), way, place }
     }
 
     /// Frees a descriptor by evicting one unauthenticated connection.
     fn make_room(&self) {
-        self.taken().keep(Standing::Stranger, 0, 0);
+        self.taken().keep(PeerClass::Stranger, 0, 0);
     }
 
     /// Classifies a connection by the request extensions of a call on it.
@@ -212,22 +212,22 @@ impl Places {
         let (Some(from), Some(to)) = (info.remote_addr(), info.local_addr()) else { return };
         let mut taken = self.taken();
         let Some(place) = taken.all.get_mut(&(from, to)) else { return };
-        if place.standing != Standing::Stranger {
+        if place.standing != PeerClass::Stranger {
             return;
         }
         place.has_called.cancel();
-        place.standing = match vouched_for(extensions) {
-            Some(Caller::Server(_)) => Standing::Server,
-            Some(_) => Standing::Person,
+        place.standing = match certificate_holder(extensions) {
+            Some(Caller::Server(_)) => PeerClass::Server,
+            Some(_) => PeerClass::Person,
             None => return,
         };
         let (standing, number) = (place.standing, place.number);
-        taken.keep(standing, self.room.of(standing), number);
+        taken.keep(standing, self.room.limit_for(standing), number);
     }
 }
 
 /// Resolves when a connection is evicted, or makes no call in time.
-async fn over(place: Place, first_call: Duration) {
+async fn over(place: ConnectionSlot, first_call: Duration) {
     let silent = async {
         if timeout(first_call, place.has_called.cancelled()).await.is_ok() {
             std::future::pending::<()>().await;
@@ -240,28 +240,28 @@ async fn over(place: Place, first_call: Duration) {
 }
 
 /// A connection with a slot.
-pub struct Guest {
+pub struct LimitedConnection {
     stream: TcpStream,
     /// `None` once the connection was aborted.
     over: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    seat: Seat,
+    seat: SlotGuard,
 }
 
 /// Holds a slot, and releases it when dropped.
-pub struct Seat {
-    places: Places,
-    way: Way,
-    place: Place,
+pub struct SlotGuard {
+    places: ConnectionSlots,
+    way: ConnectionAddresses,
+    place: ConnectionSlot,
 }
 
-impl Seat {
+impl SlotGuard {
     /// Resolves when the slot is released.
     pub fn free_again(&self) -> impl Future<Output = ()> + use<> {
         self.place.free_again.clone().cancelled_owned()
     }
 }
 
-impl Drop for Seat {
+impl Drop for SlotGuard {
     fn drop(&mut self) {
         self.place.free_again.cancel();
         let mut taken = self.places.taken();
@@ -272,8 +272,8 @@ impl Drop for Seat {
     }
 }
 
-impl Guest {
-    pub fn new(stream: TcpStream, seat: Seat) -> Self {
+impl LimitedConnection {
+    pub fn new(stream: TcpStream, seat: SlotGuard) -> Self {
         let over = Box::pin(over(seat.place.clone(), seat.places.room.first_call));
         Self { stream, over: Some(over), seat }
     }
@@ -293,7 +293,7 @@ impl Guest {
     }
 }
 
-impl Connected for Guest {
+impl Connected for LimitedConnection {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
@@ -301,7 +301,7 @@ impl Connected for Guest {
     }
 }
 
-impl AsyncRead for Guest {
+impl AsyncRead for LimitedConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -311,7 +311,7 @@ impl AsyncRead for Guest {
     }
 }
 
-impl AsyncWrite for Guest {
+impl AsyncWrite for LimitedConnection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -341,6 +341,13 @@ impl AsyncWrite for Guest {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    ConnectionAddresses as Way, ConnectionLimits as Room, ConnectionSlots as Places,
+    LimitedConnection as Guest, SlotGuard as Seat, pause_after_error as rested,
+};
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -366,29 +373,29 @@ mod tests {
     use crate::listen::{bind_tcp, serve_in, was_not_sent};
 
     #[test]
-    fn whoever_holds_the_most_loses_the_oldest() {
-        let mut taken = Taken::default();
+    fn the_peer_with_most_connections_loses_its_oldest() {
+        let mut taken = SlotTable::default();
         // (host, class) in order of arrival.
         let come = [(1, 's'), (2, 's'), (2, 's'), (3, 'p'), (3, 'p'), (3, 'p'), (4, 'm'), (2, 's')];
         for (host, standing) in come {
             taken.count += 1;
             let port = 1000 + u16::try_from(taken.count).unwrap();
             let standing = match standing {
-                's' => Standing::Stranger,
-                'p' => Standing::Person,
-                _ => Standing::Server,
+                's' => PeerClass::Stranger,
+                'p' => PeerClass::Person,
+                _ => PeerClass::Server,
             };
-            let place = Place::new(taken.count, standing);
+            let place = ConnectionSlot::new(taken.count, standing);
             let from = SocketAddr::from((Ipv4Addr::new(10, 0, 0, host), port));
             taken.all.insert((from, SocketAddr::from((Ipv4Addr::LOCALHOST, 1))), place);
         }
         let goes =
             |standing, room, came| taken.too_many(standing, room, came).map(|(from, _)| from.port() - 1000);
-        assert_eq!(goes(Standing::Stranger, 4, 8), None);
-        assert_eq!(goes(Standing::Stranger, 3, 8), Some(2));
-        assert_eq!(goes(Standing::Stranger, 3, 2), Some(3));
-        assert_eq!(goes(Standing::Person, 2, 6), Some(4));
-        assert_eq!(goes(Standing::Server, usize::MAX, 7), None);
+        assert_eq!(goes(PeerClass::Stranger, 4, 8), None);
+        assert_eq!(goes(PeerClass::Stranger, 3, 8), Some(2));
+        assert_eq!(goes(PeerClass::Stranger, 3, 2), Some(3));
+        assert_eq!(goes(PeerClass::Person, 2, 6), Some(4));
+        assert_eq!(goes(PeerClass::Server, usize::MAX, 7), None);
     }
 
     #[tokio::test(start_paused = true)]
@@ -398,7 +405,7 @@ mod tests {
             tries += 1;
             Err(io::ErrorKind::Other.into())
         });
-        let places = Places::new(Room::default());
+        let places = ConnectionSlots::new(ConnectionLimits::default());
         let accepting = async { Box::pin(places.guests(failing)).next().await.is_some() };
         assert!(timeout(Duration::from_secs(1), accepting).await.is_err());
         assert!((2..=11).contains(&tries), "{tries}");
@@ -409,22 +416,27 @@ mod tests {
         _data: tempfile::TempDir,
         identity: Identity,
         address: SocketAddr,
-        places: Places,
+        places: ConnectionSlots,
         health: HealthReporter,
     }
 
     impl Port {
         fn open(first_call: Duration) -> Self {
-            Self::with(Room { strangers: 3, people: 2, first_call, ..Room::default() })
+            Self::with(ConnectionLimits {
+                strangers: 3,
+                people: 2,
+                first_call,
+                ..ConnectionLimits::default()
+            })
         }
 
-        fn with(room: Room) -> Self {
+        fn with(room: ConnectionLimits) -> Self {
             let data = tempfile::tempdir().unwrap();
             let names = [Ipv4Addr::LOCALHOST.into()];
             let identity = create_cluster(data.path(), "demo", &"kiki".into(), &names).unwrap();
             let listeners = bind_tcp(&["127.0.0.1:0".parse().unwrap()]).unwrap();
             let address = listeners[0].local_addr().unwrap();
-            let places = Places::new(room);
+            let places = ConnectionSlots::new(room);
             let (health, service) = tonic_health::server::health_reporter();
             let routes = Routes::new(service);
             let here = tokio::runtime::Handle::current();
@@ -445,7 +457,7 @@ mod tests {
             ClientTlsConfig::new().ca_certificate(Certificate::from_pem(self.identity.ca_pem()))
         }
 
-        async fn until(&self, is_so: impl Fn(&Taken) -> bool) {
+        async fn until(&self, is_so: impl Fn(&SlotTable) -> bool) {
             let wait = async {
                 while !is_so(&self.places.taken()) {
                     sleep(Duration::from_millis(20)).await;
@@ -473,7 +485,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strangers_take_no_place_of_a_server() {
+    async fn unauthenticated_peers_take_no_slot_of_a_server() {
         // The first-call timeout is too long to interfere.
         let port = Port::open(Duration::from_secs(3600));
         let server = port.connect(port.identity.client_tls(&"kiki".into())).await;
@@ -500,7 +512,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_connects_and_says_nothing_is_let_go() {
+    async fn a_silent_connection_is_closed() {
         let port = Port::open(Duration::from_secs(2));
         let calls = port.connect(port.nobody()).await;
         ask(&calls).await;
@@ -521,8 +533,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_calls_for_long_connects_again_and_loses_nothing() {
-        let port = Port::with(Room { stay: Duration::from_millis(200), ..Room::default() });
+    async fn a_long_lived_caller_reconnects_and_loses_nothing() {
+        let port =
+            Port::with(ConnectionLimits { stay: Duration::from_millis(200), ..ConnectionLimits::default() });
         let channel = port.connect(port.identity.client_tls(&"kiki".into())).await;
         let followed = HealthClient::new(channel.clone()).watch(HealthCheckRequest::default()).await;
         let mut followed = followed.unwrap().into_inner();
@@ -550,7 +563,7 @@ mod tests {
 
     #[test]
     fn connections_do_not_all_end_at_once() {
-        let places = Places::new(Room::default());
+        let places = ConnectionSlots::new(ConnectionLimits::default());
         let all: Vec<Duration> = (0..50).map(|_| places.stays()).collect();
         let (hour, sixth) = (Duration::from_secs(3600), Duration::from_secs(600));
         assert!(all.iter().all(|stays| (hour..=hour + sixth).contains(stays)), "{all:?}");
@@ -561,7 +574,7 @@ mod tests {
     async fn a_connection_that_ends_gives_its_place_back() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let places = Places::new(Room::default());
+        let places = ConnectionSlots::new(ConnectionLimits::default());
         let guest = Box::pin(places.guests(TcpListenerStream::new(listener))).next().await;
         assert_eq!(places.taken().all.len(), 1);
         drop(guest.unwrap().unwrap());

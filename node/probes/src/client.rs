@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
-use tasuki_core::monitor::LookError;
+use tasuki_core::monitor::ProbeError;
 
-use crate::places::Places;
+use crate::places::BlockingSlots;
 
 /// Maximum bytes of output that are read.
 const MOST: u64 = 1 << 16;
@@ -31,24 +31,29 @@ pub(crate) struct Client {
 }
 
 /// A client's exit status and output.
-pub(crate) struct Ended {
+pub(crate) struct ClientOutput {
     pub(crate) well: bool,
     /// Its standard output.
     pub(crate) said: String,
 }
 
 impl Client {
-    /// Runs it to completion. `what` names it in the timeout message, and is its key in [`Places`].
-    pub(crate) async fn run(self, what: &str, places: &Places, limit: Duration) -> Result<Ended, LookError> {
+    /// Runs it to completion. `what` names it in the timeout message, and is its key in [`BlockingSlots`].
+    pub(crate) async fn run(
+        self,
+        what: &str,
+        places: &BlockingSlots,
+        limit: Duration,
+    ) -> Result<ClientOutput, ProbeError> {
         let name = self.program.display().to_string();
         places
             .run(what, limit, move || self.end_to_end(limit + GRACE))
             .await?
-            .map_err(|why| LookError::NotRun(format!("{name} cannot be run: {why}")))
+            .map_err(|why| ProbeError::NotRun(format!("{name} cannot be run: {why}")))
     }
 
     /// Runs it under `timeout`, which kills it and its children even if this process has died.
-    fn end_to_end(self, limit: Duration) -> Result<Ended, String> {
+    fn end_to_end(self, limit: Duration) -> Result<ClientOutput, String> {
         let mut command = Command::new("timeout");
         command.args(["--signal=KILL", &format!("{}s", limit.as_secs_f64())]).arg(&self.program);
         command.args(&self.arguments).envs(self.environment).current_dir(Path::new("/"));
@@ -67,7 +72,9 @@ impl Client {
             Some(126 | 127) if said.is_empty() => {
                 Err(format!("it is not installed (package {})", self.package))
             }
-            _ => Ok(Ended { well: ended.success(), said: String::from_utf8_lossy(&said).into_owned() }),
+            _ => {
+                Ok(ClientOutput { well: ended.success(), said: String::from_utf8_lossy(&said).into_owned() })
+            }
         }
     }
 }
@@ -79,7 +86,12 @@ mod tests {
     use super::*;
     use crate::talk::mock::{LIMIT, SHORT};
 
-    async fn run(program: &str, script: &str, limit: Duration, places: &Places) -> Result<Ended, LookError> {
+    async fn run(
+        program: &str,
+        script: &str,
+        limit: Duration,
+        places: &BlockingSlots,
+    ) -> Result<ClientOutput, ProbeError> {
         let client = Client {
             program: program.into(),
             package: "dash",
@@ -91,8 +103,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_reads_what_it_is_told_and_no_more_of_it_is_read_than_is_needed() {
-        let places = Places::default();
+    async fn it_reads_the_configured_data_and_no_more_than_needed() {
+        let places = BlockingSlots::default();
         let ended = run("sh", "read word; echo $word $SECRET; exit 3", LIMIT, &places).await.unwrap();
         assert_eq!((ended.well, ended.said.as_str()), (false, "pencil none\n"));
         let endless = run("sh", "exec yes", LIMIT, &places).await.unwrap();
@@ -103,7 +115,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_that_hangs_is_ended_with_what_it_has_started() {
-        let places = Places::default();
+        let places = BlockingSlots::default();
         let script = "sleep 1000 & wait";
         let Err(why) = run("sh", script, SHORT, &places).await else { panic!("it does not end by itself") };
         assert_eq!(why.to_string(), format!("{script} took longer than {SHORT:?}"));

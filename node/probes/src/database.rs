@@ -2,15 +2,15 @@
 
 use tasuki_core::{
     config::TypedConfig,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::BuiltIn,
 };
 
 use crate::{
     password::PASSWORD_FILE,
-    places::Places,
+    places::BlockingSlots,
     table::{Fault, TEXT, key},
-    talk::{self, ADDRESS, CA, HOST, Ports, Server, TLS, Talk, port},
+    talk::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port},
 };
 
 /// The user name that is sent when no `user` is configured.
@@ -53,12 +53,12 @@ pub(crate) fn check(given: &TypedConfig, ports: Ports) -> Result<(), Fault> {
 }
 
 /// Connects, and runs the database's protocol in `converse`.
-pub(crate) async fn look<T: Future<Output = Result<(), LookError>>>(
-    order: &LookOrder,
-    places: &Places,
+pub(crate) async fn run_probe<T: Future<Output = Result<(), ProbeError>>>(
+    order: &ProbeRequest,
+    places: &BlockingSlots,
     ports: Ports,
-    converse: impl FnOnce(Talk, Option<Login>) -> T,
-) -> Result<LookAnswer, LookError> {
+    converse: impl FnOnce(Dialogue, Option<Login>) -> T,
+) -> Result<ProbeOutput, ProbeError> {
     talk::with(order, places, ports, |talk| converse(talk, Login::of(&order.what))).await
 }
 

@@ -11,18 +11,18 @@ use std::{
 
 use nix::libc::{O_DIRECT, O_NONBLOCK};
 use tasuki_core::{
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn, Preset},
 };
 use tasuki_system::scsi;
 
 use crate::{
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::{Look, key},
+    table::{ProbeType, key},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "disk",
     doc: "a disk responds; while a request hangs, no further one is sent",
     keys: &[
@@ -41,7 +41,7 @@ pub(crate) const LOOK: Look = Look {
     ],
     check: |_| Ok(()),
     rights: Rights::Node,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 const READ: &str = "read";
@@ -53,7 +53,7 @@ struct Block([u8; BLOCK]);
 
 const BLOCK: usize = 4096;
 
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let (device, limit) = (order.what.text("device").to_owned(), order.limit);
     let ready = order.what.text("method") == READY;
     let what = format!("{} {device}", if ready { "querying" } else { "reading" });
@@ -61,7 +61,7 @@ async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError>
         true => ask(&device, limit),
         false => read(&device).map_err(|error| error.to_string()),
     });
-    looked.await?.map(|()| LookAnswer::default()).map_err(|why| LookError::Failed(format!("{what}: {why}")))
+    looked.await?.map(|()| ProbeOutput::default()).map_err(|why| ProbeError::Failed(format!("{what}: {why}")))
 }
 
 fn ask(device: &str, limit: Duration) -> Result<(), String> {
@@ -113,10 +113,15 @@ mod tests {
         talk::mock::{LIMIT, SHORT, settings, text},
     };
 
-    async fn seen(device: &Path, method: &str, limit: Duration, places: &Places) -> Result<(), String> {
+    async fn seen(
+        device: &Path,
+        method: &str,
+        limit: Duration,
+        places: &BlockingSlots,
+    ) -> Result<(), String> {
         let own = [("device", text(device.to_str().unwrap())), ("method", text(method))];
         let order = settings("disk", &own, limit);
-        table::look_here(order, places.clone()).await.map(drop).map_err(|error| error.to_string())
+        table::probe_in_process(order, places.clone()).await.map(drop).map_err(|error| error.to_string())
     }
 
     fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
@@ -157,7 +162,7 @@ mod tests {
     #[tokio::test]
     async fn a_disk_is_well_until_it_loses_what_it_had() {
         let folder = tempfile::tempdir_in("/var/tmp").unwrap();
-        let (data, places) = (folder.path().join("data"), Places::default());
+        let (data, places) = (folder.path().join("data"), BlockingSlots::default());
         fs::write(&data, vec![7; 1 << 20]).unwrap();
         assert_eq!(seen(&data, READ, LIMIT, &places).await, Ok(()), "a file will do");
         let Some(device) = Loop::new(&data) else { return };
@@ -174,14 +179,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_no_disk_is_told() {
+    async fn a_path_that_is_no_disk_is_reported() {
         let folder = tempfile::tempdir_in("/var/tmp").unwrap();
         let (gone, empty, pipe) =
             (folder.path().join("gone"), folder.path().join("empty"), folder.path().join("pipe"));
         fs::write(&empty, "").unwrap();
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         for (device, why) in [(&gone, "No such file"), (&empty, "it is empty"), (&pipe, "")] {
-            let told = seen(device, READ, LIMIT, &Places::default()).await.unwrap_err();
+            let told = seen(device, READ, LIMIT, &BlockingSlots::default()).await.unwrap_err();
             assert!(told.starts_with(&format!("reading {}: {why}", device.display())), "{told}");
         }
     }
@@ -212,7 +217,7 @@ mod tests {
         }
         let file = Path::new(&mount).join("file");
         fs::write(&file, vec![7; 1 << 20]).unwrap();
-        let (pid, places) = (Pid::from_raw(server.id().try_into().unwrap()), Places::default());
+        let (pid, places) = (Pid::from_raw(server.id().try_into().unwrap()), BlockingSlots::default());
         let first = seen(&file, READ, LIMIT, &places).await;
 
         kill(pid, Signal::SIGSTOP).unwrap();

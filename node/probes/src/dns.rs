@@ -9,20 +9,20 @@ use std::{
 
 use tasuki_core::{
     config::TypedConfig,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn, Preset},
 };
 use tasuki_system::patience::within;
 use tokio::net::{UdpSocket, lookup_host};
 
 use crate::{
-    doing::Doing,
+    doing::CurrentStep,
     rights::Rights,
-    table::{Fault, Look, TEXT, key},
-    talk::{Heard, REMOTE, Server, port, unusable},
+    table::{Fault, ProbeType, TEXT, key},
+    talk::{REMOTE, ReceiveBuffer, Server, port, unusable},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "dns",
     doc: "a name server resolves a name",
     keys: &[
@@ -37,7 +37,7 @@ pub(crate) const LOOK: Look = Look {
     ],
     check: |given| Question::of(given).map(drop),
     rights: Rights::Few,
-    run: |order, _places| Box::pin(look(order)),
+    run: |order, _places| Box::pin(run_probe(order)),
 };
 
 /// Retransmission interval.
@@ -62,7 +62,7 @@ enum Record {
 }
 
 impl Record {
-    fn word(self) -> &'static str {
+    fn type_name(self) -> &'static str {
         match self {
             Self::A => "A",
             Self::Aaaa => "AAAA",
@@ -102,11 +102,11 @@ impl Question {
     }
 
     /// Checks a response against the expected result.
-    fn judge(&self, answer: Answer) -> Result<(), String> {
+    fn check_answer(&self, answer: Answer) -> Result<(), String> {
         let found = &answer.addresses;
         match self.contains {
             _ if answer.code != 0 => Err(refusal(answer.code)),
-            _ if found.is_empty() => Err(format!("the name has no {} record", self.record.word())),
+            _ if found.is_empty() => Err(format!("the name has no {} record", self.record.type_name())),
             Some(address) if !found.contains(&address) => {
                 let found: Vec<String> = found.iter().map(ToString::to_string).collect();
                 let cut = if answer.cut { " (truncated)" } else { "" };
@@ -224,12 +224,12 @@ fn address(reader: &mut Reader<'_>) -> Option<Option<IpAddr>> {
     })
 }
 
-async fn look(order: LookOrder) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
     let question = Question::of(&order.what).map_err(unusable)?;
-    let (doing, heard, at) = (Doing::default(), Heard::default(), question.server.at());
+    let (doing, heard, at) = (CurrentStep::default(), ReceiveBuffer::default(), question.server.at());
     let steps = async {
         let socket = doing.step(format!("connecting to {at}"), reach(&question.server)).await?;
-        let answered = async { question.judge(ask(&socket, &question, &heard).await?) };
+        let answered = async { question.check_answer(ask(&socket, &question, &heard).await?) };
         doing.step(format!("the response from {at}"), answered).await
     };
     heard.within(order.limit, &doing, steps).await
@@ -249,7 +249,7 @@ async fn reach(server: &Server) -> Result<UdpSocket, String> {
 }
 
 /// Retransmits until a response arrives. The last unrelated packet is kept for the timeout message.
-async fn ask(socket: &UdpSocket, question: &Question, heard: &Heard) -> Result<Answer, String> {
+async fn ask(socket: &UdpSocket, question: &Question, heard: &ReceiveBuffer) -> Result<Answer, String> {
     let id = RandomState::new().hash_one(question.server.port) as u16; // unpredictable
     let packet = question.packet(id);
     let answered = async {
@@ -259,7 +259,7 @@ async fn ask(socket: &UdpSocket, question: &Question, heard: &Heard) -> Result<A
             if let Some(answer) = read(&answer[..length], &packet) {
                 return Ok(answer);
             }
-            *heard.now() = answer[..length].to_vec();
+            *heard.lock_buffer() = answer[..length].to_vec();
         }
     };
     let mut answered = std::pin::pin!(answered);

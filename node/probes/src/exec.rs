@@ -3,30 +3,30 @@
 
 use std::env;
 
-use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
-use tasuki_system::exec::{ExecError, Look as Program, run_look};
+use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
+use tasuki_system::exec::{CheckProgram as Program, ExecError, run_check};
 
-use crate::{places::Places, rights::Rights, table::Look};
+use crate::{places::BlockingSlots, rights::Rights, table::ProbeType};
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "exec",
     doc: "a program exits with status 0",
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Node,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 /// The program keeps its slot until it has exited: one in uninterruptible I/O survives SIGKILL, and must not
 /// be started a second time.
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let limit = order.limit;
-    let program = order.program.ok_or_else(|| LookError::NotRun("no program is configured".to_owned()))?;
+    let program = order.program.ok_or_else(|| ProbeError::NotRun("no program is configured".to_owned()))?;
     // The environment distinguishes monitors and resources that run the same command.
     let key = format!("{:?} {:?}", program.command, program.environment);
     let place = places.take(key, &program.command.join(" "), limit).await?;
     let base =
-        env::current_dir().map_err(|error| LookError::NotRun(format!("no working directory: {error}")))?;
+        env::current_dir().map_err(|error| ProbeError::NotRun(format!("no working directory: {error}")))?;
     let run = Program {
         command: &program.command,
         user: program.user.as_deref(),
@@ -35,11 +35,11 @@ async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError>
         limit,
         environment: &program.environment,
     };
-    match run_look(run, &base, place).await {
-        Ok(seen) => Ok(LookAnswer { code: seen.code, first_line: seen.first_line }),
+    match run_check(run, &base, place).await {
+        Ok(seen) => Ok(ProbeOutput { code: seen.code, first_line: seen.first_line }),
         Err(error @ (ExecError::Timeout { .. } | ExecError::Failed { .. })) => {
-            Err(LookError::Failed(error.to_string()))
+            Err(ProbeError::Failed(error.to_string()))
         }
-        Err(error) => Err(LookError::NotRun(error.to_string())),
+        Err(error) => Err(ProbeError::NotRun(error.to_string())),
     }
 }

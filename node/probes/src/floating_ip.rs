@@ -4,24 +4,24 @@ use std::net::IpAddr;
 
 use tasuki_core::{
     config::TypedConfig,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
 };
 use tasuki_system::address;
 
 use crate::{
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::{Fault, Look, TEXT, key},
+    table::{Fault, ProbeType, TEXT, key},
     talk::unusable,
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "floating_ip",
     doc: "the floating IP address in `target` is configured on this server, by Tasuki or otherwise",
     keys: &[key("address", TEXT, "An address to check instead of that of `target`.")],
     check: |given| if given.text("address").is_empty() { Ok(()) } else { wanted(given).map(drop) },
     rights: Rights::Few,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 fn wanted(given: &TypedConfig) -> Result<IpAddr, Fault> {
@@ -31,13 +31,13 @@ fn wanted(given: &TypedConfig) -> Result<IpAddr, Fault> {
 }
 
 /// Runs in a thread, because another program may hold the kernel's network configuration lock.
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let address = wanted(&order.what).map_err(unusable)?;
     let what = format!("looking up {address}");
-    match places.run(&what, order.limit, move || address::home_of(address)).await? {
-        Ok(Some(_)) => Ok(LookAnswer::default()),
-        Ok(None) => Err(LookError::Failed(format!("this server does not have {address}"))),
-        Err(error) => Err(LookError::Late(error.to_string())),
+    match places.run(&what, order.limit, move || address::interface_of(address)).await? {
+        Ok(Some(_)) => Ok(ProbeOutput::default()),
+        Ok(None) => Err(ProbeError::Failed(format!("this server does not have {address}"))),
+        Err(error) => Err(ProbeError::Late(error.to_string())),
     }
 }
 
@@ -55,7 +55,10 @@ mod tests {
     async fn a_server_has_its_own_addresses_and_no_others() {
         let seen = async |address: &str| {
             let order = settings("floating_ip", &[("address", text(address))], LIMIT);
-            table::look_here(order, Places::default()).await.map(drop).map_err(|error| error.to_string())
+            table::probe_in_process(order, BlockingSlots::default())
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
         };
         assert_eq!(seen("127.0.0.1").await, Ok(()));
         // An address reserved for documentation.

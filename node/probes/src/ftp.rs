@@ -2,11 +2,11 @@
 
 use crate::{
     rights::Rights,
-    table::Look,
+    table::ProbeType,
     talk::{self, Ports, Server},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "ftp",
     doc: "an FTP server sends its greeting and answers `NOOP`, without a login",
     keys: &talk::keys("Its port; by default 21, or 990 with `tls`."),

@@ -13,25 +13,25 @@ use nix::{
     sys::{prctl::set_pdeathsig, signal::Signal},
     unistd::dup2_stdin,
 };
-use tasuki_core::monitor::LookError;
+use tasuki_core::monitor::ProbeError;
 use tasuki_system::scheduling;
 use tokio::{net::UnixStream, sync::mpsc, task::AbortHandle};
 
 use crate::{
-    places::Places,
+    places::BlockingSlots,
     rights::{self, Rights},
     table,
-    wire::{self, Asked, Frame, Inbox, Said},
+    wire::{self, Frame, HelperReply, HelperRequest, Inbox},
 };
 
-/// The hidden subcommand that calls [`play`] with the remaining arguments.
+/// The hidden subcommand that calls [`run_helper`] with the remaining arguments.
 pub const HELPER_COMMAND: &str = "__look";
 
 /// Runs as a helper until the node exits. Standard input is a socket to the node. Must be called before a
 /// second thread exists.
 #[must_use]
-pub fn play(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    let few = arguments.next().is_none_or(|rights| rights != Rights::Node.word());
+pub fn run_helper(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
+    let few = arguments.next().is_none_or(|rights| rights != Rights::Node.as_argument());
     match prepare(few).and_then(serve) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -74,35 +74,39 @@ async fn answer(node: UnixStream) -> io::Result<()> {
     let (mut from, mut to) = node.into_split();
     let (say, mut said) = mpsc::unbounded_channel::<Frame>();
     let writing = tokio::spawn(async move { wire::write_all(&mut to, &mut said).await });
-    let (places, mut inbox) = (Places::default(), Inbox::default());
+    let (places, mut inbox) = (BlockingSlots::default(), Inbox::default());
     let mut under_way: BTreeMap<u64, AbortHandle> = BTreeMap::new();
     while !writing.is_finished() {
-        inbox.more(&mut from).await?;
+        inbox.read_more(&mut from).await?;
         under_way.retain(|_, looking| !looking.is_finished());
         while let Some(asked) = inbox.next()? {
             match asked {
-                Asked::Look(number, order) => {
+                HelperRequest::Look(number, order) => {
                     let (say, places) = (say.clone(), places.clone());
                     let looking = tokio::spawn(async move {
-                        let seen = table::look_here(order, places).await;
-                        let said = Frame::of(&Said::Seen(number, seen)).or_else(|error| {
-                            let too_much = LookError::Failed(format!("cannot encode the result: {error}"));
-                            Frame::of(&Said::Seen(number, Err(too_much)))
+                        let seen = table::probe_in_process(order, places).await;
+                        let said = Frame::of(&HelperReply::Seen(number, seen)).or_else(|error| {
+                            let too_much = ProbeError::Failed(format!("cannot encode the result: {error}"));
+                            Frame::of(&HelperReply::Seen(number, Err(too_much)))
                         });
                         let _the_node_has_ended = said.map(|said| say.send(said));
                     });
                     under_way.insert(number, looking.abort_handle());
                 }
-                Asked::Drop(number) => {
+                HelperRequest::Drop(number) => {
                     if let Some(looking) = under_way.remove(&number) {
                         looking.abort();
                     }
                 }
-                Asked::Moves => {
-                    let _the_node_has_ended = say.send(Frame::of(&Said::Moves)?);
+                HelperRequest::Moves => {
+                    let _the_node_has_ended = say.send(Frame::of(&HelperReply::Moves)?);
                 }
             }
         }
     }
     Ok(())
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::run_helper as play;

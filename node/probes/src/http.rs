@@ -15,7 +15,7 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use tasuki_core::{
     config::TypedConfig,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn, Preset},
 };
 use tasuki_system::patience::within;
@@ -26,15 +26,15 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use crate::{
-    doing::Doing,
-    places::Places,
+    doing::CurrentStep,
+    places::BlockingSlots,
     rights::Rights,
     sockets::Connection,
-    table::{Fault, Look, TEXT, key},
+    table::{Fault, ProbeType, TEXT, key},
     tls,
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "http",
     doc: "a web server responds as expected; a failure records the status and the start of the body",
     keys: &[
@@ -57,13 +57,13 @@ pub(crate) const LOOK: Look = Look {
     ],
     check: |given| Target::of(given).map(drop),
     rights: Rights::Few,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 /// Maximum bytes of a body that are read.
 const READ: usize = 1 << 20;
 /// Maximum characters of a body in a failure message.
-const TOLD: usize = 120;
+const MAX_QUOTED: usize = 120;
 /// How long to wait for the body of a response with an unexpected status.
 const WORDS_WITHIN: Duration = Duration::from_secs(1);
 
@@ -140,7 +140,7 @@ impl Target {
     }
 
     /// `host:port`, for messages.
-    fn at(&self) -> String {
+    fn host_and_port(&self) -> String {
         if self.server.contains(':') {
             return format!("[{}]:{}", self.server, self.port);
         }
@@ -152,7 +152,7 @@ impl Target {
     }
 
     /// Checks the status and the body.
-    fn judge(&self, status: StatusCode, body: &[u8]) -> Result<(), String> {
+    fn check_response(&self, status: StatusCode, body: &[u8]) -> Result<(), String> {
         let missing = self.contains.as_deref().filter(|text| !contains(body, text.as_bytes()));
         let mut why = status.to_string();
         match missing {
@@ -196,29 +196,29 @@ fn words(body: &[u8]) -> String {
         Some((title, _)) => plain(title),
         None => text.lines().map(plain).find(|line| !line.is_empty()).unwrap_or_default(),
     };
-    line.chars().take(TOLD).collect()
+    line.chars().take(MAX_QUOTED).collect()
 }
 
-pub(crate) async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
-    let target =
-        Target::of(&order.what).map_err(|fault| LookError::NotRun(format!("{} {}", fault.key, fault.why)))?;
+pub(crate) async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let target = Target::of(&order.what)
+        .map_err(|fault| ProbeError::NotRun(format!("{} {}", fault.key, fault.why)))?;
     let tls = match target.secure {
         true => Some(tls::connector(target.ca.clone(), &places, order.limit).await?),
         false => None,
     };
-    let doing = Doing::default();
+    let doing = CurrentStep::default();
     // The future is large: pin it here instead of moving it.
     let answer = pin!(answer(&target, tls, &doing));
     let (status, body) = doing.within(order.limit, answer).await?;
-    target.judge(status, &body).map(|()| LookAnswer::default()).map_err(LookError::Failed)
+    target.check_response(status, &body).map(|()| ProbeOutput::default()).map_err(ProbeError::Failed)
 }
 
 async fn answer(
     target: &Target,
     tls: Option<TlsConnector>,
-    doing: &Doing,
-) -> Result<(StatusCode, Vec<u8>), LookError> {
-    let at = target.at();
+    doing: &CurrentStep,
+) -> Result<(StatusCode, Vec<u8>), ProbeError> {
+    let at = target.host_and_port();
     let connected = doing.step(format!("connecting to {at}"), connect(target)).await?;
     let asking = format!("the response from {at}");
     let Some(tls) = tls else {

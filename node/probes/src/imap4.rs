@@ -1,14 +1,14 @@
 //! The `imap4` probe: checks that an IMAP server accepts commands.
 
-use tasuki_core::monitor::LookError;
+use tasuki_core::monitor::ProbeError;
 
 use crate::{
     rights::Rights,
-    table::Look,
-    talk::{self, Manner, Ports, Server, Talk},
+    table::ProbeType,
+    talk::{self, Dialogue, Ports, ReplySyntax, Server},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "imap4",
     doc: "an IMAP server sends its greeting and answers `NOOP`, without a login",
     keys: &talk::keys("Its port; by default 143, or 993 with `tls`."),
@@ -19,20 +19,20 @@ pub(crate) const LOOK: Look = Look {
 
 const PORTS: Ports = (143, 993);
 
-const GREETING: Manner = Manner {
+const GREETING: ReplySyntax = ReplySyntax {
     tag: "",
     ends: |_, _| true,
     well: |line| ["* OK", "* PREAUTH"].iter().any(|word| line.starts_with(word)),
 };
 
 /// Untagged lines are skipped, except `BYE`. A continuation request (`+`) ends the reply.
-const ANSWER: Manner = Manner {
+const ANSWER: ReplySyntax = ReplySyntax {
     tag: "a ",
     ends: |_, last| !last.starts_with("* ") || last.starts_with("* BYE"),
     well: |line| line.starts_with("a OK"),
 };
 
-async fn converse(talk: Talk) -> Result<(), LookError> {
+async fn converse(talk: Dialogue) -> Result<(), ProbeError> {
     let mut talk = talk.secured().await?;
     talk.greeting(GREETING).await?;
     talk.ask("NOOP", ANSWER).await?;

@@ -5,54 +5,54 @@ use std::{
     time::Duration,
 };
 
-use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
+use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
 use tasuki_system::echo::{self, EchoError};
 use tokio::task::JoinSet;
 
-use crate::{rights::Rights, table::Look};
+use crate::{rights::Rights, table::ProbeType};
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "ip",
     doc: "addresses answer an ICMP echo",
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Few,
-    run: |order, _places| Box::pin(look(order)),
+    run: |order, _places| Box::pin(run_probe(order)),
 };
 
 /// Pings all addresses concurrently.
-async fn look(order: LookOrder) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
     let mut asked = JoinSet::new();
     for address in order.what.names("addresses") {
         let wrong =
-            |error: AddrParseError| LookError::NotRun(format!("{address} is not an IP address: {error}"));
+            |error: AddrParseError| ProbeError::NotRun(format!("{address} is not an IP address: {error}"));
         asked.spawn(ask(address.parse().map_err(wrong)?, order.limit));
     }
     let any = order.what.flag("any");
     let needed = if any { 1 } else { asked.len() };
     let (mut well, mut wrong, mut late) = (0, Vec::new(), None);
     while let Some(answer) = asked.join_next().await {
-        match answer.unwrap_or_else(|error| Err(LookError::Late(error.to_string()))) {
+        match answer.unwrap_or_else(|error| Err(ProbeError::Late(error.to_string()))) {
             Ok(()) => well += 1,
-            Err(LookError::Late(why)) => late = Some(why),
+            Err(ProbeError::Late(why)) => late = Some(why),
             Err(why) => wrong.push(why.to_string()),
         }
         if well == needed {
-            return Ok(LookAnswer::default()); // the others are not waited for
+            return Ok(ProbeOutput::default()); // the others are not waited for
         }
     }
     wrong.sort();
     match late {
         // An address that could not be pinged might have answered.
-        Some(why) if any || wrong.is_empty() => Err(LookError::Late(why)),
-        _ => Err(LookError::Failed(wrong.join("; "))),
+        Some(why) if any || wrong.is_empty() => Err(ProbeError::Late(why)),
+        _ => Err(ProbeError::Failed(wrong.join("; "))),
     }
 }
 
-async fn ask(address: IpAddr, limit: Duration) -> Result<(), LookError> {
+async fn ask(address: IpAddr, limit: Duration) -> Result<(), ProbeError> {
     match echo::echo(address, limit).await {
         Ok(_took) => Ok(()),
-        Err(error @ EchoError::NotPermitted { .. }) => Err(LookError::Late(error.to_string())),
-        Err(error) => Err(LookError::Failed(error.to_string())),
+        Err(error @ EchoError::NotPermitted { .. }) => Err(ProbeError::Late(error.to_string())),
+        Err(error) => Err(ProbeError::Failed(error.to_string())),
     }
 }

@@ -17,7 +17,7 @@ use std::{
 
 use tasuki_core::{
     config::Value,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
 };
 use tasuki_system::scheduling;
 use tokio::{
@@ -32,7 +32,7 @@ use crate::{
     password,
     rights::Rights,
     table,
-    wire::{self, Asked, Frame, Inbox, Said},
+    wire::{self, Frame, HelperReply, HelperRequest, Inbox},
 };
 
 /// Interval of liveness pings to a helper while probes are running.
@@ -46,19 +46,19 @@ const MOST_LEFT: usize = 8;
 /// Maximum requests forwarded in one batch.
 const AT_ONCE: usize = 64;
 
-type Answer = Result<LookAnswer, LookError>;
+type Answer = Result<ProbeOutput, ProbeError>;
 
 /// A handle for running probes in helper processes.
 #[derive(Clone, Debug)]
-pub struct Looks {
-    few: mpsc::UnboundedSender<Wish>,
-    node: mpsc::UnboundedSender<Wish>,
+pub struct ProbePool {
+    few: mpsc::UnboundedSender<PoolRequest>,
+    node: mpsc::UnboundedSender<PoolRequest>,
     asked: Arc<AtomicU64>,
     thread: Handle,
 }
 
 #[derive(Debug)]
-enum Wish {
+enum PoolRequest {
     /// The id of a probe, its encoded request, and the channel for the result.
     Look(u64, Frame, oneshot::Sender<Answer>),
     /// Cancels the probe with this id.
@@ -66,20 +66,20 @@ enum Wish {
 }
 
 /// Cancels its probe if dropped before the result arrives.
-struct Waiting<'a> {
-    helper: &'a mpsc::UnboundedSender<Wish>,
+struct CancelOnDrop<'a> {
+    helper: &'a mpsc::UnboundedSender<PoolRequest>,
     number: Option<u64>,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         if let Some(number) = self.number {
-            let _then_nobody_looks = self.helper.send(Wish::Gone(number));
+            let _then_nobody_looks = self.helper.send(PoolRequest::Gone(number));
         }
     }
 }
 
-impl Looks {
+impl ProbePool {
     /// Starts the thread; helpers start on first use. `program` runs this executable as a helper, and gets
     /// the rights appended as an argument.
     ///
@@ -116,7 +116,7 @@ impl Looks {
     ///
     /// # Errors
     /// If the check fails or cannot be run.
-    pub async fn look(&self, order: impl Borrow<LookOrder>) -> Answer {
+    pub async fn look(&self, order: impl Borrow<ProbeRequest>) -> Answer {
         let order = order.borrow();
         let Some(reading) = password::reading(order) else { return self.pass_on(order).await };
         let password = Value::String(self.pass_on(&reading).await?.first_line);
@@ -125,19 +125,19 @@ impl Looks {
         self.pass_on(&order).await
     }
 
-    async fn pass_on(&self, order: &LookOrder) -> Answer {
-        let Some(look) = table::look(order.kind()) else { return Err(table::unknown(order)) };
+    async fn pass_on(&self, order: &ProbeRequest) -> Answer {
+        let Some(look) = table::probe_type(order.kind()) else { return Err(table::unknown(order)) };
         let helper = match look.rights {
             Rights::Few => &self.few,
             Rights::Node => &self.node,
         };
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
-        let asked = Frame::of(&Asked::Look(number, order));
+        let asked = Frame::of(&HelperRequest::Look(number, order));
         let asked =
-            asked.map_err(|error| LookError::NotRun(format!("cannot encode the request: {error}")))?;
+            asked.map_err(|error| ProbeError::NotRun(format!("cannot encode the request: {error}")))?;
         let (tell, told) = oneshot::channel();
-        let _then_the_answer_never_comes = helper.send(Wish::Look(number, asked, tell));
-        let mut waiting = Waiting { helper, number: Some(number) };
+        let _then_the_answer_never_comes = helper.send(PoolRequest::Look(number, asked, tell));
+        let mut waiting = CancelOnDrop { helper, number: Some(number) };
         let answer = told.await;
         waiting.number = None;
         answer.unwrap_or_else(|_| late("the health check helper is no longer running"))
@@ -145,18 +145,18 @@ impl Looks {
 }
 
 fn late(why: impl Into<String>) -> Answer {
-    Err(LookError::Late(why.into()))
+    Err(ProbeError::Late(why.into()))
 }
 
 /// Keeps one helper running, from the first request on.
 async fn keep(
     rights: Rights,
     program: Arc<impl Fn(Rights) -> Command + Send + Sync + 'static>,
-    mut wishes: mpsc::UnboundedReceiver<Wish>,
+    mut wishes: mpsc::UnboundedReceiver<PoolRequest>,
 ) {
     let left = Arc::new(Semaphore::new(MOST_LEFT));
     while let Some(first) = wishes.recv().await {
-        let Wish::Look(number, asked, tell) = first else { continue };
+        let PoolRequest::Look(number, asked, tell) = first else { continue };
         let started = match left.clone().try_acquire_owned() {
             Err(_) => Err(format!("{MOST_LEFT} helpers were killed and have not exited")),
             Ok(place) => match Helper::start(rights, program(rights)) {
@@ -166,7 +166,7 @@ async fn keep(
         };
         let why = match started {
             Ok((mut helper, place)) => {
-                helper.take(Wish::Look(number, asked, tell));
+                helper.handle_request(PoolRequest::Look(number, asked, tell));
                 let why = helper.serve(&mut wishes).await;
                 helper.end(place);
                 why
@@ -198,7 +198,7 @@ impl Helper {
         let (here, there) = StdStream::pair()?;
         here.set_nonblocking(true)?;
         let (from, mut to) = UnixStream::from_std(here)?.into_split();
-        program.arg(rights.word()).stdin(Stdio::from(OwnedFd::from(there))).kill_on_drop(true);
+        program.arg(rights.as_argument()).stdin(Stdio::from(OwnedFd::from(there))).kill_on_drop(true);
         let child = program.spawn()?;
         drop(program); // and with it this process's copy of the other end
         let (ask, mut asked) = mpsc::unbounded_channel::<Frame>();
@@ -208,7 +208,7 @@ impl Helper {
     }
 
     /// Forwards requests until the helper exits or hangs, or the node stops. Returns the reason.
-    async fn serve(&mut self, wishes: &mut mpsc::UnboundedReceiver<Wish>) -> String {
+    async fn serve(&mut self, wishes: &mut mpsc::UnboundedReceiver<PoolRequest>) -> String {
         let (mut silent, mut some) = (0, Vec::new());
         let mut ask = interval(ASK_EVERY);
         ask.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -218,9 +218,9 @@ impl Helper {
                     if count == 0 {
                         return "the node is stopping".to_owned();
                     }
-                    some.drain(..).for_each(|wish| self.take(wish));
+                    some.drain(..).for_each(|wish| self.handle_request(wish));
                 }
-                read = self.inbox.more(&mut self.from) => {
+                read = self.inbox.read_more(&mut self.from) => {
                     silent = 0;
                     if let Err(error) = read.and_then(|()| self.answers()) {
                         return format!("the health check helper exited: {error}");
@@ -231,26 +231,26 @@ impl Helper {
                         return "the health check helper is unresponsive".to_owned();
                     }
                     silent += 1;
-                    self.ask(&Asked::Moves);
+                    self.ask(&HelperRequest::Moves);
                 }
             }
         }
     }
 
     /// Sends a short control message.
-    fn ask(&self, asked: &Asked) {
+    fn ask(&self, asked: &HelperRequest) {
         let _its_end_is_noticed = Frame::of(asked).map(|asked| self.ask.send(asked));
     }
 
-    fn take(&mut self, wish: Wish) {
+    fn handle_request(&mut self, wish: PoolRequest) {
         match wish {
-            Wish::Look(number, asked, tell) => {
+            PoolRequest::Look(number, asked, tell) => {
                 self.waiting.insert(number, tell);
                 let _its_end_is_noticed = self.ask.send(asked);
             }
-            Wish::Gone(number) => {
+            PoolRequest::Gone(number) => {
                 if self.waiting.remove(&number).is_some() {
-                    self.ask(&Asked::Drop(number));
+                    self.ask(&HelperRequest::Drop(number));
                 }
             }
         }
@@ -259,7 +259,7 @@ impl Helper {
     /// Delivers the results that have arrived.
     fn answers(&mut self) -> io::Result<()> {
         while let Some(said) = self.inbox.next()? {
-            if let Said::Seen(number, seen) = said
+            if let HelperReply::Seen(number, seen) = said
                 && let Some(tell) = self.waiting.remove(&number)
             {
                 let _nobody_may_wait = tell.send(seen);
@@ -280,6 +280,10 @@ impl Helper {
         });
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ProbePool as Looks;
 
 #[cfg(test)]
 mod tests;

@@ -2,18 +2,18 @@
 
 use tasuki_core::{
     config::TypedConfig,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
 };
 
 use crate::{
     password::PASSWORD_FILE,
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::{Fault, Look, TEXT, key},
-    talk::{self, ADDRESS, CA, HOST, Ports, Server, TLS, Talk, port, told},
+    table::{Fault, ProbeType, TEXT, key},
+    talk::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "ldap",
     doc: "an LDAP server answers a bind",
     keys: &[
@@ -31,7 +31,7 @@ pub(crate) const LOOK: Look = Look {
     ],
     check,
     rights: Rights::Few,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 const PORTS: Ports = (389, 636);
@@ -69,12 +69,12 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
     }
 }
 
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let (user, password) = (order.what.text("user"), order.what.text("password"));
     talk::with(&order, &places, PORTS, |talk| converse(talk, user, password)).await
 }
 
-async fn converse(talk: Talk, user: &str, password: &str) -> Result<(), LookError> {
+async fn converse(talk: Dialogue, user: &str, password: &str) -> Result<(), ProbeError> {
     let mut talk = talk.secured().await?;
     let what = format!("the login at {}", talk.at());
     talk.step(what, |talk| log_in(talk, user, password)).await?;
@@ -96,10 +96,10 @@ fn message(number: u8, content: &[u8]) -> Vec<u8> {
     part(is::MESSAGE, &[&part(is::NUMBER, &[number]), content].concat())
 }
 
-async fn log_in(talk: &mut Talk, user: &str, password: &str) -> Result<(), String> {
+async fn log_in(talk: &mut Dialogue, user: &str, password: &str) -> Result<(), String> {
     let version_3 = part(is::NUMBER, &[3]);
     let who = [version_3, part(is::TEXT, user.as_bytes()), part(is::PASSWORD, password.as_bytes())];
-    talk.say(&message(1, &part(is::LOG_IN, &who.concat()))).await?;
+    talk.send_bytes(&message(1, &part(is::LOG_IN, &who.concat()))).await?;
     let [kind, first] = talk.peek::<2>().await?;
     let more = usize::from(first & 0x7F); // bytes of the length, where it is long
     if kind != is::MESSAGE || (first >= 0x80 && !(1..=4).contains(&more)) {
@@ -110,10 +110,10 @@ async fn log_in(talk: &mut Talk, user: &str, password: &str) -> Result<(), Strin
         size += more;
         talk.hear_until(|heard| heard.len() >= size).await?;
     }
-    let length = next(&talk.heard()).map(|(_, length, _)| length);
+    let length = next(&talk.received()).map(|(_, length, _)| length);
     match length {
         Some(length) if length <= MOST => {
-            let answer = talk.take(size + length).await?;
+            let answer = talk.read_bytes(size + length).await?;
             judge(&answer[size..], user.is_empty()).unwrap_or_else(|| Err(strange(&answer)))
         }
         _ => Err(talk.strange("LDAP").await),
@@ -121,7 +121,7 @@ async fn log_in(talk: &mut Talk, user: &str, password: &str) -> Result<(), Strin
 }
 
 fn strange(answer: &[u8]) -> String {
-    format!("the server does not speak LDAP: {}", told(answer))
+    format!("the server does not speak LDAP: {}", quote_reply(answer))
 }
 
 /// The tag and length of the first element, and all bytes after them.
@@ -163,7 +163,7 @@ fn judge(mut answer: &[u8], anybody: bool) -> Option<Result<(), String>> {
         53 => "the server is unwilling to perform",
         _ => "the bind was refused",
     };
-    let words = if words.is_empty() { String::new() } else { format!(", {}", told(words)) };
+    let words = if words.is_empty() { String::new() } else { format!(", {}", quote_reply(words)) };
     Some(Err(format!("{why} (code {code}){words}")))
 }
 
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_that_is_cut_or_does_not_fit_is_told() {
+    async fn a_truncated_or_mismatched_answer_is_reported() {
         for strange in
             [&b"0\x03\x02\x01\x01"[..], b"0\x05\x02\x01\x01\x61\x00", b"0\x80", b"0\x84\x7F\xFF\xFF\xFF"]
         {
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_not_sent_for_everybody_to_read() {
+    fn a_password_is_not_sent_in_clear_text() {
         let fault = |own: &[(&str, Value)]| {
             check(&order("ldap", ([10, 1, 0, 1], 389).into(), own, LIMIT).what).map_err(|fault| fault.key)
         };

@@ -55,9 +55,16 @@ mod tcp;
 mod tls;
 mod wire;
 
-pub use helper::{HELPER_COMMAND, play};
-pub use keeper::Looks;
+pub use helper::{HELPER_COMMAND, run_helper};
+pub use keeper::ProbePool;
 pub use nic::NIC;
-pub use places::Places;
+pub use places::BlockingSlots;
 pub use rights::Rights;
-pub use table::{Fault, LOOKS, Look, look, look_here};
+pub use table::{Fault, PROBE_TYPES, ProbeType, probe_in_process, probe_type};
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    BlockingSlots as Places, PROBE_TYPES as LOOKS, ProbePool as Looks, ProbeType as Look,
+    probe_in_process as look_here, probe_type as look, run_helper as play,
+};

@@ -5,17 +5,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tasuki_core::{
     config::TypedConfig,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
 };
 
 use crate::{
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::Look,
-    talk::{self, Manner, Ports, Talk, coded},
+    table::ProbeType,
+    talk::{self, Dialogue, Ports, ReplySyntax, coded},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "mail",
     doc: "a mail server accepts a message",
     keys: &[],
@@ -33,7 +33,7 @@ const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /// Returns the server's final reply.
-async fn send(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn send(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let said = Arc::new(Mutex::new(String::new()));
     let (mail, say) = (order.what.clone(), said.clone());
     talk::with(&order, &places, PORTS, |talk| async move {
@@ -43,11 +43,11 @@ async fn send(order: LookOrder, places: Places) -> Result<LookAnswer, LookError>
     })
     .await?;
     let first_line = said.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    Ok(LookAnswer { code: 0, first_line })
+    Ok(ProbeOutput { code: 0, first_line })
 }
 
-async fn hand_over(talk: Talk, mail: &TypedConfig) -> Result<String, LookError> {
-    const DONE: Manner = coded(|line| line.starts_with("250"));
+async fn hand_over(talk: Dialogue, mail: &TypedConfig) -> Result<String, ProbeError> {
+    const DONE: ReplySyntax = coded(|line| line.starts_with("250"));
     let hello = format!("EHLO {}", own_name());
     let in_plain = mail.flag("starttls");
     let mut talk = if in_plain { talk } else { talk.secured().await? };
@@ -62,7 +62,7 @@ async fn hand_over(talk: Talk, mail: &TypedConfig) -> Result<String, LookError> 
     if !user.is_empty() {
         if !talk.is_private() {
             let why = "the password would be sent unencrypted".to_owned();
-            return Err(LookError::NotRun(why));
+            return Err(ProbeError::NotRun(why));
         }
         let secret = STANDARD.encode(format!("\0{user}\0{}", mail.text("password")));
         talk.ask(&format!("AUTH PLAIN {secret}"), coded(|line| line.starts_with("235"))).await?;
@@ -78,10 +78,10 @@ async fn hand_over(talk: Talk, mail: &TypedConfig) -> Result<String, LookError> 
         }
     }
     if !taken {
-        return Err(LookError::Failed(refused.unwrap_or_else(|| "there are no recipients".to_owned())));
+        return Err(ProbeError::Failed(refused.unwrap_or_else(|| "there are no recipients".to_owned())));
     }
     talk.ask("DATA", coded(|line| line.starts_with("354"))).await?;
-    let answer = talk.tell("the mail", written(mail).as_bytes(), DONE).await?;
+    let answer = talk.send_command("the mail", written(mail).as_bytes(), DONE).await?;
     talk.leave("QUIT\r\n");
     Ok(match refused {
         Some(refused) => format!("{answer}, but not for {refused}"),
@@ -161,7 +161,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        table::look_here,
+        table::probe_in_process,
         talk::mock::{LIMIT, order, serve, text},
     };
 
@@ -191,7 +191,9 @@ mod tests {
     #[tokio::test]
     async fn a_mail_arrives_whole_and_no_text_of_it_is_a_command() {
         let server = serve("220 ready\r\n", answers).await;
-        let sent = look_here(order("mail", server.at, &mail(&[]), LIMIT), Places::default()).await.unwrap();
+        let sent = probe_in_process(order("mail", server.at, &mail(&[]), LIMIT), BlockingSlots::default())
+            .await
+            .unwrap();
         assert!(sent.first_line.starts_with("250 2.0.0 Ok: queued as 4F2A, but not for gone@"), "{sent:?}");
         let told = String::from_utf8(server.told()).unwrap();
         let (commands, mail) = told.split_once("DATA\r\n").unwrap();
@@ -206,11 +208,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_is_never_said_in_plain_text_nor_told() {
+    async fn a_password_is_never_sent_in_plain_text_nor_reported() {
         let server = serve("220 ready\r\n", answers).await;
         let log_in = [("user", text("tasuki")), ("password", text("hunter2"))];
         let order = order("mail", server.at, &mail(&log_in), LIMIT);
-        let why = look_here(order, Places::default()).await.unwrap_err().to_string();
+        let why = probe_in_process(order, BlockingSlots::default()).await.unwrap_err().to_string();
         assert!(why.contains("sent unencrypted") && !why.contains("hunter2"), "{why}");
         assert!(!String::from_utf8(server.told()).unwrap().contains("AUTH"));
     }
@@ -222,7 +224,7 @@ mod tests {
         let server = serve("220 ready\r\n", refuses).await;
         let secure = [("tls", Value::Boolean(true)), ("starttls", Value::Boolean(true))];
         let order = order("mail", server.at, &mail(&secure), LIMIT);
-        let why = look_here(order, Places::default()).await.unwrap_err().to_string();
+        let why = probe_in_process(order, BlockingSlots::default()).await.unwrap_err().to_string();
         assert!(why.ends_with("to STARTTLS: \"454 not now\""), "{why}");
     }
 }

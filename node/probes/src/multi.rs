@@ -5,16 +5,16 @@ use std::future::ready;
 
 use tasuki_core::{
     config::{TypedConfig, ValueKind},
-    monitor::{LookError, MULTI},
+    monitor::{MULTI, ProbeError},
     types::{AttributeKind, BuiltIn},
 };
 
 use crate::{
     rights::Rights,
-    table::{Fault, Look, key},
+    table::{Fault, ProbeType, key},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: MULTI,
     doc: "fewer than `least` of the listed monitors have failed on the same server",
     keys: &[
@@ -33,7 +33,7 @@ pub(crate) const LOOK: Look = Look {
     ],
     check,
     rights: Rights::Few,
-    run: |_, _| Box::pin(ready(Err(LookError::Late("this monitor is evaluated by the node".to_owned())))),
+    run: |_, _| Box::pin(ready(Err(ProbeError::Late("this monitor is evaluated by the node".to_owned())))),
 };
 
 fn check(given: &TypedConfig) -> Result<(), Fault> {

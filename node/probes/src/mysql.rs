@@ -1,22 +1,22 @@
 //! The `mysql` probe: checks that MySQL or MariaDB accepts a login and answers a query.
 
 use ring::digest::{Algorithm, SHA1_FOR_LEGACY_USE_ONLY as SHA1, SHA256, digest};
-use tasuki_core::monitor::LookError;
+use tasuki_core::monitor::ProbeError;
 
 use crate::{
     database::{self, ENOUGH, Login, NOBODY},
     rights::Rights,
-    table::Look,
-    talk::{Ports, Talk, told},
+    table::ProbeType,
+    talk::{Dialogue, Ports, quote_reply},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "mysql",
     doc: "MySQL or MariaDB answers a login and a query",
     keys: &database::keys("Its port; by default 3306."),
     check: |given| database::check(given, PORTS),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { database::look(&order, &places, PORTS, converse).await }),
+    run: |order, places| Box::pin(async move { database::run_probe(&order, &places, PORTS, converse).await }),
 };
 
 const PORTS: Ports = (3306, 3306);
@@ -34,7 +34,7 @@ mod can {
     pub(super) const USUAL: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
 }
 
-async fn converse(mut talk: Talk, login: Option<Login>) -> Result<(), LookError> {
+async fn converse(mut talk: Dialogue, login: Option<Login>) -> Result<(), ProbeError> {
     let login = login.as_ref();
     let at = talk.at().to_owned();
     let greeted = talk.step(format!("the greeting of {at}"), |talk| greeting(talk, login)).await?;
@@ -63,11 +63,11 @@ async fn converse(mut talk: Talk, login: Option<Login>) -> Result<(), LookError>
     Ok(())
 }
 
-async fn wish_for_tls(talk: &mut Talk, greeting: &Greeting, wishes: u32) -> Result<(), String> {
+async fn wish_for_tls(talk: &mut Dialogue, greeting: &Greeting, wishes: u32) -> Result<(), String> {
     if greeting.can & can::TLS == 0 {
         return Err("the server does not support TLS".to_owned());
     }
-    talk.say(&packet(1, &opening(wishes))).await
+    talk.send_bytes(&packet(1, &opening(wishes))).await
 }
 
 /// Encodes a packet with its sequence number.
@@ -77,18 +77,18 @@ fn packet(number: u8, body: &[u8]) -> Vec<u8> {
 }
 
 /// The length of the next packet.
-async fn head(talk: &mut Talk) -> Result<usize, String> {
+async fn head(talk: &mut Dialogue) -> Result<usize, String> {
     let [a, b, c, _number] = talk.peek::<4>().await?;
     Ok(u32::from_le_bytes([a, b, c, 0]) as usize)
 }
 
 /// The sequence number and body of the next packet, at most [`ENOUGH`] bytes.
-async fn next(talk: &mut Talk) -> Result<(u8, Vec<u8>), String> {
+async fn next(talk: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
     let length = head(talk).await?;
     if length == 0 || length > ENOUGH {
         return Err(talk.strange("MySQL").await);
     }
-    let mut packet = talk.take(4 + length).await?;
+    let mut packet = talk.read_bytes(4 + length).await?;
     let body = packet.split_off(4);
     Ok((packet[3], body))
 }
@@ -109,7 +109,7 @@ impl Refusal {
             None => (String::new(), words),
         };
         let words = format!("ERROR {code}{state}: {}", String::from_utf8_lossy(words));
-        Some(Self { code, words: told(words.as_bytes()) })
+        Some(Self { code, words: quote_reply(words.as_bytes()) })
     }
 
     /// Whether the user or the client's host was refused, which shows that the server is healthy.
@@ -126,14 +126,14 @@ struct Greeting {
 }
 
 /// `None` if the server refuses this host and no `user` is configured.
-async fn greeting(talk: &mut Talk, login: Option<&Login>) -> Result<Option<Greeting>, String> {
+async fn greeting(talk: &mut Dialogue, login: Option<&Login>) -> Result<Option<Greeting>, String> {
     let (_, body) = next(talk).await?;
     match Refusal::of(&body) {
         Some(refusal) if login.is_none() && refusal.is_personal() => Ok(None),
         Some(refusal) => Err(refusal.words),
         None => match read(&body) {
             Some(greeting) => Ok(Some(greeting)),
-            None => Err(format!("the server does not speak MySQL: {}", told(&body))),
+            None => Err(format!("the server does not speak MySQL: {}", quote_reply(&body))),
         },
     }
 }
@@ -157,7 +157,7 @@ fn opening(wishes: u32) -> Vec<u8> {
 
 /// Logs in. Returns `false` if there is no `user` and access was denied, which counts as healthy.
 async fn log_in(
-    talk: &mut Talk,
+    talk: &mut Dialogue,
     number: u8,
     wishes: u32,
     greeting: &Greeting,
@@ -178,7 +178,7 @@ async fn log_in(
         text(&mut body, login.map_or("", |login| &login.database));
     }
     text(&mut body, NATIVE);
-    talk.say(&packet(number, &body)).await?;
+    talk.send_bytes(&packet(number, &body)).await?;
     loop {
         let (number, body) = next(talk).await?;
         let answer = match (&body[..], Refusal::of(&body)) {
@@ -194,9 +194,9 @@ async fn log_in(
                 let given = parts.next().unwrap_or_default();
                 prove(talk, &way, given.strip_suffix(&[0]).unwrap_or(given), password)?
             }
-            _ => return Err(format!("unexpected message during login: {}", told(&body))),
+            _ => return Err(format!("unexpected message during login: {}", quote_reply(&body))),
         };
-        talk.say(&packet(number.wrapping_add(1), &answer)).await?;
+        talk.send_bytes(&packet(number.wrapping_add(1), &answer)).await?;
     }
 }
 
@@ -207,7 +207,7 @@ fn unsafe_way(way: &str) -> String {
 }
 
 /// The authentication data for the plugin `way`.
-fn prove(talk: &Talk, way: &str, number: &[u8], password: &[u8]) -> Result<Vec<u8>, String> {
+fn prove(talk: &Dialogue, way: &str, number: &[u8], password: &[u8]) -> Result<Vec<u8>, String> {
     let known = |one: &'static Algorithm, parts: &[&[u8]]| digest(one, &parts.concat());
     let mixed = |one: &[u8], other: &[u8]| -> Vec<u8> {
         one.iter().zip(other).map(|(one, other)| one ^ other).collect()
@@ -231,8 +231,8 @@ fn prove(talk: &Talk, way: &str, number: &[u8], password: &[u8]) -> Result<Vec<u
     }
 }
 
-async fn ask(talk: &mut Talk, query: &str) -> Result<(), String> {
-    talk.say(&packet(0, &[&[3][..], query.as_bytes()].concat())).await?;
+async fn ask(talk: &mut Dialogue, query: &str) -> Result<(), String> {
+    talk.send_bytes(&packet(0, &[&[3][..], query.as_bytes()].concat())).await?;
     let mut ends = 0; // of the columns, and of the rows
     let mut first = true;
     while ends < 2 {
@@ -241,7 +241,9 @@ async fn ask(talk: &mut Talk, query: &str) -> Result<(), String> {
         }
         let (_, body) = next(talk).await?;
         match body[0] {
-            0xFF => return Err(Refusal::of(&body).map_or_else(|| told(&body), |refusal| refusal.words)),
+            0xFF => {
+                return Err(Refusal::of(&body).map_or_else(|| quote_reply(&body), |refusal| refusal.words));
+            }
             0xFB if first => return Err("the server requested a local file".to_owned()),
             0 if first => return Ok(()), // nothing to read
             0xFE if body.len() < 9 => ends += 1,

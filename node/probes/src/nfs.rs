@@ -1,14 +1,14 @@
 //! The `nfs` probe: sends the RPC NULL call (RFC 5531).
 
-use tasuki_core::monitor::LookError;
+use tasuki_core::monitor::ProbeError;
 
 use crate::{
     rights::Rights,
-    table::Look,
-    talk::{self, Ports, REMOTE, Server, Talk, port},
+    table::ProbeType,
+    talk::{self, Dialogue, Ports, REMOTE, Server, port},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "nfs",
     doc: "an NFS server answers the RPC NULL call over TCP; nothing is mounted",
     keys: &[REMOTE, port("Its port; by default 2049.")],
@@ -26,21 +26,21 @@ const LAST: u32 = 1 << 31;
 /// Maximum size of a response.
 const MOST: u32 = 1024;
 
-async fn converse(mut talk: Talk) -> Result<(), LookError> {
+async fn converse(mut talk: Dialogue) -> Result<(), ProbeError> {
     let what = format!("the response from {}", talk.at());
     talk.step(what, ask).await
 }
 
-async fn ask(talk: &mut Talk) -> Result<(), String> {
+async fn ask(talk: &mut Dialogue) -> Result<(), String> {
     let length = LAST | size_of_val(&CALL) as u32;
     let call: Vec<u8> = [length].iter().chain(&CALL).flat_map(|number| number.to_be_bytes()).collect();
-    talk.say(&call).await?;
+    talk.send_bytes(&call).await?;
     let head = u32::from_be_bytes(talk.peek::<4>().await?);
     let length = head & !LAST;
     if head & LAST == 0 || !(12..MOST).contains(&length) {
         return Err(talk.strange("NFS").await);
     }
-    let answer = talk.take(4 + length as usize).await?;
+    let answer = talk.read_bytes(4 + length as usize).await?;
     let numbers: Vec<u32> =
         answer[4..].as_chunks().0.iter().map(|bytes| u32::from_be_bytes(*bytes)).collect();
     judge(&numbers)

@@ -1,21 +1,21 @@
 //! The `nic` probe: checks that a network interface has a link.
 
 use tasuki_core::{
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::BuiltIn,
 };
 use tasuki_system::address;
 
 use crate::{
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::{Fault, Look, TEXT, key},
+    table::{Fault, ProbeType, TEXT, key},
 };
 
 /// The name of this probe type. The network watcher triggers these probes when a link changes.
 pub const NIC: &str = "nic";
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: NIC,
     doc: "a network interface is up and has a link; checked every `interval`, and whenever the kernel reports a change",
     keys: &[BuiltIn { required: true, ..key("device", TEXT, "The interface, such as `eth0` or `bond0`.") }],
@@ -30,15 +30,15 @@ pub(crate) const LOOK: Look = Look {
         }
     },
     rights: Rights::Few,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 /// Runs in a thread, because another program may hold the kernel's network configuration lock.
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let device = order.what.text("device").to_owned();
     let what = format!("looking up {device}");
     let linked = places.run(&what, order.limit, move || address::linked(&device));
-    linked.await?.map(|()| LookAnswer::default()).map_err(|error| LookError::Failed(error.to_string()))
+    linked.await?.map(|()| ProbeOutput::default()).map_err(|error| ProbeError::Failed(error.to_string()))
 }
 
 #[cfg(test)]
@@ -55,10 +55,13 @@ mod tests {
     async fn an_interface_that_is_not_there_has_no_link() {
         let seen = async |device: &str| {
             let order = settings("nic", &[("device", text(device))], LIMIT);
-            table::look_here(order, Places::default()).await.map(drop).map_err(|error| error.to_string())
+            table::probe_in_process(order, BlockingSlots::default())
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
         };
         assert_eq!(seen("lo").await, Ok(()));
         assert_eq!(seen("eth99").await, Err("interface eth99 does not exist".to_owned()));
-        assert!((LOOK.check)(&settings("nic", &[("device", text("eth0:1"))], LIMIT).what).is_err());
+        assert!((PROBE.check)(&settings("nic", &[("device", text("eth0:1"))], LIMIT).what).is_err());
     }
 }

@@ -4,21 +4,21 @@ use std::path::PathBuf;
 
 use tasuki_core::{
     config::TypedConfig,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn},
 };
 
 use crate::{
-    client::{Client, Ended},
+    client::{Client, ClientOutput},
     database::NOBODY,
     password::PASSWORD_FILE,
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::{Fault, Look, TEXT, key},
-    talk::told,
+    table::{Fault, ProbeType, TEXT, key},
+    talk::quote_reply,
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "oracle",
     doc: "an Oracle database answers a login and a query, through its client `sqlplus`",
     keys: &[
@@ -37,7 +37,7 @@ pub(crate) const LOOK: Look = Look {
     ],
     check,
     rights: Rights::Few,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 fn check(given: &TypedConfig) -> Result<(), Fault> {
@@ -73,13 +73,13 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
 const WELL: [&str; 2] = ["tasuki finds ", "it well"];
 
 /// The script for `sqlplus`.
-fn script(given: &TypedConfig) -> Result<String, LookError> {
+fn script(given: &TypedConfig) -> Result<String, ProbeError> {
     let (user, password) = match given.text("user") {
         "" => (NOBODY, NOBODY),
         user => (user, given.text("password")),
     };
     if password.contains('"') {
-        return Err(LookError::NotRun(
+        return Err(ProbeError::NotRun(
             "the password contains a quotation mark, which Oracle does not allow".to_owned(),
         ));
     }
@@ -96,7 +96,7 @@ fn script(given: &TypedConfig) -> Result<String, LookError> {
     ))
 }
 
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let given = &order.what;
     let (mut program, mut environment) = (PathBuf::from("sqlplus"), Vec::new());
     if let Some(home) = given.path("home") {
@@ -114,11 +114,11 @@ async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError>
     let what = format!("the response from {}", given.text("database"));
     let ended = client.run(&what, &places, order.limit).await?;
     judge(&ended, given.text("user").is_empty())
-        .map(|()| LookAnswer::default())
-        .map_err(|why| LookError::Failed(format!("{what}: {why}")))
+        .map(|()| ProbeOutput::default())
+        .map_err(|why| ProbeError::Failed(format!("{what}: {why}")))
 }
 
-fn judge(ended: &Ended, anybody: bool) -> Result<(), String> {
+fn judge(ended: &ClientOutput, anybody: bool) -> Result<(), String> {
     if ended.said.contains(&WELL.concat()) {
         return Ok(());
     }
@@ -128,7 +128,7 @@ fn judge(ended: &Ended, anybody: bool) -> Result<(), String> {
     }
     let mut lines = ended.said.lines().map(str::trim).filter(|line| !line.is_empty());
     let first = lines.clone().find(|line| ["ORA-", "TNS-", "SP2-"].iter().any(|code| line.starts_with(code)));
-    Err(told(first.or_else(|| lines.next()).unwrap_or("no output").as_bytes()))
+    Err(quote_reply(first.or_else(|| lines.next()).unwrap_or("no output").as_bytes()))
 }
 
 #[cfg(test)]
@@ -158,12 +158,12 @@ mod tests {
         let home = text(home.path().to_str().unwrap());
         let own = own.iter().map(|(key, value)| (*key, text(value)));
         let own: Vec<_> = own.chain([("database", text("//10.1.0.88/ORCL")), ("home", home)]).collect();
-        let seen = table::look_here(settings("oracle", &own, LIMIT), Places::default()).await;
+        let seen = table::probe_in_process(settings("oracle", &own, LIMIT), BlockingSlots::default()).await;
         (seen.map(drop).map_err(|error| error.to_string()), fs::read_to_string(asked).unwrap())
     }
 
     #[tokio::test]
-    async fn the_client_is_told_the_password_where_nobody_sees_it() {
+    async fn the_client_gets_the_password_privately() {
         let user = [("user", "sys"), ("password", "p&ncil"), ("query", "SELECT 1 FROM orders;")];
         let (well, asked) = seen("\ntasuki finds it well", &user).await;
         assert_eq!(well, Ok(()));

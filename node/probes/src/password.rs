@@ -6,14 +6,14 @@ use std::{collections::BTreeMap, fs::File, io::Read as _};
 
 use tasuki_core::{
     config::TypedConfig,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn},
 };
 
 use crate::{
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::{Look, key},
+    table::{ProbeType, key},
 };
 
 /// The key of a monitor that logs in. Its probe receives the password as the value `password`.
@@ -24,30 +24,30 @@ pub(crate) const PASSWORD_FILE: BuiltIn = key(
 );
 
 /// Not a monitor type: reads a password file.
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "password",
     doc: "a file contains a password",
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Node,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 /// Bound on a password's length, in bytes.
 const MOST: u64 = 4096;
 
 /// The request that reads the password for `order`, if it needs one.
-pub(crate) fn reading(order: &LookOrder) -> Option<LookOrder> {
+pub(crate) fn reading(order: &ProbeRequest) -> Option<ProbeRequest> {
     let file = order.what.values.get(PASSWORD_FILE.name)?.clone();
     let values = BTreeMap::from([(PASSWORD_FILE.name.to_owned(), file)]);
-    let what = TypedConfig { name: LOOK.name.into(), values, per_server: BTreeMap::new() };
-    Some(LookOrder { what, program: None, limit: order.limit, for_lease: false })
+    let what = TypedConfig { name: PROBE.name.into(), values, per_server: BTreeMap::new() };
+    Some(ProbeRequest { what, program: None, limit: order.limit, for_lease: false })
 }
 
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let file = order.what.text(PASSWORD_FILE.name).to_owned();
     let read = places.run(&format!("reading {file}"), order.limit, move || read(&file)).await?;
-    read.map(|first_line| LookAnswer { code: 0, first_line }).map_err(LookError::NotRun)
+    read.map(|first_line| ProbeOutput { code: 0, first_line }).map_err(ProbeError::NotRun)
 }
 
 fn read(file: &str) -> Result<String, String> {
@@ -74,7 +74,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        keeper::Looks,
+        keeper::ProbePool,
         talk::mock::{LIMIT, order, serve, text},
     };
 
@@ -84,7 +84,7 @@ mod tests {
     fn plays_a_helper() {
         let mut words = std::env::args_os();
         if words.any(|word| word == "helper-of-passwords") {
-            let _said_by_itself = crate::play(words);
+            let _said_by_itself = crate::run_helper(words);
             std::process::exit(0);
         }
     }
@@ -108,8 +108,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_talks_with_a_server_gets_it_without_being_able_to_read_it() {
-        let looks = Looks::start(|_| {
+    async fn a_probe_gets_the_password_without_access_to_its_file() {
+        let looks = ProbePool::start(|_| {
             let mut program = Command::new("/proc/self/exe");
             let role = ["--exact", "password::tests::plays_a_helper", "--ignored", "--nocapture"];
             program.args(role).arg("helper-of-passwords").stdout(Stdio::null());
@@ -129,10 +129,10 @@ mod tests {
         .await;
         let own = [("user", text("watch")), ("password_file", text(file.to_str().unwrap()))];
         let why = looks.look(order("postgresql", server.at, &own, LIMIT)).await.unwrap_err();
-        assert!(matches!(&why, LookError::Failed(why) if why.starts_with("the login at ")), "{why}");
+        assert!(matches!(&why, ProbeError::Failed(why) if why.starts_with("the login at ")), "{why}");
         assert!(server.told().windows(13).any(|part| part == b"SCRAM-SHA-256"));
         fs::remove_file(&file).unwrap();
         let why = looks.look(order("postgresql", server.at, &own, LIMIT)).await.unwrap_err();
-        assert!(matches!(&why, LookError::NotRun(why) if why.contains("No such file")), "{why}");
+        assert!(matches!(&why, ProbeError::NotRun(why) if why.contains("No such file")), "{why}");
     }
 }

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tasuki_core::monitor::LookError;
+use tasuki_core::monitor::ProbeError;
 use tasuki_system::patience::within;
 use tokio::{sync::Notify, task::spawn_blocking};
 
@@ -16,7 +16,7 @@ pub const MOST: usize = 128;
 
 /// The slots of one helper.
 #[derive(Clone, Debug, Default)]
-pub struct Places(Arc<Inner>);
+pub struct BlockingSlots(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -27,19 +27,19 @@ struct Inner {
 
 /// A slot, released on drop.
 #[derive(Debug)]
-pub struct Place {
-    places: Places,
+pub struct BlockingSlot {
+    places: BlockingSlots,
     key: String,
 }
 
-impl Drop for Place {
+impl Drop for BlockingSlot {
     fn drop(&mut self) {
         self.places.taken().remove(&self.key);
         self.places.0.freed.notify_waiters();
     }
 }
 
-impl Places {
+impl BlockingSlots {
     fn taken(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
         self.0.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -54,7 +54,7 @@ impl Places {
     ///
     /// # Errors
     /// If earlier work still holds that slot, or all slots are in use.
-    pub async fn take(&self, key: String, what: &str, limit: Duration) -> Result<Place, LookError> {
+    pub async fn take(&self, key: String, what: &str, limit: Duration) -> Result<BlockingSlot, ProbeError> {
         let mut why = Ok(());
         let taking = async {
             loop {
@@ -68,18 +68,18 @@ impl Places {
             }
         };
         let _why_says_it = within(limit, taking).await;
-        why.map(|()| Place { places: self.clone(), key })
+        why.map(|()| BlockingSlot { places: self.clone(), key })
     }
 
-    fn try_take(&self, key: &str, what: &str) -> Result<(), LookError> {
+    fn try_take(&self, key: &str, what: &str) -> Result<(), ProbeError> {
         let mut taken = self.taken();
         if let Some(since) = taken.get(key) {
             let seconds = since.elapsed().as_secs();
             let why = format!("{what}: an earlier check began {seconds} s ago and has not returned");
-            return Err(LookError::Failed(why));
+            return Err(ProbeError::Failed(why));
         }
         if taken.len() >= MOST {
-            return Err(LookError::Late(format!("{MOST} health checks are hung and cannot be cancelled")));
+            return Err(ProbeError::Late(format!("{MOST} health checks are hung and cannot be cancelled")));
         }
         taken.insert(key.to_owned(), Instant::now());
         Ok(())
@@ -94,18 +94,22 @@ impl Places {
         what: &str,
         limit: Duration,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, LookError> {
+    ) -> Result<T, ProbeError> {
         let place = self.take(what.to_owned(), what, limit).await?;
         let working = spawn_blocking(move || {
             let _until_it_is_done = place;
             work()
         });
         match within(limit, working).await {
-            Some(done) => done.map_err(|error| LookError::NotRun(format!("{what}: {error}"))),
-            None => Err(LookError::Failed(format!("{what} took longer than {limit:?}"))),
+            Some(done) => done.map_err(|error| ProbeError::NotRun(format!("{what}: {error}"))),
+            None => Err(ProbeError::Failed(format!("{what} took longer than {limit:?}"))),
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{BlockingSlot as Place, BlockingSlots as Places};
 
 #[cfg(test)]
 mod tests {
@@ -118,15 +122,15 @@ mod tests {
     const SHORT: Duration = Duration::from_millis(50);
 
     #[tokio::test]
-    async fn what_hangs_is_waited_for_once() {
-        let places = Places::default();
+    async fn a_hung_path_is_waited_for_once() {
+        let places = BlockingSlots::default();
         let (end, hangs) = mpsc::channel::<()>();
         let first = places.run("reading /mnt", SHORT, move || hangs.recv()).await;
         assert_eq!(first.unwrap_err().to_string(), "reading /mnt took longer than 50ms");
         for _ in 0..3 {
             let again = places.run("reading /mnt", SHORT, || unreachable!("not beside the first")).await;
-            let again: Result<(), LookError> = again;
-            assert!(matches!(again, Err(LookError::Failed(why)) if why.contains("has not returned")));
+            let again: Result<(), ProbeError> = again;
+            assert!(matches!(again, Err(ProbeError::Failed(why)) if why.contains("has not returned")));
         }
         assert_eq!(places.count(), 1);
         assert_eq!(places.run("reading /srv", SHORT, || 7).await, Ok(7), "others go on");
@@ -136,12 +140,12 @@ mod tests {
 
     #[tokio::test]
     async fn only_so_many_hang() {
-        let places = Places::default();
+        let places = BlockingSlots::default();
         let mut held = Vec::new();
         for number in 0..MOST {
             held.push(places.take(number.to_string(), "a disk", SHORT).await.unwrap());
         }
-        assert!(matches!(places.take("one".into(), "a disk", SHORT).await, Err(LookError::Late(_))));
+        assert!(matches!(places.take("one".into(), "a disk", SHORT).await, Err(ProbeError::Late(_))));
         held.pop();
         places.take("one".into(), "a disk", SHORT).await.unwrap();
     }

@@ -1,14 +1,14 @@
 //! The `pop3` probe: checks that a POP3 server accepts commands.
 
-use tasuki_core::monitor::LookError;
+use tasuki_core::monitor::ProbeError;
 
 use crate::{
     rights::Rights,
-    table::Look,
-    talk::{self, Manner, Ports, Server, Talk},
+    table::ProbeType,
+    talk::{self, Dialogue, Ports, ReplySyntax, Server},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "pop3",
     doc: "a POP3 server sends its greeting and answers `QUIT`, without a login",
     keys: &talk::keys("Its port; by default 110, or 995 with `tls`."),
@@ -19,10 +19,10 @@ pub(crate) const LOOK: Look = Look {
 
 const PORTS: Ports = (110, 995);
 
-const LINE: Manner = Manner { tag: "", ends: |_, _| true, well: |line| line.starts_with("+OK") };
+const LINE: ReplySyntax = ReplySyntax { tag: "", ends: |_, _| true, well: |line| line.starts_with("+OK") };
 
 /// Sends `QUIT`, because `NOOP` needs a login.
-async fn converse(talk: Talk) -> Result<(), LookError> {
+async fn converse(talk: Dialogue) -> Result<(), ProbeError> {
     let mut talk = talk.secured().await?;
     talk.greeting(LINE).await?;
     talk.ask("QUIT", LINE).await

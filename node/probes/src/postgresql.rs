@@ -2,22 +2,22 @@
 
 mod scram;
 
-use tasuki_core::monitor::LookError;
+use tasuki_core::monitor::ProbeError;
 
 use crate::{
     database::{self, ENOUGH, Login, NOBODY},
     rights::Rights,
-    table::Look,
-    talk::{Ports, Talk, told},
+    table::ProbeType,
+    talk::{Dialogue, Ports, quote_reply},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "postgresql",
     doc: "PostgreSQL answers a login and a query",
     keys: &database::keys("Its port; by default 5432."),
     check: |given| database::check(given, PORTS),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { database::look(&order, &places, PORTS, converse).await }),
+    run: |order, places| Box::pin(async move { database::run_probe(&order, &places, PORTS, converse).await }),
 };
 
 const PORTS: Ports = (5432, 5432);
@@ -25,7 +25,7 @@ const PORTS: Ports = (5432, 5432);
 const VERSION_3: u32 = 3 << 16;
 const TLS_PLEASE: u32 = 80_877_103;
 
-async fn converse(mut talk: Talk, login: Option<Login>) -> Result<(), LookError> {
+async fn converse(mut talk: Dialogue, login: Option<Login>) -> Result<(), ProbeError> {
     let login = login.as_ref();
     let at = talk.at().to_owned();
     if talk.wants_tls() {
@@ -52,11 +52,11 @@ fn length(body: &[u8]) -> [u8; 4] {
     u32::try_from(body.len() + 4).unwrap_or(u32::MAX).to_be_bytes()
 }
 
-async fn wish_for_tls(talk: &mut Talk) -> Result<(), String> {
+async fn wish_for_tls(talk: &mut Dialogue) -> Result<(), String> {
     let wish = TLS_PLEASE.to_be_bytes();
-    talk.say(&[length(&wish), wish].concat()).await?;
+    talk.send_bytes(&[length(&wish), wish].concat()).await?;
     match talk.peek::<1>().await? {
-        [b'S'] => talk.take(1).await.map(drop),
+        [b'S'] => talk.read_bytes(1).await.map(drop),
         [b'N'] => Err("the server does not support TLS".to_owned()),
         [b'E'] => Err(Refusal::read(&next(talk).await?.1).words),
         _ => Err(talk.strange("PostgreSQL").await),
@@ -64,7 +64,7 @@ async fn wish_for_tls(talk: &mut Talk) -> Result<(), String> {
 }
 
 /// The type and length of the next message.
-async fn head(talk: &mut Talk) -> Result<(u8, usize), String> {
+async fn head(talk: &mut Dialogue) -> Result<(u8, usize), String> {
     let [kind, length @ ..] = talk.peek::<5>().await?;
     let length = u32::from_be_bytes(length) as usize;
     // Only rows are long.
@@ -74,9 +74,9 @@ async fn head(talk: &mut Talk) -> Result<(u8, usize), String> {
     Err(talk.strange("PostgreSQL").await)
 }
 
-async fn next(talk: &mut Talk) -> Result<(u8, Vec<u8>), String> {
+async fn next(talk: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
     let (kind, length) = head(talk).await?;
-    Ok((kind, talk.take(length + 1).await?.split_off(5)))
+    Ok((kind, talk.read_bytes(length + 1).await?.split_off(5)))
 }
 
 /// An `ErrorResponse`.
@@ -93,7 +93,7 @@ impl Refusal {
             let found = fields.find_map(|field| field.strip_prefix(&[kind]));
             String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
         };
-        let words = told(format!("{}: {}", field(b'S'), field(b'M')).as_bytes());
+        let words = quote_reply(format!("{}: {}", field(b'S'), field(b'M')).as_bytes());
         Self { code: field(b'C'), words }
     }
 
@@ -105,7 +105,7 @@ impl Refusal {
 }
 
 /// Logs in. Returns `false` if there is no `user` and the server wants credentials, which counts as healthy.
-async fn log_in(talk: &mut Talk, login: Option<&Login>) -> Result<bool, String> {
+async fn log_in(talk: &mut Dialogue, login: Option<&Login>) -> Result<bool, String> {
     let mut body = VERSION_3.to_be_bytes().to_vec();
     let mut pair = |key: &str, value: &str| {
         for text in [key, value] {
@@ -119,7 +119,7 @@ async fn log_in(talk: &mut Talk, login: Option<&Login>) -> Result<bool, String> 
     }
     pair("application_name", "tasuki");
     body.push(0);
-    talk.say(&[&length(&body)[..], &body].concat()).await?;
+    talk.send_bytes(&[&length(&body)[..], &body].concat()).await?;
     loop {
         let (kind, body) = next(talk).await?;
         match (kind, login) {
@@ -145,12 +145,12 @@ async fn log_in(talk: &mut Talk, login: Option<&Login>) -> Result<bool, String> 
 }
 
 /// Authenticates with the method `way` that the server requested.
-async fn prove(talk: &mut Talk, way: u32, more: &[u8], password: &[u8]) -> Result<(), String> {
+async fn prove(talk: &mut Dialogue, way: u32, more: &[u8], password: &[u8]) -> Result<(), String> {
     let name = match way {
         _ if password.is_empty() => {
             return Err("a password is required: there is no `password_file`".to_owned());
         }
-        3 if talk.is_private() => return talk.say(&message(b'p', &[password, &[0]].concat())).await,
+        3 if talk.is_private() => return talk.send_bytes(&message(b'p', &[password, &[0]].concat())).await,
         10 if more.split(|byte| *byte == 0).any(|name| name == scram::NAME) => {
             return prove_by_scram(talk, password).await;
         }
@@ -161,32 +161,32 @@ async fn prove(talk: &mut Talk, way: u32, more: &[u8], password: &[u8]) -> Resul
     Err(format!("the server requires the password {name}; use `scram-sha-256`"))
 }
 
-async fn prove_by_scram(talk: &mut Talk, password: &[u8]) -> Result<(), String> {
+async fn prove_by_scram(talk: &mut Dialogue, password: &[u8]) -> Result<(), String> {
     let client = scram::Client::new()?;
     let first = client.first();
     let size = u32::try_from(first.len()).unwrap_or_default().to_be_bytes();
-    talk.say(&message(b'p', &[scram::NAME, &[0], &size, first.as_bytes()].concat())).await?;
+    talk.send_bytes(&message(b'p', &[scram::NAME, &[0], &size, first.as_bytes()].concat())).await?;
     let asked = scram_step(talk, 11).await?;
     let (answer, expected) = client.answer(asked, password.to_vec()).await?;
-    talk.say(&message(b'p', answer.as_bytes())).await?;
+    talk.send_bytes(&message(b'p', answer.as_bytes())).await?;
     match scram_step(talk, 12).await? == expected {
         true => Ok(()),
         false => Err("invalid SCRAM server signature: the server does not know the password".to_owned()),
     }
 }
 
-async fn scram_step(talk: &mut Talk, step: u32) -> Result<String, String> {
+async fn scram_step(talk: &mut Dialogue, step: u32) -> Result<String, String> {
     match next(talk).await? {
         (b'R', body) if body.starts_with(&step.to_be_bytes()) => {
             String::from_utf8(body[4..].to_vec()).map_err(|error| error.to_string())
         }
         (b'E', body) => Err(Refusal::read(&body).words),
-        (_, body) => Err(format!("unexpected message during login: {}", told(&body))),
+        (_, body) => Err(format!("unexpected message during login: {}", quote_reply(&body))),
     }
 }
 
-async fn ask(talk: &mut Talk, query: &str) -> Result<(), String> {
-    talk.say(&message(b'Q', &[query.as_bytes(), &[0]].concat())).await?;
+async fn ask(talk: &mut Dialogue, query: &str) -> Result<(), String> {
+    talk.send_bytes(&message(b'Q', &[query.as_bytes(), &[0]].concat())).await?;
     loop {
         let (kind, length) = head(talk).await?;
         if kind == b'D' && talk.length() + length > ENOUGH {

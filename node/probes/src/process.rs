@@ -4,18 +4,18 @@ use std::{fs, io};
 
 use tasuki_core::{
     config::{TypedConfig, ValueKind},
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn, Preset},
 };
 use tasuki_system::process;
 
 use crate::{
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::{Fault, Look, TEXT, key},
+    table::{Fault, ProbeType, TEXT, key},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "process",
     doc: "the expected number of processes of a program is running, started by Tasuki or not",
     keys: &[
@@ -31,10 +31,10 @@ pub(crate) const LOOK: Look = Look {
         BuiltIn { default: Preset::Number(1), ..number("least", "The minimum number of processes.") },
         number("most", "The maximum number of processes."),
     ],
-    check: |given| Wanted::of(given).map(drop),
+    check: |given| ProcessCriteria::of(given).map(drop),
     // With `hidepid`, an unprivileged user sees only its own processes.
     rights: Rights::Node,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 const fn number(name: &'static str, doc: &'static str) -> BuiltIn {
@@ -46,13 +46,13 @@ const NAME: usize = 15;
 
 /// Which processes, and how many.
 #[derive(Debug)]
-struct Wanted {
+struct ProcessCriteria {
     program: String,
     least: i64,
     most: Option<i64>,
 }
 
-impl Wanted {
+impl ProcessCriteria {
     fn of(given: &TypedConfig) -> Result<Self, Fault> {
         let program = given.text("program").trim().to_owned();
         let (least, most) = (given.number("least").unwrap_or(1), given.number("most"));
@@ -82,7 +82,7 @@ impl Wanted {
         [called, file, words].contains(&program) || (name == program && program.len() <= NAME)
     }
 
-    fn judge(&self, found: usize) -> Result<(), String> {
+    fn check_count(&self, found: usize) -> Result<(), String> {
         let found = i64::try_from(found).unwrap_or(i64::MAX);
         if found >= self.least && self.most.is_none_or(|most| found <= most) {
             return Ok(());
@@ -111,19 +111,19 @@ fn fits(pattern: &str, text: &str) -> bool {
     text.ends_with(end)
 }
 
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
-    let wanted = Wanted::of(&order.what).map_err(crate::talk::unusable)?;
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let wanted = ProcessCriteria::of(&order.what).map_err(crate::talk::unusable)?;
     let counted = places.run("counting processes", order.limit, move || {
         let found = count(&wanted)?;
-        io::Result::Ok(wanted.judge(found))
+        io::Result::Ok(wanted.check_count(found))
     });
     // Reading the command line of a process that waits for a dead disk can hang. That is not a failed check.
-    let late = |error: &dyn std::fmt::Display| LookError::Late(error.to_string());
+    let late = |error: &dyn std::fmt::Display| ProbeError::Late(error.to_string());
     let judged = counted.await.map_err(|error| late(&error))?.map_err(|error| late(&error))?;
-    judged.map(|()| LookAnswer::default()).map_err(LookError::Failed)
+    judged.map(|()| ProbeOutput::default()).map_err(ProbeError::Failed)
 }
 
-fn count(wanted: &Wanted) -> io::Result<usize> {
+fn count(wanted: &ProcessCriteria) -> io::Result<usize> {
     let is = |pid: i32| {
         let text = |file: &str| {
             let read = fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default(); // it may have ended
@@ -166,7 +166,7 @@ mod tests {
     async fn seen(program: &str, least: i64, most: i64) -> Result<(), String> {
         let own =
             [("program", text(program)), ("least", Value::Integer(least)), ("most", Value::Integer(most))];
-        let seen = table::look_here(settings("process", &own, LIMIT), Places::default()).await;
+        let seen = table::probe_in_process(settings("process", &own, LIMIT), BlockingSlots::default()).await;
         seen.map(drop).map_err(|error| error.to_string())
     }
 
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn a_program_is_known_by_its_name_or_its_words() {
         let is = |program: &str, name: &str, words: &str| {
-            Wanted { program: program.to_owned(), least: 1, most: None }.is(name, words)
+            ProcessCriteria { program: program.to_owned(), least: 1, most: None }.is(name, words)
         };
         let nginx = "nginx: master process /usr/sbin/nginx -g daemon off;";
         assert!(is("nginx", "nginx", nginx) && is("nginx: master*", "nginx", nginx));
@@ -228,11 +228,11 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_cannot_be_are_refused_before_anybody_looks() {
+    fn impossible_numbers_are_refused_before_probing() {
         let fault = |program: &str, own: &[(&str, i64)]| {
             let own = own.iter().map(|(key, number)| (*key, Value::Integer(*number)));
             let own: Vec<_> = own.chain([("program", text(program))]).collect();
-            Wanted::of(&settings("process", &own, LIMIT).what).map(drop).map_err(|fault| fault.key)
+            ProcessCriteria::of(&settings("process", &own, LIMIT).what).map(drop).map_err(|fault| fault.key)
         };
         assert_eq!(fault("nginx", &[]), Ok(()));
         assert_eq!(fault("nginx", &[("least", 0), ("most", 0)]), Ok(()), "it must not run");

@@ -21,7 +21,7 @@ pub enum Rights {
 
 impl Rights {
     /// The helper's command-line argument.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn as_argument(self) -> &'static str {
         match self {
             Self::Few => "few",
             Self::Node => "all",

@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use tasuki_core::{
     config::TypedConfig,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
 };
 
 use crate::{
     client::Client,
     password::PASSWORD_FILE,
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::{Fault, Look, TEXT, key},
-    talk::{self, Ports, REMOTE, Server, Talk, port, told, unusable},
+    table::{Fault, ProbeType, TEXT, key},
+    talk::{self, Dialogue, Ports, REMOTE, Server, port, quote_reply, unusable},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "samba",
     doc: "a Samba or Windows server answers an SMB 2 or 3 negotiation; with `share`, `smbclient` can access it",
     keys: &[
@@ -28,7 +28,7 @@ pub(crate) const LOOK: Look = Look {
     ],
     check,
     rights: Rights::Few,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 const PORTS: Ports = (445, 445);
@@ -63,32 +63,32 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
     Ok(())
 }
 
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     match order.what.text("share") {
         "" => talk::with(&order, &places, PORTS, converse).await,
         share => enter(share, &order, &places).await,
     }
 }
 
-async fn converse(mut talk: Talk) -> Result<(), LookError> {
+async fn converse(mut talk: Dialogue) -> Result<(), ProbeError> {
     let what = format!("the response from {}", talk.at());
     talk.step(what, begin).await
 }
 
 /// Sends NEGOTIATE. The chosen dialect does not matter.
-async fn begin(talk: &mut Talk) -> Result<(), String> {
+async fn begin(talk: &mut Dialogue) -> Result<(), String> {
     let bytes = |numbers: &[u16]| numbers.iter().flat_map(|number| number.to_le_bytes()).collect::<Vec<_>>();
     let (credit, signing) = (1, 1);
     let head = [MARK, &bytes(&[HEAD as u16, 0, 0, 0, 0, credit]), &[0; HEAD - 16]].concat();
     let body = [bytes(&[36, VERSIONS.len() as u16, signing, 0]), vec![0; 28], bytes(&VERSIONS)].concat();
     let length = u32::try_from(head.len() + body.len()).unwrap_or(u32::MAX).to_be_bytes();
-    talk.say(&[&length[..], &head, &body].concat()).await?;
+    talk.send_bytes(&[&length[..], &head, &body].concat()).await?;
     let first = talk.peek::<8>().await?;
     let length = u32::from_be_bytes([first[0], first[1], first[2], first[3]]) as usize;
     if &first[4..] != MARK || !(HEAD..MOST).contains(&length) {
         return Err(talk.strange("SMB 2").await);
     }
-    let answer = talk.take(4 + HEAD).await?;
+    let answer = talk.read_bytes(4 + HEAD).await?;
     let status = u32::from_le_bytes([answer[12], answer[13], answer[14], answer[15]]);
     match status {
         0 | 0xC000_00BB => Ok(()), // success, or no common dialect
@@ -96,7 +96,7 @@ async fn begin(talk: &mut Talk) -> Result<(), String> {
     }
 }
 
-async fn enter(share: &str, order: &LookOrder, places: &Places) -> Result<LookAnswer, LookError> {
+async fn enter(share: &str, order: &ProbeRequest, places: &BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let server = Server::of(&order.what, PORTS).map_err(unusable)?;
     let (user, password) = (order.what.text("user"), order.what.text("password"));
     let within = order.limit.max(Duration::from_secs(1)).as_secs();
@@ -115,9 +115,9 @@ async fn enter(share: &str, order: &LookOrder, places: &Places) -> Result<LookAn
     let what = format!("accessing {path}");
     let ended = client.run(&what, places, order.limit).await?;
     if ended.well {
-        return Ok(LookAnswer::default());
+        return Ok(ProbeOutput::default());
     }
-    Err(LookError::Failed(format!("{what}: {}", told(ended.said.as_bytes()))))
+    Err(ProbeError::Failed(format!("{what}: {}", quote_reply(ended.said.as_bytes()))))
 }
 
 #[cfg(test)]

@@ -2,11 +2,11 @@
 
 use crate::{
     rights::Rights,
-    table::Look,
+    table::ProbeType,
     talk::{self, Ports, Server},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "smtp",
     doc: "a mail server sends its greeting and answers `NOOP`; nothing is sent",
     keys: &talk::keys("Its port; by default 25, or 465 with `tls`."),

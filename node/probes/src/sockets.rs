@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_has_to_remember_a_connection_that_the_server_has_ended() {
+    async fn a_connection_closed_by_the_server_leaves_no_state() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let remembered = || {
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_look_has_a_connection_of_its_own_though_the_socket_was_used_before() {
+    async fn each_probe_has_its_own_connection_though_the_socket_is_reused() {
         let (one, other) = (TcpListener::bind("127.0.0.1:0").await, TcpListener::bind("127.0.0.1:0").await);
         let (one, other) = (one.unwrap(), other.unwrap());
         let (first, from) = ask(&one, b"well").await;

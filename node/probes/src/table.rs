@@ -5,45 +5,45 @@ use std::pin::Pin;
 
 use tasuki_core::{
     config::{TypedConfig, ValueKind},
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn, Preset},
 };
 
 use crate::{
     disk, dns, exec, floating_ip, ftp, http, imap4, ip, ldap, mail, multi, mysql, nfs, nic, oracle, password,
-    places::Places, pop3, post, postgresql, process, rights::Rights, samba, smtp, tcp,
+    places::BlockingSlots, pop3, post, postgresql, process, rights::Rights, samba, smtp, tcp,
 };
 
 /// All probe types.
-pub const LOOKS: &[Look] = &[
-    ip::LOOK,
-    exec::LOOK,
-    password::LOOK,
-    mail::LOOK,
-    post::LOOK,
-    http::LOOK,
-    tcp::LOOK,
-    smtp::LOOK,
-    pop3::LOOK,
-    imap4::LOOK,
-    ftp::LOOK,
-    dns::LOOK,
-    postgresql::LOOK,
-    mysql::LOOK,
-    oracle::LOOK,
-    ldap::LOOK,
-    nfs::LOOK,
-    samba::LOOK,
-    disk::LOOK,
-    process::LOOK,
-    nic::LOOK,
-    floating_ip::LOOK,
-    multi::LOOK,
+pub const PROBE_TYPES: &[ProbeType] = &[
+    ip::PROBE,
+    exec::PROBE,
+    password::PROBE,
+    mail::PROBE,
+    post::PROBE,
+    http::PROBE,
+    tcp::PROBE,
+    smtp::PROBE,
+    pop3::PROBE,
+    imap4::PROBE,
+    ftp::PROBE,
+    dns::PROBE,
+    postgresql::PROBE,
+    mysql::PROBE,
+    oracle::PROBE,
+    ldap::PROBE,
+    nfs::PROBE,
+    samba::PROBE,
+    disk::PROBE,
+    process::PROBE,
+    nic::PROBE,
+    floating_ip::PROBE,
+    multi::PROBE,
 ];
 
 /// A probe type.
 #[derive(Debug)]
-pub struct Look {
+pub struct ProbeType {
     /// The monitor's `type`.
     pub name: &'static str,
     /// The condition that counts as healthy, for the configuration reference.
@@ -56,11 +56,11 @@ pub struct Look {
     /// Selects the helper that runs it.
     pub rights: Rights,
     /// Runs one probe, within the request's timeout.
-    pub run: fn(LookOrder, Places) -> Looking,
+    pub run: fn(ProbeRequest, BlockingSlots) -> ProbeFuture,
 }
 
 /// A running probe. Dropping it cancels the probe.
-pub type Looking = Pin<Box<dyn Future<Output = Result<LookAnswer, LookError>> + Send>>;
+pub type ProbeFuture = Pin<Box<dyn Future<Output = Result<ProbeOutput, ProbeError>> + Send>>;
 
 /// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,24 +75,24 @@ pub struct Fault {
 
 /// Finds a probe type by name.
 #[must_use]
-pub fn look(name: &str) -> Option<&'static Look> {
-    LOOKS.iter().find(|look| look.name == name)
+pub fn probe_type(name: &str) -> Option<&'static ProbeType> {
+    PROBE_TYPES.iter().find(|look| look.name == name)
 }
 
 /// Runs one probe in this process, without a helper's isolation.
 ///
 /// # Errors
 /// If the check fails, or this version does not have the probe type.
-pub async fn look_here(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
-    match look(order.kind()) {
+pub async fn probe_in_process(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    match probe_type(order.kind()) {
         Some(look) => (look.run)(order, places).await,
         None => Err(unknown(&order)),
     }
 }
 
 /// The error for a probe type of a later version. It says nothing about the target's health.
-pub(crate) fn unknown(order: &LookOrder) -> LookError {
-    LookError::Late(format!("the version on this server has no monitors of type {:?}", order.kind()))
+pub(crate) fn unknown(order: &ProbeRequest) -> ProbeError {
+    ProbeError::Late(format!("the version on this server has no monitors of type {:?}", order.kind()))
 }
 
 pub(crate) const TEXT: AttributeKind = AttributeKind::Value(ValueKind::String);
@@ -111,6 +111,13 @@ pub(crate) const fn key(name: &'static str, kind: AttributeKind, doc: &'static s
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    PROBE_TYPES as LOOKS, ProbeFuture as Looking, ProbeType as Look, probe_in_process as look_here,
+    probe_type as look,
+};
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -119,11 +126,11 @@ mod tests {
 
     #[test]
     fn every_kind_has_a_name_of_its_own_and_takes_no_key_of_all_monitors() {
-        let names: BTreeSet<&str> = LOOKS.iter().map(|look| look.name).collect();
-        assert_eq!(names.len(), LOOKS.len());
+        let names: BTreeSet<&str> = PROBE_TYPES.iter().map(|look| look.name).collect();
+        assert_eq!(names.len(), PROBE_TYPES.len());
         let of_all = ["name", "comment", "type", "interval", "timeout", "retries", "start_delay", "timing"];
         let of_all = [&of_all[..], &["target", "nice", "servers", "recovery"]].concat();
-        for look in LOOKS {
+        for look in PROBE_TYPES {
             let keys: BTreeSet<&str> = look.keys.iter().map(|key| key.name).collect();
             assert_eq!(keys.len(), look.keys.len(), "{}", look.name);
             assert!(of_all.iter().all(|key| !keys.contains(key)), "{}", look.name);

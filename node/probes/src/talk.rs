@@ -10,7 +10,7 @@ use std::{
 
 use tasuki_core::{
     config::{TypedConfig, ValueKind},
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn, Preset},
 };
 use tasuki_system::patience::within;
@@ -21,8 +21,8 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use crate::{
-    doing::Doing,
-    places::Places,
+    doing::CurrentStep,
+    places::BlockingSlots,
     table::{Fault, TEXT, key},
     tls,
 };
@@ -30,7 +30,7 @@ use crate::{
 /// Maximum bytes received in one dialogue.
 const MOST: usize = 1 << 20;
 /// Maximum characters of a reply in a message.
-const TOLD: usize = 200;
+const MAX_QUOTED: usize = 200;
 /// How long to wait for text that is needed only for a message.
 const WORDS: Duration = Duration::from_millis(500);
 /// How long the server has to close the connection after our goodbye.
@@ -157,16 +157,16 @@ fn is_host(text: &str) -> bool {
 }
 
 /// The error for a setting that was accepted into the configuration but is invalid here.
-pub(crate) fn unusable(fault: Fault) -> LookError {
-    LookError::NotRun(format!("`{}` {}", fault.key, fault.why))
+pub(crate) fn unusable(fault: Fault) -> ProbeError {
+    ProbeError::NotRun(format!("`{}` {}", fault.key, fault.why))
 }
 
 /// Bytes received and not yet parsed, which a timeout message quotes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Heard(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct ReceiveBuffer(Arc<Mutex<Vec<u8>>>);
 
-impl Heard {
-    pub(crate) fn now(&self) -> MutexGuard<'_, Vec<u8>> {
+impl ReceiveBuffer {
+    pub(crate) fn lock_buffer(&self) -> MutexGuard<'_, Vec<u8>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -174,9 +174,9 @@ impl Heard {
     pub(crate) async fn within(
         &self,
         limit: Duration,
-        doing: &Doing,
-        talking: impl Future<Output = Result<(), LookError>>,
-    ) -> Result<LookAnswer, LookError> {
+        doing: &CurrentStep,
+        talking: impl Future<Output = Result<(), ProbeError>>,
+    ) -> Result<ProbeOutput, ProbeError> {
         let mut done = false;
         let talked = doing.within(limit, async {
             let talked = talking.await;
@@ -184,20 +184,20 @@ impl Heard {
             talked
         });
         match talked.await {
-            Err(LookError::Failed(why)) if !done && !self.now().is_empty() => {
-                Err(LookError::Failed(format!("{why}, after {}", told(&self.now()))))
+            Err(ProbeError::Failed(why)) if !done && !self.lock_buffer().is_empty() => {
+                Err(ProbeError::Failed(format!("{why}, after {}", quote_reply(&self.lock_buffer()))))
             }
-            talked => talked.map(|()| LookAnswer::default()),
+            talked => talked.map(|()| ProbeOutput::default()),
         }
     }
 }
 
 /// Quotes bytes for a message, on one line and truncated.
-pub(crate) fn told(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(TOLD * 4)]);
+pub(crate) fn quote_reply(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_QUOTED * 4)]);
     let plain = text.replace(|char: char| char.is_control() || char == char::REPLACEMENT_CHARACTER, " ");
     let words = plain.split_whitespace().collect::<Vec<_>>().join(" ");
-    format!("{:?}", words.chars().take(TOLD).collect::<String>())
+    format!("{:?}", words.chars().take(MAX_QUOTED).collect::<String>())
 }
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -205,7 +205,7 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// A connection to a server, with its receive buffer.
-pub(crate) struct Talk {
+pub(crate) struct Dialogue {
     stream: Box<dyn Stream>,
     tls: Option<TlsConnector>,
     /// The name that the certificate must match.
@@ -213,45 +213,48 @@ pub(crate) struct Talk {
     at: String,
     /// TLS is established, or this is a Unix socket.
     private: bool,
-    doing: Arc<Doing>,
-    heard: Heard,
+    doing: Arc<CurrentStep>,
+    heard: ReceiveBuffer,
     /// Total bytes received.
     length: usize,
 }
 
 /// Connects and runs `talking`, within the request's timeout.
-pub(crate) async fn with<T: Future<Output = Result<(), LookError>>>(
-    order: &LookOrder,
-    places: &Places,
+pub(crate) async fn with<T: Future<Output = Result<(), ProbeError>>>(
+    order: &ProbeRequest,
+    places: &BlockingSlots,
     ports: Ports,
-    talking: impl FnOnce(Talk) -> T,
-) -> Result<LookAnswer, LookError> {
+    talking: impl FnOnce(Dialogue) -> T,
+) -> Result<ProbeOutput, ProbeError> {
     let server = Server::of(&order.what, ports).map_err(unusable)?;
     let tls = match server.tls {
         true => Some(tls::connector(server.ca.clone(), places, order.limit).await?),
         false => None,
     };
-    let (doing, heard) = (Arc::new(Doing::default()), Heard::default());
+    let (doing, heard) = (Arc::new(CurrentStep::default()), ReceiveBuffer::default());
     let steps = async {
         let at = server.at();
         let stream = doing.step(format!("connecting to {at}"), server.connect()).await?;
         let private = server.address.starts_with('/');
         let (name, doing, heard) = (server.name, doing.clone(), heard.clone());
-        talking(Talk { stream, tls, name, at, private, doing, heard, length: 0 }).await
+        talking(Dialogue { stream, tls, name, at, private, doing, heard, length: 0 }).await
     };
     heard.within(order.limit, &doing, steps).await
 }
 
-impl Talk {
+impl Dialogue {
     /// Starts TLS, if it is configured.
-    pub(crate) async fn secured(self) -> Result<Self, LookError> {
+    pub(crate) async fn secured(self) -> Result<Self, ProbeError> {
         let Self { stream, tls, name, at, private, doing, heard, length } = self;
         let Some(tls) = tls else {
             return Ok(Self { stream, tls, name, at, private, doing, heard, length });
         };
         let secured = async {
-            if !heard.now().is_empty() {
-                return Err(format!("unencrypted data arrived before the handshake: {}", told(&heard.now())));
+            if !heard.lock_buffer().is_empty() {
+                return Err(format!(
+                    "unencrypted data arrived before the handshake: {}",
+                    quote_reply(&heard.lock_buffer())
+                ));
             }
             tls::secure(&tls, &name, stream).await
         };
@@ -284,12 +287,12 @@ impl Talk {
         &'a mut self,
         what: String,
         step: impl FnOnce(&'a mut Self) -> S,
-    ) -> Result<T, LookError> {
+    ) -> Result<T, ProbeError> {
         let doing = self.doing.clone();
         doing.step(what, step(self)).await
     }
 
-    pub(crate) async fn say(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), String> {
         let said = async {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
@@ -298,31 +301,31 @@ impl Talk {
     }
 
     /// Receives more bytes. Returns `false` at EOF.
-    pub(crate) async fn hear(&mut self) -> Result<bool, String> {
+    pub(crate) async fn receive_more(&mut self) -> Result<bool, String> {
         let mut some = [0; 4096];
         if self.length > MOST {
-            return Err(format!("the response is too long: {}", told(&self.heard.now())));
+            return Err(format!("the response is too long: {}", quote_reply(&self.heard.lock_buffer())));
         }
         let length = self.stream.read(&mut some).await.map_err(|error| self.broken(&error.to_string()))?;
         self.length += length;
-        self.heard.now().extend_from_slice(&some[..length]);
+        self.heard.lock_buffer().extend_from_slice(&some[..length]);
         Ok(length > 0)
     }
 
     fn broken(&self, why: &str) -> String {
-        let heard = self.heard.now();
-        if heard.is_empty() { why.to_owned() } else { format!("{why}, after {}", told(&heard)) }
+        let heard = self.heard.lock_buffer();
+        if heard.is_empty() { why.to_owned() } else { format!("{why}, after {}", quote_reply(&heard)) }
     }
 
     /// The bytes received and not yet consumed.
-    pub(crate) fn heard(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.heard.now()
+    pub(crate) fn received(&self) -> MutexGuard<'_, Vec<u8>> {
+        self.heard.lock_buffer()
     }
 
     /// Receives until `enough`. Returns `false` if EOF comes first.
     pub(crate) async fn hear_until(&mut self, mut enough: impl FnMut(&[u8]) -> bool) -> Result<bool, String> {
-        while !enough(&self.heard.now()) {
-            if !self.hear().await? {
+        while !enough(&self.heard.lock_buffer()) {
+            if !self.receive_more().await? {
                 return Ok(false);
             }
         }
@@ -338,46 +341,46 @@ impl Talk {
 
     /// The message for a reply in another protocol. Waits briefly for more of it to quote.
     pub(crate) async fn strange(&mut self, protocol: &str) -> String {
-        let _as_far_as_it_came = within(WORDS, self.hear_until(|heard| heard.len() >= TOLD)).await;
-        format!("the server does not speak {protocol}: {}", told(&self.heard.now()))
+        let _as_far_as_it_came = within(WORDS, self.hear_until(|heard| heard.len() >= MAX_QUOTED)).await;
+        format!("the server does not speak {protocol}: {}", quote_reply(&self.heard.lock_buffer()))
     }
 
     /// Consumes the next `length` bytes.
-    pub(crate) async fn take(&mut self, length: usize) -> Result<Vec<u8>, String> {
+    pub(crate) async fn read_bytes(&mut self, length: usize) -> Result<Vec<u8>, String> {
         if !self.hear_until(|heard| heard.len() >= length).await? {
             return Err(self.broken("the connection was closed"));
         }
-        Ok(self.heard.now().drain(..length).collect())
+        Ok(self.heard.lock_buffer().drain(..length).collect())
     }
 
     /// Reads and checks the greeting.
-    pub(crate) async fn greeting(&mut self, manner: Manner) -> Result<(), LookError> {
+    pub(crate) async fn greeting(&mut self, manner: ReplySyntax) -> Result<(), ProbeError> {
         self.step(format!("the greeting of {}", self.at), |talk| talk.reply(manner)).await.map(drop)
     }
 
     /// Sends a command and checks the reply. Messages show only the command's first word, so no password.
-    pub(crate) async fn ask(&mut self, command: &str, manner: Manner) -> Result<(), LookError> {
+    pub(crate) async fn ask(&mut self, command: &str, manner: ReplySyntax) -> Result<(), ProbeError> {
         let word = command.split(' ').next().unwrap_or_default();
         let line = format!("{}{command}\r\n", manner.tag);
-        self.tell(word, line.as_bytes(), manner).await.map(drop)
+        self.send_command(word, line.as_bytes(), manner).await.map(drop)
     }
 
     /// Sends `said`, and returns the last line of the reply. Messages call the request `word`.
-    pub(crate) async fn tell(
+    pub(crate) async fn send_command(
         &mut self,
         word: &str,
         said: &[u8],
-        manner: Manner,
-    ) -> Result<String, LookError> {
+        manner: ReplySyntax,
+    ) -> Result<String, ProbeError> {
         let what = format!("the response from {} to {word}", self.at);
         self.step(what, |talk| async move {
-            talk.say(said).await?;
+            talk.send_bytes(said).await?;
             talk.reply(manner).await
         })
         .await
     }
 
-    async fn reply(&mut self, manner: Manner) -> Result<String, String> {
+    async fn reply(&mut self, manner: ReplySyntax) -> Result<String, String> {
         let (mut first, mut last) = (None::<String>, String::new());
         let (mut begin, mut looked) = (0, 0); // start of the current line; bytes searched for its end
         let whole = |heard: &[u8]| loop {
@@ -395,12 +398,12 @@ impl Talk {
         if !self.hear_until(whole).await? {
             return Err(self.broken("the connection was closed"));
         }
-        let all: Vec<u8> = self.heard.now().drain(..begin).collect();
-        if (manner.well)(&last) { Ok(last) } else { Err(told(&all)) }
+        let all: Vec<u8> = self.heard.lock_buffer().drain(..begin).collect();
+        if (manner.well)(&last) { Ok(last) } else { Err(quote_reply(&all)) }
     }
 
     /// The SMTP and FTP check: greeting, `NOOP`, `QUIT`. `well` accepts the reply to `NOOP`.
-    pub(crate) async fn converse(self, well: fn(&str) -> bool) -> Result<(), LookError> {
+    pub(crate) async fn converse(self, well: fn(&str) -> bool) -> Result<(), ProbeError> {
         let mut talk = self.secured().await?;
         talk.greeting(coded(|line| line.starts_with("220"))).await?;
         talk.ask("NOOP", coded(well)).await?;
@@ -412,8 +415,8 @@ impl Talk {
     pub(crate) fn leave(mut self, goodbye: impl Into<Vec<u8>>) {
         let goodbye = goodbye.into();
         tokio::spawn(within(GOODBYE, async move {
-            if self.say(&goodbye).await.is_ok() {
-                while self.hear().await.unwrap_or(false) {}
+            if self.send_bytes(&goodbye).await.is_ok() {
+                while self.receive_more().await.unwrap_or(false) {}
             }
         }));
     }
@@ -421,7 +424,7 @@ impl Talk {
 
 /// The syntax of a line-based protocol's replies.
 #[derive(Clone, Copy)]
-pub(crate) struct Manner {
+pub(crate) struct ReplySyntax {
     /// The prefix of each command.
     pub(crate) tag: &'static str,
     /// Given a reply's first line and its latest, whether it is complete.
@@ -431,14 +434,14 @@ pub(crate) struct Manner {
 }
 
 /// SMTP and FTP replies: `250 text`, or `250-text` and further lines up to such a one.
-pub(crate) const fn coded(well: fn(&str) -> bool) -> Manner {
+pub(crate) const fn coded(well: fn(&str) -> bool) -> ReplySyntax {
     let ends = |first: &str, last: &str| {
         let goes_on =
             |begin: &&str| begin.ends_with('-') && begin[..3].bytes().all(|byte| byte.is_ascii_digit());
         let Some(begin) = first.get(..4).filter(goes_on) else { return true };
         last.strip_prefix(&begin[..3]).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
     };
-    Manner { tag: "", ends, well }
+    ReplySyntax { tag: "", ends, well }
 }
 
 #[cfg(test)]

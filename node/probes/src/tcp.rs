@@ -1,15 +1,15 @@
 //! The `tcp` probe: checks that a server accepts a connection and, optionally, sends an expected text.
 
-use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
+use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
 
 use crate::{
-    places::Places,
+    places::BlockingSlots,
     rights::Rights,
-    table::{Look, TEXT, key},
-    talk::{self, ADDRESS, CA, HOST, Ports, Server, TLS, Talk, port, told},
+    table::{ProbeType, TEXT, key},
+    talk::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
 };
 
-pub(crate) const LOOK: Look = Look {
+pub(crate) const PROBE: ProbeType = ProbeType {
     name: "tcp",
     doc: "a server accepts a connection and sends the expected text",
     keys: &[
@@ -23,15 +23,15 @@ pub(crate) const LOOK: Look = Look {
     ],
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
-    run: |order, places| Box::pin(look(order, places)),
+    run: |order, places| Box::pin(run_probe(order, places)),
 };
 
 /// There is no default port.
 const PORTS: Ports = (0, 0);
 
-async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
+async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let (send, contains) = (order.what.text("send"), order.what.text("contains"));
-    let converse = |talk: Talk| async move {
+    let converse = |talk: Dialogue| async move {
         let mut talk = talk.secured().await?;
         let what = format!("the response from {}", talk.at());
         talk.step(what, |talk| answer(talk, send, contains)).await
@@ -39,9 +39,9 @@ async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError>
     talk::with(&order, &places, PORTS, converse).await
 }
 
-async fn answer(talk: &mut Talk, send: &str, contains: &str) -> Result<(), String> {
+async fn answer(talk: &mut Dialogue, send: &str, contains: &str) -> Result<(), String> {
     if !send.is_empty() {
-        talk.say(send.as_bytes()).await?;
+        talk.send_bytes(send.as_bytes()).await?;
     }
     let text = contains.as_bytes();
     let mut looked = 0; // bytes already searched
@@ -53,7 +53,7 @@ async fn answer(talk: &mut Talk, send: &str, contains: &str) -> Result<(), Strin
     if talk.hear_until(found).await? {
         return Ok(());
     }
-    Err(format!("{} without {contains:?}", told(&talk.heard())))
+    Err(format!("{} without {contains:?}", quote_reply(&talk.received())))
 }
 
 #[cfg(test)]
@@ -63,7 +63,7 @@ mod tests {
     use crate::talk::mock::{self, LIMIT, SHORT, seen, serve, text};
 
     #[tokio::test]
-    async fn what_it_says_is_what_the_operator_reads() {
+    async fn the_tcp_response_is_shown_to_the_operator() {
         let redis = serve("", |asked| match asked {
             b"PING\r\n" => "+PONG\r\n",
             _ => "-ERR unknown command\r\n",

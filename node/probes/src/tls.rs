@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use tasuki_core::monitor::LookError;
+use tasuki_core::monitor::ProbeError;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::Duration,
@@ -18,20 +18,20 @@ use tokio_rustls::{
     },
 };
 
-use crate::places::Places;
+use crate::places::BlockingSlots;
 
 /// Reads the CA certificates again for each probe, since they can be replaced while Tasuki runs.
 pub(crate) async fn connector(
     ca: Option<String>,
-    places: &Places,
+    places: &BlockingSlots,
     limit: Duration,
-) -> Result<TlsConnector, LookError> {
+) -> Result<TlsConnector, ProbeError> {
     let what = format!("reading {}", ca.as_deref().unwrap_or("the system's certificates"));
     let trusted =
-        places.run(&what, limit, move || trusted(ca.as_deref())).await?.map_err(LookError::NotRun)?;
+        places.run(&what, limit, move || trusted(ca.as_deref())).await?.map_err(ProbeError::NotRun)?;
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| LookError::NotRun(error.to_string()))?;
+    let builder = builder.map_err(|error| ProbeError::NotRun(error.to_string()))?;
     let config = builder.with_root_certificates(trusted).with_no_client_auth();
     Ok(TlsConnector::from(Arc::new(config)))
 }

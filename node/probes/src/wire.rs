@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::BytesMut;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
+use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     sync::mpsc,
@@ -22,7 +22,7 @@ const AT_ONCE: usize = 64;
 
 /// A message to the helper. Generic, so that the sender can borrow the request.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Asked<O = LookOrder> {
+pub(crate) enum HelperRequest<O = ProbeRequest> {
     Look(u64, O),
     /// Cancels the probe with this id.
     Drop(u64),
@@ -32,8 +32,8 @@ pub(crate) enum Asked<O = LookOrder> {
 
 /// A message from the helper.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Said {
-    Seen(u64, Result<LookAnswer, LookError>),
+pub(crate) enum HelperReply {
+    Seen(u64, Result<ProbeOutput, ProbeError>),
     Moves,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct Inbox(BytesMut);
 
 impl Inbox {
     /// Reads more bytes. Cancel-safe.
-    pub(crate) async fn more(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+    pub(crate) async fn read_more(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
         self.0.reserve(READ);
         match from.read_buf(&mut self.0).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -119,7 +119,7 @@ mod tests {
             while let Some(text) = inbox.next().unwrap() {
                 come.push(text);
             }
-            if let Err(error) = inbox.more(&mut from).await {
+            if let Err(error) = inbox.read_more(&mut from).await {
                 break error;
             }
         };
@@ -130,7 +130,7 @@ mod tests {
     #[tokio::test]
     async fn a_length_that_no_message_has_is_refused() {
         let mut inbox = Inbox::default();
-        inbox.more(&mut &[0xFF, 0, 0, 0][..]).await.unwrap();
+        inbox.read_more(&mut &[0xFF, 0, 0, 0][..]).await.unwrap();
         assert!(inbox.next::<String>().is_err());
     }
 }

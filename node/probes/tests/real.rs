@@ -20,9 +20,9 @@ use nix::{
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tasuki_core::{
     config::{TypedConfig, Value},
-    monitor::LookOrder,
+    monitor::ProbeRequest,
 };
-use tasuki_probes::{Places, look, look_here};
+use tasuki_probes::{BlockingSlots, probe_in_process, probe_type};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -83,7 +83,7 @@ impl Server {
     }
 
     async fn seen(&self, kind: &str, own: &[(&str, &str)]) -> Result<(), String> {
-        let usual = look(kind).unwrap().keys.iter();
+        let usual = probe_type(kind).unwrap().keys.iter();
         let usual = usual.filter_map(|key| Some((key.name.to_owned(), key.default.value()?)));
         let place = [
             ("address".to_owned(), Value::String("127.0.0.1".to_owned())),
@@ -96,8 +96,8 @@ impl Server {
         let own = own.iter().map(|(key, text)| ((*key).to_owned(), value(text)));
         let values = usual.chain(place).chain(own).collect();
         let what = TypedConfig { name: kind.into(), values, per_server: BTreeMap::new() };
-        let order = LookOrder { what, program: None, limit: LIMIT, for_lease: false };
-        look_here(order, Places::default()).await.map(drop).map_err(|error| error.to_string())
+        let order = ProbeRequest { what, program: None, limit: LIMIT, for_lease: false };
+        probe_in_process(order, BlockingSlots::default()).await.map(drop).map_err(|error| error.to_string())
     }
 
     /// Waits until it is well, and tells why it is not in the end.

@@ -11,7 +11,7 @@ pub mod words;
 
 use tasuki_app::{
     explain::Explanation,
-    monitors::{MonitorOn, MonitorStatus},
+    monitors::{MonitorOnServer, MonitorStatus},
     status::{ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus},
 };
 use tasuki_core::{
@@ -27,7 +27,8 @@ use tasuki_core::{
 use crate::table::{Cell, Style, table};
 
 /// The warning on output from a server without quorum.
-pub const OLD: &str = "No quorum: this is the last state that this server applied, and it may be stale.";
+pub const STALE_WARNING: &str =
+    "No quorum: this is the last state that this server applied, and it may be stale.";
 
 /// Renders the cluster overview. `now` is the client's wall clock.
 #[must_use]
@@ -49,7 +50,7 @@ pub fn cluster(status: &ClusterStatus, now: WallTime, color: bool) -> String {
         status.seen_from
     );
     if !status.confirmed {
-        text.push_str(&Style::Bad.paint(OLD, color));
+        text.push_str(&Style::Bad.paint(STALE_WARNING, color));
         text.push('\n');
     }
     let survival = status.survival.sentence(status.confirmed);
@@ -254,7 +255,7 @@ pub fn monitors(monitors: &[MonitorStatus], color: bool) -> String {
     let counter = |count: u32| if count == 0 { String::new() } else { count.to_string() };
     let mut rows: Vec<Vec<Cell>> = Vec::new();
     for monitor in monitors {
-        let total = |of: fn(&MonitorOn) -> u32| counter(monitor.servers.iter().map(of).sum());
+        let total = |of: fn(&MonitorOnServer) -> u32| counter(monitor.servers.iter().map(of).sum());
         rows.push(vec![
             monitor.name.as_str().into(),
             monitor.kind.as_str().into(),
@@ -265,7 +266,7 @@ pub fn monitors(monitors: &[MonitorStatus], color: bool) -> String {
             total(|on| on.failovers).into(),
             monitor.aside().map_or_else(Cell::default, |aside| Cell::new(aside, Style::Warn)),
         ]);
-        let differs = |on: &&MonitorOn| {
+        let differs = |on: &&MonitorOnServer| {
             on.state != monitor.state || !on.detail.is_empty() || on.restarts + on.failovers > 0
         };
         for on in monitor.servers.iter().filter(differs) {
@@ -384,3 +385,7 @@ pub fn changes(all: &[Change], color: bool) -> Vec<String> {
     };
     words::changes(all).iter().map(line).collect()
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::STALE_WARNING as OLD;

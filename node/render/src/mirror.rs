@@ -2,7 +2,7 @@
 
 /// Summarises the result of a verification.
 #[must_use]
-pub fn verdict(verified: &tasuki_app::mirrors::Verified) -> String {
+pub fn verdict(verified: &tasuki_app::mirrors::VerifyResult) -> String {
     let against = verified.server.as_ref().map_or_else(String::new, |server| format!(" with {server}"));
     let compared = bytes(verified.compared);
     let differs: u64 = verified.different.iter().map(|(_, length)| length).sum();

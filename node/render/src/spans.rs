@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_is_left_out() {
+    fn older_entries_are_left_out() {
         let (now, hour) = (WallTime(1_795_309_323_004), 3_600_000);
         assert!(Since::Ago(Duration::from_secs(3600)).covers(WallTime(now.0 - hour), now));
         assert!(!Since::Ago(Duration::from_secs(3599)).covers(WallTime(now.0 - hour), now));

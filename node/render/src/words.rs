@@ -151,7 +151,7 @@ fn parts<'a>(text: &'a str, kept: &str) -> Option<Vec<&'a str>> {
 mod tests {
     use tasuki_core::{
         ids::{Epoch, Incarnation, Revision},
-        membership::punctuality::TooTight,
+        membership::punctuality::JitterWarning,
         reason::Reason,
         registry::{Command, state::StartEvent},
         time::WallTime,
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_to_give_a_group_up_is_named() {
+    fn the_server_that_must_release_a_group_is_named() {
         let (group, epoch) = ("web".into(), Epoch(7));
         let release = Command::Release { group, epoch, to: None, event: StartEvent::Failover, charge: None };
         let released = Command::Released { group: "web".into(), epoch, server: "kiki".into() };
@@ -205,16 +205,16 @@ mod tests {
     }
 
     #[test]
-    fn what_operators_said_stays_as_they_said_it() {
+    fn operator_text_is_kept_verbatim() {
         let stop = Command::StopGroup { group: "web".into(), force: false };
         let said = change(&stop, Author::Operator("aoi".into()), Some("its server kiki is gone"));
         assert_eq!(changes(std::slice::from_ref(&said)), [said]);
     }
 
     #[test]
-    fn one_knob_that_is_too_tight_is_one_warning() {
+    fn one_tight_detection_timeout_is_one_warning() {
         let ms = Duration::from_millis;
-        let tight = |fits| TooTight { worst: ms(210), patience: ms(300), fits: ms(fits) };
+        let tight = |fits| JitterWarning { worst: ms(210), patience: ms(300), fits: ms(fits) };
         let warning = |fits| tight(fits).sentence(&"mimi".into(), &"public".into(), ms(1000));
         let all = [warning(1500), "TSK-1843: another".to_owned(), warning(2200)];
         assert_eq!(

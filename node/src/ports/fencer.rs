@@ -1,7 +1,7 @@
 //! Implements the `Fencer` port: fence agents, scripts, and reservations on shared disks.
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{FenceAction, FenceOrder, Fencer};
+use tasuki_actors::ports::{FenceAction, FenceAttempt, Fencer};
 use tasuki_core::{
     config::FenceKind,
     ids::{Lineage, ServerName},
@@ -26,7 +26,7 @@ impl SystemFencer {
     }
 
     /// A server's reservation key: configured in hexadecimal, or derived from its name.
-    fn key(&self, order: &FenceOrder, server: &ServerName) -> Result<u64, String> {
+    fn key(&self, order: &FenceAttempt, server: &ServerName) -> Result<u64, String> {
         let Some(text) = order.config.ports.get(server) else {
             return Ok(key_of(self.lineage.as_str(), server.as_str()));
         };
@@ -35,7 +35,7 @@ impl SystemFencer {
         key.ok_or_else(|| format!("`{text}` is not a reservation key: write it as 0x and up to 16 digits"))
     }
 
-    async fn switch(&self, order: &FenceOrder) -> Result<(), String> {
+    async fn switch(&self, order: &FenceAttempt) -> Result<(), String> {
         let (target, port) = (order.target.as_str(), order.config.port_of(&order.target));
         let limit = order.config.timeout;
         let device = match &order.config.kind {
@@ -60,7 +60,7 @@ impl SystemFencer {
         done.map_err(|error| error.to_string())
     }
 
-    async fn reserve(&self, order: &FenceOrder, disks: &[std::path::PathBuf]) -> Result<(), String> {
+    async fn reserve(&self, order: &FenceAttempt, disks: &[std::path::PathBuf]) -> Result<(), String> {
         let (disks, limit) = (disks.to_vec(), order.config.timeout);
         let own = self.key(order, &self.me)?;
         let done = match order.action {
@@ -79,7 +79,7 @@ impl SystemFencer {
 
 #[async_trait]
 impl Fencer for SystemFencer {
-    async fn act(&self, order: &FenceOrder) -> Result<(), String> {
+    async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
         self.switch(order).await
     }
 }

@@ -10,10 +10,10 @@ use std::{
 
 use async_trait::async_trait;
 use tasuki_actors::ports::Guard;
-use tasuki_app::stack::Guarded;
+use tasuki_app::stack::GuardInfo;
 use tasuki_core::{
     config::OnHang,
-    membership::hang::{Patience, Watched},
+    membership::hang::{HangTimeout, WatchedComponent},
     registry::state::AfterStop,
     time::{Timestamp, WallTime},
     timing::Timing,
@@ -31,7 +31,7 @@ pub struct SystemGuard {
     /// The lease duration in nanoseconds.
     lease: AtomicU64,
     /// The hang timeout of the sync service. Locked only briefly.
-    patience: Mutex<Patience>,
+    patience: Mutex<HangTimeout>,
 }
 
 impl SystemGuard {
@@ -45,16 +45,16 @@ impl SystemGuard {
             client: GuardClient::connect()?,
             clocks: Mutex::default(),
             lease: AtomicU64::new(u64::MAX),
-            patience: Mutex::new(Patience::new(Duration::MAX)),
+            patience: Mutex::new(HangTimeout::new(Duration::MAX)),
         })
     }
 
     /// The guard's start time and the number of nodes that it has started.
     #[must_use]
-    pub fn guarded(&self) -> Guarded {
-        let Some((began, nodes)) = guarded() else { return Guarded::default() };
+    pub fn guarded(&self) -> GuardInfo {
+        let Some((began, nodes)) = guarded() else { return GuardInfo::default() };
         let ago = u64::try_from(clock::now().since(began).as_millis()).unwrap_or_default();
-        Guarded { since: WallTime(clock::wall().0.saturating_sub(ago)), nodes }
+        GuardInfo { since: WallTime(clock::wall().0.saturating_sub(ago)), nodes }
     }
 
     /// Sends the configured timing to the guard, at start-up and after each change.
@@ -64,7 +64,7 @@ impl SystemGuard {
         {
             let mut patience = self.patience.lock().unwrap_or_else(PoisonError::into_inner);
             match first {
-                true => *patience = Patience::new(timing.lease),
+                true => *patience = HangTimeout::new(timing.lease),
                 false => patience.set(timing.lease, clock::now()),
             }
         }
@@ -119,11 +119,11 @@ impl Guard for SystemGuard {
         self.client.held_nothing()
     }
 
-    fn alive(&self, part: Watched) {
+    fn alive(&self, part: WatchedComponent) {
         self.client.alive(part);
     }
 
-    fn hangs(&self, part: Watched, why: &str) {
+    fn hangs(&self, part: WatchedComponent, why: &str) {
         self.client.hangs(&format!("{part} {why}"));
     }
 

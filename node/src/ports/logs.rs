@@ -17,7 +17,7 @@ use nix::{
     unistd::Pid,
 };
 use tasuki_app::{
-    collected::Found,
+    collected::FileChunk,
     ports::{Machine, WallClock},
 };
 use tasuki_core::time::WallTime;
@@ -64,7 +64,7 @@ const REPORTS: &[(&str, &[&str])] = &[
 ];
 
 impl Machine for SystemLogs {
-    fn logs(&self, since: WallTime) -> BoxStream<'static, Found> {
+    fn logs(&self, since: WallTime) -> BoxStream<'static, FileChunk> {
         let (to, found) = mpsc::channel(2);
         tokio::spawn(async move {
             tokio::select! {
@@ -91,7 +91,7 @@ impl Machine for SystemLogs {
         let known =
             names.map(|name| name.trim().to_owned()).find(|name| CLOCK_KEEPERS.contains(&name.as_str()));
         // If the kernel does not tell, assume that the clock is synchronised and leave it alone.
-        let is_kept = || wall_clock::is_kept().unwrap_or(true);
+        let is_kept = || wall_clock::is_synchronised().unwrap_or(true);
         known.or_else(|| is_kept().then(|| "an unknown service, according to the kernel".to_owned()))
     }
 }
@@ -101,14 +101,14 @@ pub struct SystemWallClock;
 
 impl WallClock for SystemWallClock {
     fn lead(&self, by_us: i64) -> io::Result<()> {
-        wall_clock::lead(by_us)
+        wall_clock::slew_clock(by_us)
     }
 }
 
-type Reader = mpsc::Sender<Found>;
-type Taken = Result<(), mpsc::error::SendError<Found>>;
+type Reader = mpsc::Sender<FileChunk>;
+type SendResult = Result<(), mpsc::error::SendError<FileChunk>>;
 
-async fn all(since_then: WallTime, to: &Reader) -> Taken {
+async fn all(since_then: WallTime, to: &Reader) -> SendResult {
     let since = format!("--since=@{}", since_then.0 / 1000);
     let journal = ["journalctl", "--no-pager", "--output=short-iso-precise", &since];
     let own = [&journal[..], &["--unit=tasuki", "--unit=tasuki-witness"]].concat();
@@ -126,7 +126,7 @@ async fn all(since_then: WallTime, to: &Reader) -> Taken {
     for (name, words) in REPORTS {
         run(&format!("machine/{name}.txt"), words, REPORT_WITHIN, to).await?;
     }
-    chosen::all(Path::new(chosen::PLACE), since_then, to).await
+    chosen::all(Path::new(chosen::CONFIG_PATH), since_then, to).await
 }
 
 /// This process's log file, if its stderr is redirected to one.
@@ -144,7 +144,7 @@ fn path() -> String {
 }
 
 /// Copies a file, possibly including data appended meanwhile.
-async fn copy(name: &str, file: &Path, to: &Reader) -> Taken {
+async fn copy(name: &str, file: &Path, to: &Reader) -> SendResult {
     match tokio::fs::File::open(file).await {
         Ok(open) => read(name, open, Instant::now() + LOG_WITHIN, to).await,
         Err(error) => say(name, &format!("{} cannot be read: {error}", file.display()), to).await,
@@ -195,7 +195,7 @@ fn start(words: &[&str]) -> io::Result<(Group, pipe::Receiver)> {
 }
 
 /// Sends a program's stdout and stderr as the file `name`.
-async fn run(name: &str, words: &[&str], within: Duration, to: &Reader) -> Taken {
+async fn run(name: &str, words: &[&str], within: Duration, to: &Reader) -> SendResult {
     let program = words.first().copied().unwrap_or_default();
     match start(words) {
         Ok((mut group, printed)) => {
@@ -210,19 +210,19 @@ async fn run(name: &str, words: &[&str], within: Duration, to: &Reader) -> Taken
     }
 }
 
-async fn read(name: &str, mut from: impl AsyncRead + Unpin, until: Instant, to: &Reader) -> Taken {
+async fn read(name: &str, mut from: impl AsyncRead + Unpin, until: Instant, to: &Reader) -> SendResult {
     loop {
         let mut data = Vec::with_capacity(PIECE);
         match timeout_at(until, from.read_buf(&mut data)).await {
             // Send the final empty chunk too, so that an empty file is created.
-            Ok(Ok(0)) => return to.send(Found { file: name.to_owned(), data }).await,
-            Ok(Ok(_)) => to.send(Found { file: name.to_owned(), data }).await?,
+            Ok(Ok(0)) => return to.send(FileChunk { file: name.to_owned(), data }).await,
+            Ok(Ok(_)) => to.send(FileChunk { file: name.to_owned(), data }).await?,
             Ok(Err(error)) => return say(name, &format!("the rest cannot be read: {error}"), to).await,
             Err(_) => return say(name, "the rest is missing: it took too long", to).await,
         }
     }
 }
 
-async fn say(name: &str, what: &str, to: &Reader) -> Taken {
-    to.send(Found { file: name.to_owned(), data: format!("{what}\n").into_bytes() }).await
+async fn say(name: &str, what: &str, to: &Reader) -> SendResult {
+    to.send(FileChunk { file: name.to_owned(), data: format!("{what}\n").into_bytes() }).await
 }

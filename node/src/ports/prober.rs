@@ -5,17 +5,17 @@ use std::io;
 
 use async_trait::async_trait;
 use tasuki_actors::ports::Prober;
-use tasuki_agents::ocf_catalog::Notes;
-use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
-use tasuki_probes::{HELPER_COMMAND, Looks, NIC, Places, look_here};
+use tasuki_agents::ocf_catalog::AgentDirs;
+use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
+use tasuki_probes::{BlockingSlots, HELPER_COMMAND, NIC, ProbePool, probe_in_process};
 use tasuki_system::{address::Network, layout::Layout};
 use tokio::{process::Command, runtime::Handle, sync::watch};
 
 #[derive(Debug)]
 pub struct SystemProber {
-    helpers: Looks,
-    here: Places,
-    notes: Notes,
+    helpers: ProbePool,
+    here: BlockingSlots,
+    notes: AgentDirs,
     network: Option<Network>,
 }
 
@@ -32,8 +32,8 @@ impl SystemProber {
             program.arg0("tasuki").arg(HELPER_COMMAND).current_dir(&folder);
             program
         };
-        let (helpers, here) = (Looks::start(program)?, Places::default());
-        Ok(Self { helpers, here, notes: Notes::of(layout), network: None })
+        let (helpers, here) = (ProbePool::start(program)?, BlockingSlots::default());
+        Ok(Self { helpers, here, notes: AgentDirs::of(layout), network: None })
     }
 
     /// Uses the existing network watcher for link notifications.
@@ -51,17 +51,17 @@ impl SystemProber {
 
 #[async_trait]
 impl Prober for SystemProber {
-    async fn look(&self, order: &LookOrder) -> Result<LookAnswer, LookError> {
+    async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
         if order.for_lease {
-            return look_here(order.clone(), self.here.clone()).await;
+            return probe_in_process(order.clone(), self.here.clone()).await;
         }
         let Some(program) = &order.program else { return self.helpers.look(order).await };
         let mut program = program.clone();
-        self.notes.tell(&mut program.environment);
-        self.helpers.look(LookOrder { program: Some(program), ..order.clone() }).await
+        self.notes.add_to_environment(&mut program.environment);
+        self.helpers.look(ProbeRequest { program: Some(program), ..order.clone() }).await
     }
 
-    fn told(&self, order: &LookOrder) -> Option<watch::Receiver<bool>> {
+    fn told(&self, order: &ProbeRequest) -> Option<watch::Receiver<bool>> {
         let network = self.network.as_ref().filter(|_| order.kind() == NIC)?;
         Some(network.linked(order.what.text("device")))
     }

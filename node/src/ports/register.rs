@@ -6,7 +6,7 @@ mod witness;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{RegisterError, RegisterPlace, Swap, TieBreakRegister};
+use tasuki_actors::ports::{RegisterError, RegisterLocation, Swap, TieBreakRegister};
 use tasuki_core::{membership::tie_break::Record, timing::Timing};
 use tasuki_identity::Identity;
 use tasuki_net::peer::Cuts;
@@ -32,22 +32,22 @@ impl SystemRegister {
 
 #[async_trait]
 impl TieBreakRegister for SystemRegister {
-    async fn read(&self, place: &RegisterPlace) -> Result<Option<Record>, RegisterError> {
+    async fn read(&self, place: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
         match place {
-            RegisterPlace::Witness(witness) => self.witness.read(witness).await,
-            RegisterPlace::Files(files) => self.files.read(files).await,
+            RegisterLocation::Witness(witness) => self.witness.read(witness).await,
+            RegisterLocation::Files(files) => self.files.read(files).await,
         }
     }
 
     async fn swap(
         &self,
-        place: &RegisterPlace,
+        place: &RegisterLocation,
         from: Option<&Record>,
         to: &Record,
     ) -> Result<Swap, RegisterError> {
         match place {
-            RegisterPlace::Witness(witness) => self.witness.swap(witness, from, to).await,
-            RegisterPlace::Files(files) => self.files.swap(files, from, to).await,
+            RegisterLocation::Witness(witness) => self.witness.swap(witness, from, to).await,
+            RegisterLocation::Files(files) => self.files.swap(files, from, to).await,
         }
     }
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use tasuki_core::{
-    membership::hang::{LOOKS_A_LEASE, Watched},
+    membership::hang::{LOOKS_A_LEASE, WatchedComponent},
     time::Timestamp,
 };
 use tasuki_system::{clock, guard::GuardClient, scheduling};
@@ -48,8 +48,9 @@ fn watch(guard: &SystemGuard) {
     let client = guard.client();
     loop {
         let lease = guard.lease();
-        client.alive(Watched::Agent);
-        if let Some(silent) = hang(client.last_alive(Watched::Sync), clock::now(), guard.patience()) {
+        client.alive(WatchedComponent::Agent);
+        if let Some(silent) = hang(client.last_alive(WatchedComponent::Sync), clock::now(), guard.patience())
+        {
             tell(&client, silent);
         }
         thread::sleep((lease / LOOKS_A_LEASE).min(LONGEST));
@@ -65,7 +66,7 @@ fn hang(last: Option<Timestamp>, now: Timestamp, lease: Duration) -> Option<Dura
 
 fn tell(client: &GuardClient, silent: Duration) {
     // Notify the guard first, because logging may block.
-    client.hangs(&format!("{} made no progress for {} ms", Watched::Sync, silent.as_millis()));
+    client.hangs(&format!("{} made no progress for {} ms", WatchedComponent::Sync, silent.as_millis()));
     tracing::error!(?silent, "the synchronisation service hangs (TSK-1509)");
     // The guard kills this process now; there is nothing more to watch.
     thread::sleep(LONGEST);
@@ -76,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn o9_a_service_hangs_once_it_has_moved_and_then_not_for_a_lease() {
+    fn a_service_hangs_once_it_has_moved_and_then_not_for_a_lease() {
         let at = |millis: u64| Timestamp(millis * 1_000_000);
         let lease = Duration::from_millis(800);
         assert_eq!(hang(None, at(100_000), lease), None);

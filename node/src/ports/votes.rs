@@ -13,7 +13,7 @@ use tasuki_app::{
     wall_now,
 };
 use tasuki_core::ids::Lineage;
-use tasuki_storage::votes::{Examined, Files, Overwrite, Owner, VoteError, create, examine, retire};
+use tasuki_storage::votes::{FileInspection, Files, Overwrite, Owner, VoteError, create, examine, retire};
 
 /// Timeout for inspecting or creating one file.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ impl SystemVotes {
 }
 
 /// Runs blocking work on another thread, with a timeout for a hung disk.
-async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
     match tokio::time::timeout(WITHIN, tokio::task::spawn_blocking(work)).await {
         Ok(Ok(done)) => Ok(done),
         Ok(Err(error)) => Err(error.to_string()),
@@ -63,17 +63,17 @@ impl Votes for SystemVotes {
                 self.files.forget(path);
                 // Not a voting file of this cluster: find out what it is.
                 let place = path.to_owned();
-                match aside(move || examine(&place)).await {
-                    Ok(Ok(Examined::Absent)) => {
+                match offload(move || examine(&place)).await {
+                    Ok(Ok(FileInspection::Absent)) => {
                         view.blank = true;
                         view.problem = "is not there".to_owned();
                     }
-                    Ok(Ok(Examined::Blank)) => view.blank = true,
-                    Ok(Ok(Examined::Voting(header))) => {
+                    Ok(Ok(FileInspection::Blank)) => view.blank = true,
+                    Ok(Ok(FileInspection::Voting(header))) => {
                         view.blank = header.retired;
                         view.id = header.id.to_string();
                     }
-                    Ok(Ok(Examined::Unknown)) => {}
+                    Ok(Ok(FileInspection::Unknown)) => {}
                     Ok(Err(error)) => view.problem = error.to_string(),
                     Err(why) => view.problem = why,
                 }
@@ -87,7 +87,7 @@ impl Votes for SystemVotes {
         let owner = Owner { lineage: self.lineage(), cluster: cluster.to_owned() };
         let overwrite = if force { Overwrite::Anything } else { Overwrite::Own };
         let place = path.to_owned();
-        let made = aside(move || create(&place, &owner, wall_now(), overwrite)).await?;
+        let made = offload(move || create(&place, &owner, wall_now(), overwrite)).await?;
         made.map(|header| header.id.to_string()).map_err(|error| error.to_string())
     }
 
@@ -97,7 +97,7 @@ impl Votes for SystemVotes {
 
     async fn retire(&self, path: &Path) {
         let (place, lineage) = (path.to_owned(), self.lineage());
-        let retired = aside(move || retire(&place, &lineage)).await;
+        let retired = offload(move || retire(&place, &lineage)).await;
         if let Err(why) | Ok(Err(why)) = retired.map(|done| done.map_err(|error| error.to_string())) {
             tracing::warn!(file = %path.display(), %why, "the voting file could not be marked as out of use");
         }

@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, path::Path};
 
 use async_trait::async_trait;
 use tasuki_actors::ports::{
-    AgentError, DiskBeat, FenceOrder, Fencer, Guard, Probe, Prober, RegisterError, RegisterPlace,
-    ResourceAgent, ResourceOrder, Swap, TieBreakRegister, VotingFileError, VotingFiles,
+    AgentError, DiskBeat, FenceAttempt, Fencer, Guard, Prober, RegisterError, RegisterLocation,
+    ResourceAgent, ResourceRequest, RunStatus, Swap, TieBreakRegister, VotingFileError, VotingFiles,
 };
 use tasuki_core::{
     ids::{GroupName, ResourceName},
     membership::tie_break::Record,
-    monitor::{LookAnswer, LookError, LookOrder},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     registry::state::AfterStop,
     time::Timestamp,
 };
@@ -48,16 +48,16 @@ impl Guard for NoMachine {
 
 #[async_trait]
 impl ResourceAgent for NoMachine {
-    async fn start(&self, _: &ResourceOrder) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+    async fn start(&self, _: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         Err(AgentError::Failed(WHY.into()))
     }
 
-    async fn stop(&self, _: &ResourceOrder) -> Result<(), AgentError> {
+    async fn stop(&self, _: &ResourceRequest) -> Result<(), AgentError> {
         Ok(())
     }
 
-    async fn probe(&self, _: &ResourceOrder) -> Result<Probe, AgentError> {
-        Ok(Probe::Stopped)
+    async fn probe(&self, _: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        Ok(RunStatus::Stopped)
     }
 
     async fn running(&self) -> Result<BTreeSet<(GroupName, ResourceName)>, AgentError> {
@@ -71,18 +71,23 @@ impl ResourceAgent for NoMachine {
 
 #[async_trait]
 impl Prober for NoMachine {
-    async fn look(&self, _: &LookOrder) -> Result<LookAnswer, LookError> {
-        Err(LookError::NotRun(WHY.into()))
+    async fn look(&self, _: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
+        Err(ProbeError::NotRun(WHY.into()))
     }
 }
 
 #[async_trait]
 impl TieBreakRegister for NoMachine {
-    async fn read(&self, _: &RegisterPlace) -> Result<Option<Record>, RegisterError> {
+    async fn read(&self, _: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
         Err(RegisterError::Unusable(WHY.into()))
     }
 
-    async fn swap(&self, _: &RegisterPlace, _: Option<&Record>, _: &Record) -> Result<Swap, RegisterError> {
+    async fn swap(
+        &self,
+        _: &RegisterLocation,
+        _: Option<&Record>,
+        _: &Record,
+    ) -> Result<Swap, RegisterError> {
         Err(RegisterError::Unusable(WHY.into()))
     }
 }
@@ -96,7 +101,7 @@ impl VotingFiles for NoMachine {
 
 #[async_trait]
 impl Fencer for NoMachine {
-    async fn act(&self, _: &FenceOrder) -> Result<(), String> {
+    async fn act(&self, _: &FenceAttempt) -> Result<(), String> {
         Err(WHY.into())
     }
 }

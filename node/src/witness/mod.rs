@@ -33,9 +33,9 @@ use tokio_util::sync::CancellationToken;
 pub use crate::compat::witness_paths::*;
 
 /// How often the directory is scanned for added or removed clusters.
-const LOOK: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// The initial and maximum retry delay for a cluster that failed.
-const AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+const RETRY_DELAY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 /// The shutdown timeout.
 const END_WITHIN: Duration = Duration::from_secs(5);
 /// The runtime's threads. A witness has little work, even for many clusters.
@@ -43,7 +43,7 @@ const WORKERS: usize = 2;
 
 /// Why the service of one cluster ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum StopReason {
     /// It was stopped.
     Asked,
     /// Its entry in the configuration has changed, so it restarts.
@@ -52,7 +52,7 @@ enum End {
 
 /// Serves every cluster in the directory until SIGTERM or SIGINT.
 #[must_use]
-pub fn run(folder: &WitnessFolder) -> ExitCode {
+pub fn run(folder: &WitnessDirectory) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
@@ -73,17 +73,17 @@ pub fn run(folder: &WitnessFolder) -> ExitCode {
 }
 
 /// One cluster that is being served.
-struct Served {
+struct ServedCluster {
     stop: CancellationToken,
     task: JoinHandle<()>,
 }
 
-async fn serve(folder: &WitnessFolder) -> Result<(), WitnessError> {
+async fn serve(folder: &WitnessDirectory) -> Result<(), WitnessError> {
     let _alone = folder.lock()?;
     let signals = |kind| signal(kind).map_err(WitnessError::files(folder.place()));
     let (mut terminate, mut interrupt) =
         (signals(SignalKind::terminate())?, signals(SignalKind::interrupt())?);
-    let mut served: BTreeMap<PathBuf, Served> = BTreeMap::new();
+    let mut served: BTreeMap<PathBuf, ServedCluster> = BTreeMap::new();
     tracing::info!(folder = %folder.place().display(), "the witness starts");
     loop {
         match folder.clusters() {
@@ -91,7 +91,7 @@ async fn serve(folder: &WitnessFolder) -> Result<(), WitnessError> {
             Err(error) => tracing::warn!(code = error.code(), "{error}; {}", error.remedy()),
         }
         tokio::select! {
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(SCAN_INTERVAL) => {}
             _ = terminate.recv() => break,
             _ = interrupt.recv() => break,
         }
@@ -102,9 +102,9 @@ async fn serve(folder: &WitnessFolder) -> Result<(), WitnessError> {
 }
 
 /// Stops serving removed clusters, and starts serving new ones.
-async fn follow(served: &mut BTreeMap<PathBuf, Served>, clusters: Vec<PathBuf>) {
+async fn follow(served: &mut BTreeMap<PathBuf, ServedCluster>, clusters: Vec<PathBuf>) {
     let gone: Vec<PathBuf> = served.keys().filter(|known| !clusters.contains(known)).cloned().collect();
-    let gone: Vec<Served> = gone.iter().filter_map(|cluster| served.remove(cluster)).collect();
+    let gone: Vec<ServedCluster> = gone.iter().filter_map(|cluster| served.remove(cluster)).collect();
     gone.iter().for_each(|one| one.stop.cancel());
     for one in gone {
         if tokio::time::timeout(END_WITHIN, one.task).await.is_err() {
@@ -115,18 +115,18 @@ async fn follow(served: &mut BTreeMap<PathBuf, Served>, clusters: Vec<PathBuf>) 
         served.entry(cluster).or_insert_with_key(|cluster| {
             let stop = CancellationToken::new();
             let task = tokio::spawn(keep_serving(cluster.clone(), stop.clone()));
-            Served { stop, task }
+            ServedCluster { stop, task }
         });
     }
 }
 
 /// Serves one cluster and restarts it after a failure, without affecting the others.
 async fn keep_serving(folder: PathBuf, stop: CancellationToken) {
-    let mut pause = AGAIN.0;
+    let mut pause = RETRY_DELAY.0;
     while !stop.is_cancelled() {
         match serve_cluster(&folder, stop.clone()).await {
-            Ok(End::Asked) => return,
-            Ok(End::Changed) => pause = AGAIN.0,
+            Ok(StopReason::Asked) => return,
+            Ok(StopReason::Changed) => pause = RETRY_DELAY.0,
             Err(error) => {
                 let cluster = folder.display();
                 tracing::error!(%cluster, code = error.code(), "{error}; {}", error.remedy());
@@ -134,13 +134,13 @@ async fn keep_serving(folder: PathBuf, stop: CancellationToken) {
                     () = tokio::time::sleep(pause) => {}
                     () = stop.cancelled() => {}
                 }
-                pause = (pause * 2).min(AGAIN.1);
+                pause = (pause * 2).min(RETRY_DELAY.1);
             }
         }
     }
 }
 
-async fn serve_cluster(folder: &Path, stop: CancellationToken) -> Result<End, WitnessError> {
+async fn serve_cluster(folder: &Path, stop: CancellationToken) -> Result<StopReason, WitnessError> {
     let membership = Membership::load(folder)?;
     let (cluster, name) = (membership.identity.cluster(), membership.identity.server());
     let role = membership.role();
@@ -153,3 +153,7 @@ async fn serve_cluster(folder: &Path, stop: CancellationToken) -> Result<End, Wi
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{DEFAULT_DIRECTORY as DEFAULT_FOLDER, WitnessDirectory as WitnessFolder};

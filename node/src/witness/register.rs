@@ -8,10 +8,13 @@ use tasuki_rpc::server::tie_break::tie_break_service;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-use super::End;
+use super::StopReason;
 use crate::renewal::Renewal;
 
-pub(super) async fn serve(membership: &Membership, stop: CancellationToken) -> Result<End, WitnessError> {
+pub(super) async fn serve(
+    membership: &Membership,
+    stop: CancellationToken,
+) -> Result<StopReason, WitnessError> {
     let identity = &membership.identity;
     let record = Arc::new(RecordFile::new(&membership.folder, identity.lineage().clone()));
     let read = record.clone();
@@ -30,5 +33,5 @@ pub(super) async fn serve(membership: &Membership, stop: CancellationToken) -> R
         served = serve_tcp(listeners, identity.clone(), routes, stop) => served?,
         () = keys => {}
     }
-    Ok(End::Asked)
+    Ok(StopReason::Asked)
 }

@@ -16,10 +16,13 @@ use tasuki_net::{
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-use super::{End, machine::NoMachine};
+use super::{StopReason, machine::NoMachine};
 use crate::{level, ports::SystemClock, renewal::Renewal};
 
-pub(super) async fn serve(membership: Membership, stop: CancellationToken) -> Result<End, WitnessError> {
+pub(super) async fn serve(
+    membership: Membership,
+    stop: CancellationToken,
+) -> Result<StopReason, WitnessError> {
     let Membership { folder, identity, bootstrap } = &membership;
     let cluster = identity.cluster();
     let tree = |why: String| WitnessError::Tree { cluster: cluster.to_owned(), why };
@@ -49,7 +52,7 @@ pub(super) async fn serve(membership: Membership, stop: CancellationToken) -> Re
         role: membership.role(),
         founder: false,
         store_exists: made.exists(),
-        speaks: level::spoken().map_err(tree)?,
+        speaks: level::supported_version().map_err(tree)?,
     };
     let nothing = Arc::new(NoMachine);
     let ports = Ports {
@@ -75,8 +78,8 @@ pub(super) async fn serve(membership: Membership, stop: CancellationToken) -> Re
     let keys = Renewal::new(folder.clone(), identity.clone()).follow(node.watch());
     let end = tokio::select! {
         () = keys => Err(tree("its registry has stopped".into())),
-        () = stop.cancelled() => Ok(End::Asked),
-        () = follow_config(&membership, &node, &links) => Ok(End::Changed),
+        () = stop.cancelled() => Ok(StopReason::Asked),
+        () = follow_config(&membership, &node, &links) => Ok(StopReason::Changed),
         _ = &mut ended => Err(tree("its actors have stopped".into())),
         served = &mut tcp => match served {
             Ok(Err(error)) => Err(error.into()),

@@ -135,22 +135,22 @@ impl ClockWatch {
         let rtc = now.rtc?;
         let boot = now.boot.saturating_sub(self.rtc_base.boot);
         let found = compare_battery_clock(&self.rtc_base, &now);
-        if found != BatteryClock::RunsAlike
+        if found != RtcComparison::RunsAlike
             || boot > RTC_SPAN
             || self.rtc_base.rtc.is_none_or(|base| rtc < base)
         {
             self.rtc_base = now;
         }
         match found {
-            BatteryClock::Paused(by) => Some(Jump { against: "the hardware clock", by }),
-            BatteryClock::RunsAlike | BatteryClock::WasSet => None,
+            RtcComparison::Paused(by) => Some(Jump { against: "the hardware clock", by }),
+            RtcComparison::RunsAlike | RtcComparison::WasSet => None,
         }
     }
 }
 
 /// The result of comparing the RTC with the boot clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum BatteryClock {
+enum RtcComparison {
     /// Both advanced equally.
     RunsAlike,
     /// The RTC was set to `CLOCK_REALTIME`, or backwards.
@@ -159,12 +159,12 @@ enum BatteryClock {
     Paused(Duration),
 }
 
-fn compare_battery_clock(base: &Reading, now: &Reading) -> BatteryClock {
-    let (Some(before), Some(rtc)) = (base.rtc, now.rtc) else { return BatteryClock::RunsAlike };
-    let Some(passed) = rtc.checked_sub(before) else { return BatteryClock::WasSet };
+fn compare_battery_clock(base: &Reading, now: &Reading) -> RtcComparison {
+    let (Some(before), Some(rtc)) = (base.rtc, now.rtc) else { return RtcComparison::RunsAlike };
+    let Some(passed) = rtc.checked_sub(before) else { return RtcComparison::WasSet };
     let missed = passed.saturating_mul(1_000_000_000).saturating_sub(now.boot.saturating_sub(base.boot));
     if missed <= RTC_BOUND {
-        return BatteryClock::RunsAlike;
+        return RtcComparison::RunsAlike;
     }
     let ahead = |rtc: u64, wall: u64| i128::from(rtc) * 1_000_000_000 - i128::from(wall);
     // Infer the RTC's time zone from the baseline.
@@ -173,9 +173,9 @@ fn compare_battery_clock(base: &Reading, now: &Reading) -> BatteryClock {
     let zone = if (off - zone).abs() <= ZONE_DRIFT { zone } else { 0 };
     let ahead = ahead(rtc, now.wall);
     if ahead.abs() <= RTC_AGREES || (ahead - zone).abs() <= RTC_AGREES {
-        BatteryClock::WasSet
+        RtcComparison::WasSet
     } else {
-        BatteryClock::Paused(Duration::from_nanos(missed))
+        RtcComparison::Paused(Duration::from_nanos(missed))
     }
 }
 
@@ -237,8 +237,8 @@ mod tests {
 
     /// Ten seconds have passed by the boot clock.
     #[test]
-    fn r38_table_of_what_the_battery_clock_tells() {
-        use BatteryClock::{Paused, RunsAlike, WasSet};
+    fn r38_table_of_battery_clock_readings() {
+        use RtcComparison::{Paused, RunsAlike, WasSet};
         const YEAR: i64 = 365 * 86_400;
         let paused = |seconds| Paused(Duration::from_secs(seconds));
         // The RTC's lead over `CLOCK_REALTIME` before and after, the step of that clock, the expected result,

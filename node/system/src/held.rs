@@ -11,12 +11,12 @@ use nix::{
     unistd::getppid,
 };
 
-/// The hidden subcommand that calls [`become_held`]. Its arguments are the parent's pid and the command.
+/// The hidden subcommand that calls [`exec_tethered`]. Its arguments are the parent's pid and the command.
 pub const HELD_COMMAND: &str = "__held";
 
 /// Executes the command that `arguments` name. On failure, returns the exit code that a shell would.
 #[must_use]
-pub fn become_held(arguments: impl Iterator<Item = OsString>) -> ExitCode {
+pub fn exec_tethered(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = arguments.collect();
     let [parent, program, arguments @ ..] = words.as_slice() else { return ExitCode::from(2) };
     // The supervisor of a job blocks all signals, and the mask is inherited.
@@ -29,3 +29,7 @@ pub fn become_held(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     eprintln!("{}: {error}", program.display());
     ExitCode::from(if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 })
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::exec_tethered as become_held;

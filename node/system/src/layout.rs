@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_data_folder_is_its_owners_from_the_first_moment() {
+    fn a_data_directory_is_private_from_creation() {
         let folder = tempfile::tempdir().unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().mode() & 0o777;
         let data = folder.path().join("lib/tasuki");

@@ -36,19 +36,19 @@ pub fn without_waiting() {
         .with_env_filter(filter())
         .with_ansi(io::stderr().is_terminal())
         .with_target(false)
-        .with_writer(RateLimited::new(Weighed::new(|| Lossy(io::stderr()))));
+        .with_writer(RateLimited::new(JournalPriority::new(|| Lossy(io::stderr()))));
     // An error means that a subscriber is installed already, as in a test.
     let _ = log.try_init();
 }
 
 /// Prefixes each line with its syslog priority if stderr is the journal, so that `journalctl -p warning`
 /// works.
-pub struct Weighed<M> {
+pub struct JournalPriority<M> {
     make: M,
     journal: bool,
 }
 
-impl<M> Weighed<M> {
+impl<M> JournalPriority<M> {
     /// For lines that go to stderr.
     #[must_use]
     pub fn new(make: M) -> Self {
@@ -58,16 +58,16 @@ impl<M> Weighed<M> {
     }
 }
 
-impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for Weighed<M> {
-    type Writer = WeighedWriter<M::Writer>;
+impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for JournalPriority<M> {
+    type Writer = JournalPriorityWriter<M::Writer>;
 
     fn make_writer(&'a self) -> Self::Writer {
-        WeighedWriter { before: "", to: self.make.make_writer() }
+        JournalPriorityWriter { before: "", to: self.make.make_writer() }
     }
 
     fn make_writer_for(&'a self, of: &Metadata<'_>) -> Self::Writer {
         let before = if self.journal { weight(*of.level()) } else { "" };
-        WeighedWriter { before, to: self.make.make_writer_for(of) }
+        JournalPriorityWriter { before, to: self.make.make_writer_for(of) }
     }
 }
 
@@ -82,12 +82,12 @@ fn weight(level: Level) -> &'static str {
 }
 
 /// Expects one whole line per write, as `tracing` sends it.
-pub struct WeighedWriter<W> {
+pub struct JournalPriorityWriter<W> {
     before: &'static str,
     to: W,
 }
 
-impl<W: Write> Write for WeighedWriter<W> {
+impl<W: Write> Write for JournalPriorityWriter<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if self.before.is_empty() {
             return self.to.write(line);
@@ -188,6 +188,10 @@ impl<W: Write + AsFd> Write for Lossy<W> {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{JournalPriority as Weighed, JournalPriorityWriter as WeighedWriter};
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -209,12 +213,12 @@ mod tests {
     }
 
     #[test]
-    fn the_journal_is_told_what_is_a_warning_and_nobody_else() {
+    fn only_the_journal_gets_priority_prefixes() {
         let said = |journal| {
             let kept = Kept::default();
             let make = kept.clone();
             let log = tracing_subscriber::fmt().with_ansi(false).without_time().with_target(false);
-            let log = log.with_writer(Weighed { make: move || make.clone(), journal }).finish();
+            let log = log.with_writer(JournalPriority { make: move || make.clone(), journal }).finish();
             tracing::subscriber::with_default(log, || {
                 tracing::warn!("lala owns web");
                 tracing::info!("all is well");
@@ -247,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn r10_a_log_that_nobody_reads_does_not_hold_the_guard_up() {
+    fn r10_an_unread_log_does_not_block_the_guard() {
         let (mut reader, writer) = io::pipe().unwrap();
         let mut log = Lossy(writer);
         let line = [b'x'; 1000];

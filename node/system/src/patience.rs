@@ -75,7 +75,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(2);
 
     #[tokio::test(start_paused = true)]
-    async fn what_takes_too_long_is_given_up_in_time() {
+    async fn a_slow_operation_times_out_in_time() {
         let began = Instant::now();
         assert_eq!(within(LIMIT, std::future::pending::<()>()).await, None);
         assert!(began.elapsed() >= LIMIT && began.elapsed() < LIMIT + STEP, "{:?}", began.elapsed());

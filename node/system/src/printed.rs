@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_steers_a_terminal_is_written_out() {
+    fn terminal_controls_are_escaped() {
         for (text, shown) in [
             ("\u{1b}]0;owned\u{7}\tgrün \u{9b}31m\r", "\\u{1b}]0;owned\\u{7}\tgrün \\u{9b}31m\\r"),
             ("one\r\ntwo\n\u{1b}[2Jthree\u{7f}", "one\r\ntwo\n\\u{1b}[2Jthree\\u{7f}"),

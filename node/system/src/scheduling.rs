@@ -41,7 +41,7 @@ static DEMOTED: AtomicBool = AtomicBool::new(false);
 
 /// What [`prefer_in_time`] obtained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Achieved {
+pub struct GrantedPriority {
     /// `SCHED_RR`; children start with ordinary priority.
     pub real_time: bool,
     /// No page of this process is ever read from disk again.
@@ -50,10 +50,10 @@ pub struct Achieved {
 
 /// Requests real-time priority and locked memory.
 #[must_use]
-pub fn prefer_in_time() -> Achieved {
+pub fn prefer_in_time() -> GrantedPriority {
     // The highest priority, so that no program of root's can delay lease expiry.
     let real_time = [HIGHEST, LOWEST].into_iter().any(real_time);
-    Achieved { real_time, locked_memory: lock_memory() }
+    GrantedPriority { real_time, locked_memory: lock_memory() }
 }
 
 /// Raises the CPU share of this process's session, if it leads one, and returns whether it does. Resources
@@ -192,6 +192,10 @@ mod kernel {
         Errno::result(result).map(drop)
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::GrantedPriority as Achieved;
 
 #[cfg(test)]
 mod tests {

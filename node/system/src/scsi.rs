@@ -49,14 +49,14 @@ impl fmt::Display for ScsiError {
 
 /// Service actions of PERSISTENT RESERVE IN.
 #[derive(Clone, Copy)]
-enum Question {
+enum ReserveInAction {
     Keys = 0,
     Reservation = 1,
 }
 
 /// Service actions of PERSISTENT RESERVE OUT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum ReserveOutAction {
     /// Replaces our key. Refused if that is not registered on this path.
     Register = 0,
     Reserve = 1,
@@ -66,21 +66,21 @@ pub(crate) enum Order {
 
 /// A reservation: its holder's key and its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct DiskReservation {
     pub(crate) key: u64,
     pub(crate) kind: u8,
 }
 
-fn command_in(question: Question) -> [u8; 10] {
+fn command_in(question: ReserveInAction) -> [u8; 10] {
     let [high, low] = IN_LENGTH.to_be_bytes();
     [PERSISTENT_RESERVE_IN, question as u8, 0, 0, 0, 0, 0, high, low, 0]
 }
 
-fn command_out(order: Order) -> [u8; 10] {
+fn command_out(order: ReserveOutAction) -> [u8; 10] {
     // A registration has no type; scope 0 is the whole disk.
     let kind = match order {
-        Order::Register | Order::RegisterAndIgnoreExistingKey => 0,
-        Order::Reserve | Order::PreemptAndAbort => WRITE_EXCLUSIVE_REGISTRANTS_ONLY,
+        ReserveOutAction::Register | ReserveOutAction::RegisterAndIgnoreExistingKey => 0,
+        ReserveOutAction::Reserve | ReserveOutAction::PreemptAndAbort => WRITE_EXCLUSIVE_REGISTRANTS_ONLY,
     };
     [PERSISTENT_RESERVE_OUT, order as u8, kind, 0, 0, 0, 0, 0, OUT_LENGTH, 0]
 }
@@ -96,15 +96,15 @@ fn parameters(own: u64, other: u64, through_power_loss: bool) -> [u8; OUT_LENGTH
 
 /// The registered keys. A key appears once per path.
 pub(crate) fn keys(disk: &mut impl Disk) -> Result<Vec<u64>, ScsiError> {
-    let answer = ask(disk, Question::Keys)?;
+    let answer = ask(disk, ReserveInAction::Keys)?;
     Ok(answer.chunks_exact(8).map(number).collect())
 }
 
 /// The current reservation, if any.
-pub(crate) fn reservation(disk: &mut impl Disk) -> Result<Option<Held>, ScsiError> {
-    let answer = ask(disk, Question::Reservation)?;
+pub(crate) fn reservation(disk: &mut impl Disk) -> Result<Option<DiskReservation>, ScsiError> {
+    let answer = ask(disk, ReserveInAction::Reservation)?;
     let (Some(key), Some(kind)) = (answer.get(..8), answer.get(13)) else { return Ok(None) };
-    Ok(Some(Held { key: number(key), kind: kind & 0x0f }))
+    Ok(Some(DiskReservation { key: number(key), kind: kind & 0x0f }))
 }
 
 fn number(bytes: &[u8]) -> u64 {
@@ -112,7 +112,7 @@ fn number(bytes: &[u8]) -> u64 {
 }
 
 /// Sends PERSISTENT RESERVE IN, and returns the data after the header.
-fn ask(disk: &mut impl Disk, question: Question) -> Result<Vec<u8>, ScsiError> {
+fn ask(disk: &mut impl Disk, question: ReserveInAction) -> Result<Vec<u8>, ScsiError> {
     let mut answer = vec![0; usize::from(IN_LENGTH)];
     let came = attentive(|| disk.ask(command_in(question), &mut answer))?;
     answer.truncate(came);
@@ -124,13 +124,19 @@ fn ask(disk: &mut impl Disk, question: Question) -> Result<Vec<u8>, ScsiError> {
 }
 
 /// Sends PERSISTENT RESERVE OUT.
-pub(crate) fn order(disk: &mut impl Disk, order: Order, own: u64, other: u64) -> Result<(), ScsiError> {
+pub(crate) fn order(
+    disk: &mut impl Disk,
+    order: ReserveOutAction,
+    own: u64,
+    other: u64,
+) -> Result<(), ScsiError> {
     let (own, other) = match order {
         // The old key is ignored, and the new one is the service action key.
-        Order::RegisterAndIgnoreExistingKey => (0, own),
+        ReserveOutAction::RegisterAndIgnoreExistingKey => (0, own),
         _ => (own, other),
     };
-    let registers = matches!(order, Order::Register | Order::RegisterAndIgnoreExistingKey);
+    let registers =
+        matches!(order, ReserveOutAction::Register | ReserveOutAction::RegisterAndIgnoreExistingKey);
     match attentive(|| disk.tell(command_out(order), &parameters(own, other, registers))) {
         // Retry without APTPL. Such a disk forgets us at a power loss, and we register again.
         Err(ScsiError::Sense(5, 0x26, _)) if registers => {
@@ -187,7 +193,7 @@ impl Disk for RealDisk {
 }
 
 /// The result of `SG_IO`.
-struct Done {
+struct SgResult {
     status: u8,
     host: u16,
     driver: u16,
@@ -195,7 +201,7 @@ struct Done {
     sense: [u8; 32],
 }
 
-fn judge(done: io::Result<Done>) -> Result<usize, ScsiError> {
+fn judge(done: io::Result<SgResult>) -> Result<usize, ScsiError> {
     const CHECK_CONDITION: u8 = 0x02;
     const RESERVATION_CONFLICT: u8 = 0x18;
     let done = done.map_err(|error| {
@@ -236,7 +242,7 @@ mod kernel {
 
     use nix::libc::{c_int, c_uchar, c_uint, c_ushort, c_void};
 
-    use super::Done;
+    use super::SgResult;
 
     const SG_IO: u64 = 0x2285;
     const TO_DISK: c_int = -2;
@@ -274,7 +280,12 @@ mod kernel {
         info: c_uint,
     }
 
-    pub(super) fn execute(disk: RawFd, command: &[u8], data: Data<'_>, limit_ms: u32) -> io::Result<Done> {
+    pub(super) fn execute(
+        disk: RawFd,
+        command: &[u8],
+        data: Data<'_>,
+        limit_ms: u32,
+    ) -> io::Result<SgResult> {
         let mut sense = [0; 32];
         let (direction, pointer, length): (c_int, *mut c_void, usize) = match data {
             Data::In(bytes) => (FROM_DISK, bytes.as_mut_ptr().cast(), bytes.len()),
@@ -313,7 +324,7 @@ mod kernel {
             return Err(io::Error::last_os_error());
         }
         let left = usize::try_from(header.left).unwrap_or(0);
-        Ok(Done {
+        Ok(SgResult {
             status: header.status,
             host: header.host_status,
             driver: header.driver_status,
@@ -331,12 +342,12 @@ mod tests {
 
     #[test]
     fn commands_are_those_of_the_standard() {
-        assert_eq!(command_in(Question::Keys), [0x5e, 0, 0, 0, 0, 0, 0, 0x10, 0, 0]);
-        assert_eq!(command_in(Question::Reservation), [0x5e, 1, 0, 0, 0, 0, 0, 0x10, 0, 0]);
-        let register = command_out(Order::RegisterAndIgnoreExistingKey);
+        assert_eq!(command_in(ReserveInAction::Keys), [0x5e, 0, 0, 0, 0, 0, 0, 0x10, 0, 0]);
+        assert_eq!(command_in(ReserveInAction::Reservation), [0x5e, 1, 0, 0, 0, 0, 0, 0x10, 0, 0]);
+        let register = command_out(ReserveOutAction::RegisterAndIgnoreExistingKey);
         assert_eq!(register, [0x5f, 6, 0, 0, 0, 0, 0, 0, 24, 0]);
-        assert_eq!(command_out(Order::Reserve), [0x5f, 1, 5, 0, 0, 0, 0, 0, 24, 0]);
-        assert_eq!(command_out(Order::PreemptAndAbort), [0x5f, 5, 5, 0, 0, 0, 0, 0, 24, 0]);
+        assert_eq!(command_out(ReserveOutAction::Reserve), [0x5f, 1, 5, 0, 0, 0, 0, 0, 24, 0]);
+        assert_eq!(command_out(ReserveOutAction::PreemptAndAbort), [0x5f, 5, 5, 0, 0, 0, 0, 0, 24, 0]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ const UNKEPT: i32 = 0x40;
 ///
 /// # Errors
 /// If `adjtimex` fails.
-pub fn is_kept() -> io::Result<bool> {
+pub fn is_synchronised() -> io::Result<bool> {
     kernel::adjust(0, 0).map(|now| now.status & UNKEPT == 0)
 }
 
@@ -20,7 +20,7 @@ pub fn is_kept() -> io::Result<bool> {
 ///
 /// # Errors
 /// If that is not permitted, as in a container.
-pub fn lead(by_us: i64) -> io::Result<()> {
+pub fn slew_clock(by_us: i64) -> io::Result<()> {
     kernel::adjust(LEAD, by_us).map(drop)
 }
 
@@ -42,13 +42,17 @@ mod kernel {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{is_synchronised as is_kept, slew_clock as lead};
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// Read-only: this is the test machine's clock.
     #[test]
-    fn the_kernel_says_whether_the_clock_is_kept() {
-        assert!(is_kept().is_ok());
+    fn the_kernel_reports_whether_the_clock_is_synchronised() {
+        assert!(is_synchronised().is_ok());
     }
 }

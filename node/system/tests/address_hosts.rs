@@ -6,7 +6,7 @@ use std::{
 };
 
 use tasuki_system::address::{
-    AddressError, AddressSpec, HeldAddress, Loss, Network, Route, Watch, WatchOptions, acquire, home_of,
+    AddressError, AddressSpec, HeldAddress, Loss, Network, Route, Watch, WatchOptions, acquire, interface_of,
     is_present, linked, plan, probe_duplicate, release, remove_now,
 };
 use tokio::{
@@ -208,7 +208,7 @@ fn an_address_has_the_label_that_it_was_given() {
 }
 
 #[test]
-fn a_route_comes_after_its_address_and_goes_with_it_whoever_takes_that_away() {
+fn a_route_follows_its_address_and_goes_with_it_on_any_removal() {
     needs_namespaces!();
     let lan = Switch::with_hosts(1);
     let host = lan.host(1);
@@ -246,12 +246,12 @@ fn the_guard_removes_what_is_listed_and_nothing_else() {
         held.push(HeldAddress { device: "gone".to_owned(), ..held[0].clone() }); // on no such interface
         held.push(HeldAddress { prefix: 16, address: [10, 88, 0, 1].into(), ..held[0].clone() }); // not as recorded
         assert!(is_present(&held[0]).unwrap() && is_present(&held[1]).unwrap());
-        assert_eq!(home_of(held[0].address).unwrap().as_deref(), Some("eth0"));
+        assert_eq!(interface_of(held[0].address).unwrap().as_deref(), Some("eth0"));
         let start = Instant::now();
         remove_now(&held).unwrap();
         let took = start.elapsed();
         assert!(held.iter().all(|one| !is_present(one).unwrap()));
-        assert_eq!(home_of(held[0].address).unwrap(), None);
+        assert_eq!(interface_of(held[0].address).unwrap(), None);
         remove_now(&held).unwrap();
         took
     });
@@ -394,7 +394,7 @@ fn a_carrier_that_flickers_is_not_worth_a_word() {
 }
 
 #[test]
-fn an_address_that_somebody_removes_is_put_back_and_announced() {
+fn an_externally_removed_address_is_restored_and_announced() {
     needs_namespaces!();
     let lan = Switch::with_hosts(2);
     for text in FLOATING {
@@ -455,7 +455,7 @@ fn an_interface_that_is_made_anew_gets_its_address_back() {
 }
 
 #[test]
-fn r39_what_another_host_took_meanwhile_is_not_put_back() {
+fn r39_an_address_taken_by_another_host_is_not_restored() {
     needs_namespaces!();
     let lan = Switch::with_hosts(2);
     for text in FLOATING {
@@ -475,7 +475,7 @@ fn r39_what_another_host_took_meanwhile_is_not_put_back() {
 }
 
 #[test]
-fn what_a_server_lacks_for_an_address_is_said_without_having_it() {
+fn missing_prerequisites_of_an_address_are_reported_without_holding_it() {
     needs_namespaces!();
     let lan = Switch::with_hosts(1);
     lan.host(1).run(async || {

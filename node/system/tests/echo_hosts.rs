@@ -32,7 +32,7 @@ async fn this_host_answers() {
 }
 
 #[test]
-fn a_neighbour_answers_until_its_cable_is_pulled() {
+fn a_neighbour_answers_until_its_link_is_cut() {
     needs_namespaces!();
     let lan = Switch::with_hosts(2);
     for other in ["10.88.0.2", "fd88::2"] {

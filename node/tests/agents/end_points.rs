@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt as _};
 
-use tasuki_actors::ports::{Reload, ResourceOrder};
+use tasuki_actors::ports::{Reload, ResourceRequest};
 use tasuki_core::{
     config::{AtLeaseEnd, ExecConfig, GroupConfig, ResourceConfig, ResourceKind},
     ids::Epoch,
@@ -27,7 +27,7 @@ read_it
 echo $$ > pid
 while :; do sleep 0.05; done"#;
 
-fn door(server: &Server, addresses: &str) -> ResourceOrder {
+fn door(server: &Server, addresses: &str) -> ResourceRequest {
     let path = |name: &str| server.path(name).display().to_string();
     let script = server.script("door", DOOR).display().to_string();
     let told = [
@@ -39,7 +39,7 @@ fn door(server: &Server, addresses: &str) -> ResourceOrder {
         ("_CRS_END_POINTS_RELOAD", format!("kill -HUP $(cat {})", path("pid"))),
         ("TASUKI_ADDRESSES", addresses.to_owned()),
     ];
-    ResourceOrder {
+    ResourceRequest {
         group: "door#1".into(),
         resource: "door".into(),
         epoch: Epoch(1),

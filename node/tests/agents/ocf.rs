@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command, time::Instant};
 
-use tasuki_actors::ports::{AgentError, Reload, ResourceOrder};
+use tasuki_actors::ports::{AgentError, Reload, ResourceRequest};
 
 use crate::{
     Test,
@@ -49,7 +49,7 @@ monitor)
 esac
 exit 0"#;
 
-fn thing(server: &Server, given: &[(&str, &str)]) -> ResourceOrder {
+fn thing(server: &Server, given: &[(&str, &str)]) -> ResourceRequest {
     let log = server.path("log").display().to_string();
     let own = [("parameters.log", log.as_str())];
     order("ocf:test:thing", &own.iter().chain(given).copied().collect::<Vec<_>>())
@@ -243,7 +243,7 @@ fn roles() {
     let promoted = |more: &[(&str, &str)]| {
         let given = with_roles(&log, &[("of", "thing"), ("agent", "ocf:test:roles")]);
         let given: Vec<_> = given.iter().chain(more).copied().collect();
-        ResourceOrder { group: "main".into(), resource: "role".into(), ..order("promoted", &given) }
+        ResourceRequest { group: "main".into(), resource: "role".into(), ..order("promoted", &given) }
     };
     server.start(&instance).unwrap();
     let role = promoted(&[]);
@@ -345,7 +345,7 @@ fn hangs() {
 }
 
 /// Starts, probes and stops a resource, each twice; `up` checks independently whether it runs.
-fn lives(server: &Server, order: &ResourceOrder, up: impl Fn() -> bool) {
+fn lives(server: &Server, order: &ResourceRequest, up: impl Fn() -> bool) {
     assert!(!server.runs(order) && !up());
     for _ in 0..2 {
         server.start(order).unwrap();

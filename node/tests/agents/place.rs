@@ -12,7 +12,7 @@ use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
 };
-use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceAgent as _, ResourceOrder};
+use tasuki_actors::ports::{AgentError, Reload, ResourceAgent as _, ResourceRequest, RunStatus};
 use tasuki_agents::SystemAgent;
 use tasuki_app::ports::ResourceCheck;
 use tasuki_core::{
@@ -123,27 +123,27 @@ impl Server {
         self.agent.as_ref().unwrap()
     }
 
-    pub fn start(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    pub fn start(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         self.runtime.block_on(self.ours().start(order)).map(drop)
     }
 
-    pub fn stop(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    pub fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         self.runtime.block_on(self.ours().stop(order))
     }
 
-    pub fn reload(&self, order: &ResourceOrder) -> Result<Reload, AgentError> {
+    pub fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
         self.runtime.block_on(self.ours().reload(order))
     }
 
-    pub fn recover(&self, order: &ResourceOrder) -> bool {
+    pub fn recover(&self, order: &ResourceRequest) -> bool {
         self.runtime.block_on(self.ours().recover(order)).unwrap()
     }
 
-    pub fn runs(&self, order: &ResourceOrder) -> bool {
+    pub fn runs(&self, order: &ResourceRequest) -> bool {
         match self.runtime.block_on(self.ours().probe(order)).unwrap() {
-            Probe::Running(None) => true,
-            Probe::Running(Some(mut ended)) => ended.try_recv().is_err(),
-            Probe::Stopped => false,
+            RunStatus::Running(None) => true,
+            RunStatus::Running(Some(mut ended)) => ended.try_recv().is_err(),
+            RunStatus::Stopped => false,
         }
     }
 
@@ -156,11 +156,11 @@ impl Server {
         self.runtime.block_on(self.ours().running()).unwrap().len()
     }
 
-    pub fn clean(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    pub fn clean(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         self.runtime.block_on(self.ours().clean(&order.group, &order.resource))
     }
 
-    pub fn remarks(&self, order: &ResourceOrder) -> Vec<String> {
+    pub fn remarks(&self, order: &ResourceRequest) -> Vec<String> {
         self.ours().remarks(&order.group, &order.resource)
     }
 }
@@ -195,7 +195,7 @@ fn bind(from: &Path, to: &Path) {
 }
 
 /// A request for a resource of a table-defined type, with these values over its defaults.
-pub fn order(type_name: &str, given: &[(&str, &str)]) -> ResourceOrder {
+pub fn order(type_name: &str, given: &[(&str, &str)]) -> ResourceRequest {
     let rows = types::find(type_name).unwrap().attributes.iter();
     let mut values: BTreeMap<String, Value> =
         rows.filter_map(|row| Some((row.name.to_owned(), row.default.value()?))).collect();
@@ -207,7 +207,7 @@ pub fn order(type_name: &str, given: &[(&str, &str)]) -> ResourceOrder {
         };
         values.insert((*name).to_owned(), value);
     }
-    ResourceOrder {
+    ResourceRequest {
         group: "web".into(),
         resource: "thing".into(),
         epoch: Epoch(1),

@@ -1,6 +1,6 @@
 //! Action scripts: which actions they receive, and when.
 
-use tasuki_actors::ports::{AgentError, ResourceOrder};
+use tasuki_actors::ports::{AgentError, ResourceRequest};
 
 use crate::{
     Test,
@@ -25,7 +25,7 @@ stop|clean) rm -f up ;;
 check) [ -e up ] || exit 1 ;;
 esac"#;
 
-fn script(server: &Server) -> ResourceOrder {
+fn script(server: &Server) -> ResourceRequest {
     let path = server.script("action", SCRIPT).display().to_string();
     order("script", &[("action_script", &path), ("start_timeout", "1500 ms"), ("stop_timeout", "1500 ms")])
 }

@@ -16,7 +16,7 @@ use std::{
 use async_trait::async_trait;
 use tasuki_actors::{
     handle::{Accepted, Event, NodeStatus, RaftStatus, RegistryError},
-    supervise::{Life, TreeNode},
+    supervise::{StartStats, TreeNode},
 };
 use tasuki_app::{App, AppError, Authority, Fleet, Node, ports::LocalCheck};
 use tasuki_core::{
@@ -28,7 +28,7 @@ use tasuki_core::{
     ids::{BootId, Epoch, Incarnation, Lineage, RaftId, Revision, ServerName, Term},
     membership::view::{GossipState, PathState, PathView, PeerView, View},
     placement::{
-        forecast::Picture,
+        forecast::ClusterSnapshot,
         plan::{Input, decide},
     },
     reason::Reason,
@@ -38,7 +38,7 @@ use tasuki_core::{
     },
     time::{Timestamp, WallTime},
 };
-use tasuki_identity::{Identity, Token, Welcome};
+use tasuki_identity::{Identity, JoinGrant, Token};
 use tokio::sync::{broadcast, watch};
 
 /// When everything happens in these tests.
@@ -330,7 +330,7 @@ impl FakeNode {
     /// Simulates the owners and the leader.
     fn oblige(registry: &mut Registry) {
         if registry.0.servers.values().any(|server| server.standby.is_some()) {
-            let fit = Picture::of(registry.0.clone()).fit;
+            let fit = ClusterSnapshot::of(registry.0.clone()).fit;
             let since_start = Duration::MAX;
             for decision in decide(&Input { state: &registry.0.clone(), fit: &fit, since_start }) {
                 if matches!(decision.command, Command::Release { .. }) {
@@ -424,7 +424,7 @@ impl Node for FakeNode {
     }
 
     async fn live_tree(&self) -> Option<TreeNode> {
-        let life = |took| Life { since: AT, took: Duration::from_millis(took), starts: 2 };
+        let life = |took| StartStats { since: AT, took: Duration::from_millis(took), starts: 2 };
         let sync = TreeNode { name: "sync".into(), running: true, life: life(12), children: Vec::new() };
         Some(TreeNode { name: "ohas".into(), running: true, life: life(40), children: vec![sync] })
     }
@@ -462,7 +462,7 @@ impl Authority for NoAuthority {
         _: &[IpAddr],
         _: &[u8],
         _: Incarnation,
-    ) -> Result<Welcome, AppError> {
+    ) -> Result<JoinGrant, AppError> {
         Err(AppError::Failed("no authority here".into()))
     }
 }

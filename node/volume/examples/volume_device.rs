@@ -15,8 +15,8 @@ use std::{
 use bytes::Bytes;
 use tasuki_core::config::DeviceBackend;
 use tasuki_volume::{
-    block::{BlockError, Door, Request, Size},
-    device::{Device, Order},
+    block::{BlockError, Request, Size, VolumeHandle},
+    device::{Device, DeviceSpec},
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -34,10 +34,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let file = OpenOptions::new().read(true).write(true).open(file)?;
     let (requests, asked) = mpsc::channel(128);
-    let door = Door { size: Size::of(file.metadata()?.len()), block: 4096, requests };
+    let door = VolumeHandle { size: Size::of(file.metadata()?.len()), block: 4096, requests };
     let file = Arc::new(file);
     tokio::spawn(answer(file.clone(), asked));
-    let order = Order {
+    let order = DeviceSpec {
         name: "data".to_owned(),
         backend: Some(backend),
         door,

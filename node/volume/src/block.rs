@@ -85,10 +85,14 @@ impl Size {
 /// A handle to a volume, for any number of exports and devices. Cheap to clone. Sending waits while too many
 /// bytes are in flight (backpressure).
 #[derive(Clone, Debug)]
-pub struct Door {
+pub struct VolumeHandle {
     /// Size of the volume.
     pub size: Size,
     /// The atomic write unit in bytes, to which clients should align.
     pub block: u32,
     pub requests: mpsc::Sender<Request>,
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::VolumeHandle as Door;

@@ -13,8 +13,8 @@ use std::{
 
 use tasuki_core::config::DeviceBackend;
 use tasuki_volume::{
-    block::Door,
-    device::{Device, DeviceError, Order, clean_up_left, probe::probe},
+    block::VolumeHandle,
+    device::{Device, DeviceError, DeviceSpec, clean_up_left, probe::probe},
 };
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
@@ -49,7 +49,7 @@ struct Bench {
     runtime: Runtime,
     folder: TempDir,
     memory: Memory,
-    door: Door,
+    door: VolumeHandle,
     device: Option<Device>,
 }
 
@@ -62,8 +62,8 @@ impl Bench {
         bench
     }
 
-    fn order(&self, link: Option<PathBuf>) -> Order {
-        Order {
+    fn order(&self, link: Option<PathBuf>) -> DeviceSpec {
+        DeviceSpec {
             name: "data".to_owned(),
             backend: Some(DeviceBackend::Loop),
             door: self.door.clone(),
@@ -194,7 +194,7 @@ fn a_file_system_keeps_its_files_and_its_flushes_reach_the_volume() {
 }
 
 #[test]
-fn a_device_in_use_is_not_taken_away_and_it_is_said_who_uses_it() {
+fn a_device_in_use_is_not_removed_and_its_users_are_named() {
     let Some(()) = ready(&["mkfs.ext4", "mount", "sleep"]) else { return };
     let mut bench = Bench::new(32 * MIB);
     good(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(bench.device().path()));
@@ -267,7 +267,7 @@ fn a_failing_volume_is_an_error_and_not_a_hang() {
 }
 
 #[test]
-fn a_device_that_somebody_else_detaches_is_noticed() {
+fn an_externally_detached_device_is_noticed() {
     let Some(()) = ready(&["losetup"]) else { return };
     let bench = Bench::new(8 * MIB);
     let node = bench.device().node().to_owned();
@@ -337,11 +337,11 @@ fn a_device_grows_with_its_volume() {
 /// closes the device, and what another test starts meanwhile has all open files of this process for a moment:
 /// so this runs in a process of its own.
 #[test]
-fn what_any_reader_gets_is_what_was_written_last_whichever_way() {
+fn every_reader_gets_the_latest_write_by_any_route() {
     const ALONE: &str = "TASUKI_TEST_ALONE";
     let Some(()) = ready(&[]) else { return };
     if std::env::var_os(ALONE).is_none() {
-        let name = "device_loop::what_any_reader_gets_is_what_was_written_last_whichever_way";
+        let name = "device_loop::every_reader_gets_the_latest_write_by_any_route";
         let test = std::env::current_exe().unwrap();
         let done = good(Command::new(test).args(["--exact", name]).env(ALONE, "yes"));
         assert!(String::from_utf8_lossy(&done.stdout).contains("1 passed"));
@@ -396,7 +396,7 @@ fn kept_until_killed() {
     runtime.block_on(async {
         let folder = PathBuf::from(folder);
         let (_memory, door) = Memory::serve(32 * MIB);
-        let order = Order {
+        let order = DeviceSpec {
             name: "data".to_owned(),
             backend: Some(DeviceBackend::Loop),
             door,
@@ -411,7 +411,7 @@ fn kept_until_killed() {
 }
 
 #[test]
-fn what_a_killed_process_has_left_is_removed() {
+fn leftovers_of_a_killed_process_are_removed() {
     let Some(()) = ready(&["mkfs.ext4", "mount"]) else { return };
     let folder = TempDir::new().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())

@@ -14,7 +14,7 @@ use std::{
 use bytes::BytesMut;
 use memory::Memory;
 use tasuki_volume::{
-    block::Door,
+    block::VolumeHandle,
     export::{
         transmit::transmit,
         wire::{self, Header, command},
@@ -39,7 +39,7 @@ const BESIDES: usize = 4 * MIB;
 const COMMANDS: u64 = 256;
 
 /// A client of the volume. What serves it ends with the stream.
-fn connect(door: Door) -> (DuplexStream, watch::Sender<bool>) {
+fn connect(door: VolumeHandle) -> (DuplexStream, watch::Sender<bool>) {
     let (client, server) = duplex(64 * 1024);
     let (open, closing) = watch::channel(false);
     tokio::spawn(transmit(server, BytesMut::new(), door, false, closing));
@@ -51,7 +51,7 @@ fn command(command: u16, cookie: u64, length: usize) -> Vec<u8> {
 }
 
 /// Another client is answered so often: who could go on has gone on since.
-async fn others_are_served(door: &Door) {
+async fn others_are_served(door: &VolumeHandle) {
     let (mut client, _open) = connect(door.clone());
     for cookie in 0..200 {
         client.write_all(&command(command::TRIM, cookie, 0)).await.unwrap();

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use tasuki_volume::export::{Export, Offer};
+use tasuki_volume::export::{Export, ExportSpec};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use tokio_rustls::rustls::{
@@ -46,7 +46,7 @@ impl Bench {
         let socket = folder.path().join("data.sock");
         let (memory, export) = runtime.block_on(async {
             let (memory, door) = Memory::serve(size);
-            (memory, Export::unix(&socket, Offer::new("data", door)).unwrap())
+            (memory, Export::unix(&socket, ExportSpec::new("data", door)).unwrap())
         });
         Some(Self { runtime, folder, memory, export: Some(export) })
     }
@@ -133,7 +133,7 @@ fn libnbd_sees_what_the_export_can_do() {
 }
 
 #[test]
-fn what_was_copied_in_comes_out_again_over_many_connections() {
+fn data_round_trips_over_many_connections() {
     let Some(bench) = Bench::new(48 * MIB, &["nbdcopy"]) else { return };
     let (there, back) = (bench.folder.path().join("there"), bench.folder.path().join("back"));
     let content = noise(48 * MIB);
@@ -296,14 +296,17 @@ fn certificates(folder: &std::path::Path) -> Arc<ServerConfig> {
 }
 
 #[test]
-fn over_tcp_nothing_is_told_before_tls_stands() {
+fn over_tcp_nothing_is_disclosed_before_tls() {
     let Some(bench) = Bench::new(MIB, &["nbdinfo", "nbdcopy"]) else { return };
     let folder = bench.folder.path().join("keys");
     fs::create_dir(&folder).unwrap();
     let tls = certificates(&folder);
     let (memory, export) = bench.runtime.block_on(async {
         let (memory, door) = Memory::serve(4 * MIB);
-        (memory, Export::tcp("127.0.0.1:0".parse().unwrap(), Offer::new("data", door), tls).await.unwrap())
+        (
+            memory,
+            Export::tcp("127.0.0.1:0".parse().unwrap(), ExportSpec::new("data", door), tls).await.unwrap(),
+        )
     });
     let port = export.address().unwrap().port();
     let clear = Command::new("nbdinfo").arg(format!("nbd://localhost:{port}/data")).output().unwrap();
@@ -323,13 +326,13 @@ fn over_tcp_nothing_is_told_before_tls_stands() {
 }
 
 #[test]
-fn whoever_only_connects_makes_room_for_others() {
+fn idle_connections_make_room_for_others() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Runtime::new().unwrap();
     let export = runtime.block_on(async {
         let (_, door) = Memory::serve(MIB);
         let tls = certificates(folder.path());
-        Export::tcp("127.0.0.1:0".parse().unwrap(), Offer::new("data", door), tls).await.unwrap()
+        Export::tcp("127.0.0.1:0".parse().unwrap(), ExportSpec::new("data", door), tls).await.unwrap()
     });
     let greeted = || {
         let mut stream = TcpStream::connect(export.address().unwrap()).unwrap();

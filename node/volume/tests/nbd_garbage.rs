@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use proptest::prelude::*;
 use tasuki_volume::export::{
-    negotiate::{Tls, Told, answer, negotiate},
+    negotiate::{ExportInfo, Tls, answer, negotiate},
     transmit::transmit,
     wire::{self, Header, option},
 };
@@ -22,8 +22,8 @@ const SIZE: usize = 256 * 1024;
 /// Only so that a hang is a failure: nothing is measured with it.
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn told() -> Told {
-    Told { name: "data".to_owned(), size: SIZE as u64, block: 4096 }
+fn told() -> ExportInfo {
+    ExportInfo { name: "data".to_owned(), size: SIZE as u64, block: 4096 }
 }
 
 fn runtime() -> Runtime {
@@ -141,7 +141,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_is_told_before_tls_stands(
+    fn nothing_is_disclosed_before_tls(
         body in proptest::collection::vec(any::<u8>(), 0..100),
         which in 0..20_u32,
     ) {

@@ -8,7 +8,7 @@ use tasuki_volume::path::VolumeEvent;
 use crate::path_common::{EXTENT, Pair, begin_write, block, flush, name, run, until, write};
 
 /// The peer misses a write, and is back.
-async fn misses_one(pair: &Pair, door: &tasuki_volume::block::Door, at: u64, value: u8) {
+async fn misses_one(pair: &Pair, door: &tasuki_volume::block::VolumeHandle, at: u64, value: u8) {
     pair.cable.cut();
     write(door, at * EXTENT, block(value)).await.unwrap();
     pair.facts_are(|facts| facts.good.len() == 1).await;

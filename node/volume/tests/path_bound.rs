@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use tasuki_volume::{
-    block::{BlockError, Door, Request},
+    block::{BlockError, Request, VolumeHandle},
     path::Options,
 };
 use tokio::sync::{mpsc::error::TrySendError, oneshot};
@@ -17,7 +17,7 @@ const MANY: usize = 8192;
 type Answer = oneshot::Receiver<Result<(), BlockError>>;
 
 /// Gives writes to the door until it takes no more.
-fn fill(door: &Door, data: &Bytes, answers: &mut Vec<Answer>) {
+fn fill(door: &VolumeHandle, data: &Bytes, answers: &mut Vec<Answer>) {
     while answers.len() < MANY {
         let (answer, answered) = oneshot::channel();
         let places = path_common::SIZE / LENGTH as u64;

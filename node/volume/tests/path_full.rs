@@ -30,7 +30,7 @@ fn full(area: &MemoryArea) {
 }
 
 #[test]
-fn a_server_without_its_peer_tells_who_asked_and_goes_on() {
+fn a_server_without_its_peer_reports_the_error_and_continues() {
     run(async {
         let mut pair = Pair::new(None);
         let door = pair.promote(0).await;
@@ -54,7 +54,7 @@ fn a_server_without_its_peer_tells_who_asked_and_goes_on() {
 }
 
 #[test]
-fn r27_with_a_peer_the_service_goes_on_there_and_the_copy_has_failed() {
+fn r27_with_a_peer_the_service_continues_there_and_the_replica_has_failed() {
     run(async {
         let mut pair = Pair::new(None);
         let door = pair.promote(0).await;

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::path_common::{self, EXTENT, Pair, SIZE, begin_durable, block, flush, read, run, until, write};
 
 #[test]
-fn what_is_written_is_on_both_and_moves_with_the_role() {
+fn writes_reach_both_replicas_and_move_with_the_role() {
     run(async {
         let mut pair = Pair::new(None);
         let door = pair.promote(0).await;
@@ -148,7 +148,7 @@ fn trims_and_zeroes_are_on_both_and_so_is_a_resync_beside_running_writes() {
 }
 
 #[test]
-fn a_check_finds_what_differs_and_the_next_resync_mends_it() {
+fn a_check_finds_differences_and_the_next_resync_repairs_them() {
     run(async {
         let mut pair = Pair::new(None);
         let door = pair.promote(0).await;

@@ -67,12 +67,12 @@ fn r29_the_log_names_a_region_before_either_leg_is_sent() {
 }
 
 #[test]
-fn r30_a_resync_copies_what_either_sides_maps_and_logs_name() {
+fn r30_a_resync_copies_the_extents_in_the_maps_and_logs_of_both_sides() {
     told(Planted::R30NoUnion, half_a_write);
 }
 
 #[test]
-fn r29_what_a_lost_peer_had_not_flushed_joins_its_dirty_map() {
+fn r29_unflushed_writes_of_a_lost_peer_join_its_dirty_map() {
     told(Planted::R29ForgetUnflushed, |mut pair| async move {
         let door = pair.promote(0).await;
         write(&door, 0, block(1)).await.unwrap();
@@ -208,7 +208,7 @@ fn r32_a_durable_write_is_answered_when_both_have_flushed() {
 /// There is one level of acknowledgement: a write that was only sent to the peer is not answered. Were it, it
 /// would be missing after the next failover.
 #[test]
-fn r33_a_write_is_answered_when_both_copies_have_it() {
+fn r33_a_write_is_acknowledged_when_both_replicas_have_it() {
     told(Planted::R33Early, |mut pair| async move {
         let door = pair.promote(0).await;
         pair.both_good().await;
@@ -234,7 +234,7 @@ fn r33_a_write_is_answered_when_both_copies_have_it() {
 /// A write waits for a peer that does not answer; the primary stands down. Whoever waits is told, or he would
 /// wait for ever.
 #[test]
-fn r34_what_waits_for_a_peer_fails_when_the_volume_stands_down() {
+fn r34_writes_waiting_for_a_peer_fail_when_the_volume_stands_down() {
     told(Planted::R34Waits, |mut pair| async move {
         let door = pair.promote(0).await;
         pair.cable.hold(true);

@@ -16,8 +16,8 @@ use tasuki_core::{
 };
 use tasuki_storage::volume::{Management, MemoryArea, Owner};
 use tasuki_volume::{
-    block::{BlockError, Door},
-    path::{Dialer, Duplex, Options, Reception, StreamEnded, Volume, VolumeEvent},
+    block::{BlockError, VolumeHandle},
+    path::{Dialer, Duplex, Options, StreamAcceptor, StreamEnded, Volume, VolumeEvent},
 };
 use tokio::sync::watch;
 
@@ -44,7 +44,7 @@ struct Server {
     volume: Arc<Volume>,
     data: MemoryArea,
     said: watch::Receiver<Vec<VolumeEvent>>,
-    _reception: Arc<Reception>,
+    _reception: Arc<StreamAcceptor>,
 }
 
 struct Three {
@@ -65,7 +65,7 @@ impl Three {
     }
 
     /// Opens the volume on a server with these peers, all of them in step.
-    async fn promote(&self, number: usize, epoch: u64, peers: &[usize]) -> Door {
+    async fn promote(&self, number: usize, epoch: u64, peers: &[usize]) -> VolumeHandle {
         let server = &self.servers[number];
         server.volume.store_epoch(Epoch(epoch)).await.unwrap();
         server.volume.store_step(Generation(epoch), &server.name).await.unwrap();
@@ -121,7 +121,7 @@ fn server(name: &ServerName, all: &[ServerName], cables: &Cables) -> Server {
     };
     let (volume, mut events) =
         Volume::open(Arc::new(data.clone()), management, &peers, options, Arc::new(cables.clone())).unwrap();
-    let reception = Arc::new(Reception::default());
+    let reception = Arc::new(StreamAcceptor::default());
     reception.add(VolumeName::from("data"), &volume);
     cables.0[name].receptions.lock().unwrap().insert(name.clone(), reception.clone());
     let (hear, said) = watch::channel(Vec::new());

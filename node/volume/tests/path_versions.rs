@@ -7,23 +7,23 @@ use tasuki_core::{
     ids::{Epoch, Lineage, VolumeName},
     mirror::{
         geometry::Geometry,
-        handshake::{Hello, Unwelcome},
-        wire::{Apart, Wires},
+        handshake::{HandshakeRefusal, Hello},
+        wire::{VersionMismatch, WireVersions},
     },
 };
 use tasuki_volume::path::{
     Dialer, VolumeEvent,
-    frame::{Body, Frame, Speech, decode, encode},
+    frame::{Body, Frame, FrameEncoding, decode, encode},
 };
 
 use crate::path_common::{self, EXTENT, Pair, Wire, block, flush, name, read, run, until, write};
 
-const OLD: Wires = Wires::only(1);
-const BOTH: Wires = Wires { oldest: 1, newest: 2 };
-const NEW: Wires = Wires::only(2);
+const OLD: WireVersions = WireVersions::only(1);
+const BOTH: WireVersions = WireVersions { oldest: 1, newest: 2 };
+const NEW: WireVersions = WireVersions::only(2);
 
 /// The server's program is another one from its next start on.
-async fn install(pair: &mut Pair, number: usize, wires: Wires) {
+async fn install(pair: &mut Pair, number: usize, wires: WireVersions) {
     pair.kill(number).await;
     pair.wires[number] = wires;
     pair.boot(number);
@@ -39,7 +39,7 @@ fn chosen(pair: &Pair, number: usize) -> Vec<u32> {
     said.iter().filter_map(met).collect()
 }
 
-fn refusals(pair: &Pair, number: usize) -> Vec<Unwelcome> {
+fn refusals(pair: &Pair, number: usize) -> Vec<HandshakeRefusal> {
     let said = pair.up(number).said.borrow();
     let refused = |event: &VolumeEvent| match event {
         VolumeEvent::PeerRefused { why, .. } => Some(why.clone()),
@@ -49,7 +49,7 @@ fn refusals(pair: &Pair, number: usize) -> Vec<Unwelcome> {
 }
 
 #[test]
-fn an_upgrade_server_by_server_keeps_both_copies() {
+fn a_rolling_upgrade_keeps_both_replicas() {
     run(async {
         let mut pair = Pair::new(None);
         // Each step: what the two programs speak, and what they speak with each other.
@@ -83,7 +83,7 @@ fn without_a_common_version_the_primary_goes_on_alone_and_has_the_peer_back_afte
         write(&door, 5 * EXTENT, block(3)).await.unwrap();
         flush(&door).await.unwrap();
         assert_eq!(read(&door, 5 * EXTENT, 4096).await.unwrap(), block(3));
-        let apart = Unwelcome::OtherWire(Apart { own: OLD, theirs: NEW });
+        let apart = HandshakeRefusal::OtherWire(VersionMismatch { own: OLD, theirs: NEW });
         assert!(refusals(&pair, 0).contains(&apart), "{:?}", refusals(&pair, 0));
         assert!(!pair.equal());
         install(&mut pair, 1, BOTH).await;
@@ -95,7 +95,7 @@ fn without_a_common_version_the_primary_goes_on_alone_and_has_the_peer_back_afte
 }
 
 /// What a server answers to a greeting that was made by hand.
-async fn greet(pair: &Pair, number: usize, wire: Wires) -> (Body, u64) {
+async fn greet(pair: &Pair, number: usize, wire: WireVersions) -> (Body, u64) {
     let hello = Hello {
         lineage: Lineage::from("line"),
         volume: VolumeName::from("data"),
@@ -108,7 +108,7 @@ async fn greet(pair: &Pair, number: usize, wire: Wires) -> (Body, u64) {
     let greeting = Frame { epoch: Epoch(1), number: 1, body: Body::Hello(hello), data: Bytes::new() };
     let wire = Wire(pair.cable.clone());
     let mut duplex = wire.dial(&VolumeName::from("data"), &name(number), &[]).await.unwrap();
-    duplex.sink.send(&mut vec![encode(greeting, Speech::GREETING)]).await.unwrap();
+    duplex.sink.send(&mut vec![encode(greeting, FrameEncoding::GREETING)]).await.unwrap();
     let answer = decode(duplex.source.next().await.unwrap()).unwrap();
     (answer.body, pair.up(number).volume.copy().epoch.0)
 }
@@ -117,13 +117,13 @@ async fn greet(pair: &Pair, number: usize, wire: Wires) -> (Body, u64) {
 fn r31_a_primary_without_a_common_version_changes_nothing_at_the_peer() {
     run(async {
         let pair = Pair::new(None);
-        let theirs = Wires { oldest: 7, newest: 9 };
+        let theirs = WireVersions { oldest: 7, newest: 9 };
         let (answer, epoch) = greet(&pair, 1, theirs).await;
-        let apart = Apart { own: Wires::OURS, theirs };
-        assert_eq!(answer, Body::Unwelcome(Unwelcome::OtherWire(apart)));
+        let apart = VersionMismatch { own: WireVersions::OURS, theirs };
+        assert_eq!(answer, Body::Unwelcome(HandshakeRefusal::OtherWire(apart)));
         assert_eq!(epoch, 0, "its epoch was not taken");
-        let (answer, epoch) = greet(&pair, 1, Wires::OURS).await;
-        assert!(matches!(answer, Body::Welcome(welcome) if welcome.wire == Wires::OURS.newest));
+        let (answer, epoch) = greet(&pair, 1, WireVersions::OURS).await;
+        assert!(matches!(answer, Body::Welcome(welcome) if welcome.wire == WireVersions::OURS.newest));
         assert_eq!(epoch, 1);
         until(|| pair.up(1).said.borrow().iter().any(|it| matches!(it, VolumeEvent::Primary { .. }))).await;
     });

@@ -17,7 +17,7 @@ fn told(said: &[VolumeEvent]) -> (usize, usize) {
 }
 
 #[test]
-fn writes_that_wait_for_a_slow_peer_are_told_of_and_nobody_is_put_out() {
+fn writes_waiting_for_a_slow_peer_are_reported_and_no_peer_is_evicted() {
     run(async {
         let mut pair = Pair::new(None);
         pair.kill(0).await;

@@ -6,13 +6,13 @@ use tasuki_core::registry::alerts::{Alert, Severity};
 use tasuki_render::spans::since;
 
 use super::{
-    page::{Look, Page, Part, Seen, at},
+    page::{Badge, Page, PageContext, Part, at},
     requests::Fields,
 };
 
 const SHOWN: usize = 200;
 
-pub fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
+pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let field = |name: &str| fields.get(name).map_or("", |value| value.trim());
     let time = |name: &str| match field(name) {
         "" => Ok(None),
@@ -86,10 +86,10 @@ fn table(alerts: &[Alert], may_act: bool) -> Markup {
 
 fn level(alert: &Alert) -> Markup {
     let look = match alert.severity {
-        _ if alert.over => return Look::Good.says("resolved"),
-        Severity::Info => Look::Off,
-        Severity::Warning => Look::Caution,
-        Severity::Error => Look::Bad,
+        _ if alert.over => return Badge::Good.says("resolved"),
+        Severity::Info => Badge::Off,
+        Severity::Warning => Badge::Caution,
+        Severity::Error => Badge::Bad,
     };
     look.says(alert.severity)
 }

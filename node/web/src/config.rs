@@ -3,9 +3,9 @@
 use maud::html;
 use tasuki_app::AppError;
 
-use super::page::{Page, Part, Seen};
+use super::page::{Page, PageContext, Part};
 
-pub async fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
+pub async fn page(seen: &PageContext<'_>) -> Result<Page, AppError> {
     let shown = seen.app.config_show(seen.by).await?;
     let content = html! {
         p { a.act href="/config/build" { "Edit step by step" } " " a href="/history" { "History and rollback" } }

@@ -9,13 +9,13 @@ use tasuki_core::{
 use tasuki_render::{spans::since, words};
 
 use super::{
-    page::{Page, Part, Seen, at},
+    page::{Page, PageContext, Part, at},
     requests::Fields,
 };
 
 const SHOWN: usize = 200;
 
-pub fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
+pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let field = |name: &str| fields.get(name).map_or("", |value| value.trim());
     let (about, until) = (field("about"), field("until"));
     let changes = match until {
@@ -36,7 +36,7 @@ pub fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
 }
 
 /// The newest `most` changes that concern `about` (all if it is empty), worded for display.
-pub fn changes(seen: &Seen<'_>, about: &str, most: usize) -> Result<Vec<Change>, AppError> {
+pub fn changes(seen: &PageContext<'_>, about: &str, most: usize) -> Result<Vec<Change>, AppError> {
     // Transitional states are filtered out, so fetch more than needed.
     let mut changes = told(&seen.app.history(seen.by, about, Some(2 * most))?);
     changes.drain(..changes.len().saturating_sub(most));
@@ -44,7 +44,7 @@ pub fn changes(seen: &Seen<'_>, about: &str, most: usize) -> Result<Vec<Change>,
 }
 
 /// The last changes up to `until`, including that whole second.
-fn changes_until(seen: &Seen<'_>, about: &str, until: WallTime) -> Result<Vec<Change>, AppError> {
+fn changes_until(seen: &PageContext<'_>, about: &str, until: WallTime) -> Result<Vec<Change>, AppError> {
     let mut changes = seen.app.history(seen.by, about, Some(HISTORY_LIMIT))?;
     changes.retain(|change| change.at.0 < until.0 + 1000);
     let mut changes = told(&changes);

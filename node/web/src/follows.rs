@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use tasuki_app::plan::Plan;
 use tasuki_core::{ids::ServerName, placement::forecast::Interruption};
 
-use super::page::{Look, group_link};
+use super::page::{Badge, group_link};
 
 pub fn steps(plan: &Plan) -> Markup {
     html! {
@@ -39,10 +39,10 @@ pub fn outcome(plan: &Plan) -> Markup {
             }
         }
         @if !plan.down.is_empty() {
-            p { (Look::Bad.says("Should run, but would stay offline:")) " "
+            p { (Badge::Bad.says("Should run, but would stay offline:")) " "
                 @for group in &plan.down { (group_link(group)) " " } }
         }
-        @if !plan.settled { p { (Look::Bad.says(&plan.ending)) } }
+        @if !plan.settled { p { (Badge::Bad.says(&plan.ending)) } }
     }
 }
 
@@ -53,9 +53,9 @@ fn place(server: Option<&ServerName>) -> &str {
 fn away(one: &Interruption) -> Markup {
     let seconds = |ms: u64| format!("{}.{} s", ms / 1000, ms % 1000 / 100);
     match (one.interrupts(), one.total_ms()) {
-        (_, None) => Look::Off.says("until it is started again"),
-        (false, Some(_)) => Look::Good.says("it starts"),
-        (true, Some(ms)) if one.unknown.is_empty() => Look::Going.says(format!("about {}", seconds(ms))),
-        (true, Some(_)) => Look::Going.says("unknown (never measured)"),
+        (_, None) => Badge::Off.says("until it is started again"),
+        (false, Some(_)) => Badge::Good.says("it starts"),
+        (true, Some(ms)) if one.unknown.is_empty() => Badge::Going.says(format!("about {}", seconds(ms))),
+        (true, Some(_)) => Badge::Going.says("unknown (never measured)"),
     }
 }

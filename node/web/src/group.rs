@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use tasuki_app::{
     AppError,
-    explain::{Explanation, NotThere},
+    explain::{Explanation, OtherServer},
     status::{GroupStatus, ResourceStatus},
 };
 use tasuki_core::{
-    group::order::Order,
+    group::order::GroupOrder,
     ids::{GroupName, ResourceName},
 };
 use tasuki_render::words;
@@ -17,12 +17,12 @@ use tasuki_render::words;
 use super::{
     events,
     page::{
-        Look, Page, Part, Seen, at, deed, group_deeds, group_state, monitor_state, resource_link,
-        resource_state, server_link,
+        Badge, Page, PageContext, Part, action_link, at, group_actions, group_state, monitor_state,
+        resource_link, resource_state, server_link,
     },
 };
 
-pub fn page(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
+pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     let name = GroupName::new(name);
     let why = seen.app.explain(seen.by, &name)?;
     let group = seen.app.group_status(seen.by, &name)?;
@@ -38,18 +38,18 @@ pub fn page(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
     Ok(Page::new(format!("Group {name}"), parts))
 }
 
-fn how(seen: &Seen<'_>, group: &GroupStatus) -> Markup {
+fn how(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
     html! {
         p.big {
             (group_state(group.state))
             @if let Some(server) = &group.server { " on " (server_link(server)) }
             " since " (at(group.since))
         }
-        p { (group_deeds(seen, &group.name, group.server.is_some())) }
+        p { (group_actions(seen, &group.name, group.server.is_some())) }
     }
 }
 
-fn because(seen: &Seen<'_>, why: &Explanation) -> Markup {
+fn because(seen: &PageContext<'_>, why: &Explanation) -> Markup {
     html! {
         h2 { "Why here" }
         ul { @for sentence in &why.because { li { (words::explained(sentence)) } } }
@@ -72,16 +72,16 @@ fn because(seen: &Seen<'_>, why: &Explanation) -> Markup {
 }
 
 /// A link to the action that resets the fail counts of a group or an instance.
-pub fn forget(seen: &Seen<'_>, group: &GroupName) -> Markup {
+pub fn forget(seen: &PageContext<'_>, group: &GroupName) -> Markup {
     html! {
         @if seen.may_act() {
-            p { (deed("Reset fail counts", group.as_str(), &[("do", "reset"), ("group", group.as_str())])) }
+            p { (action_link("Reset fail counts", group.as_str(), &[("do", "reset"), ("group", group.as_str())])) }
         }
     }
 }
 
-fn not_there(seen: &Seen<'_>, group: &GroupStatus, other: &NotThere) -> Markup {
-    let (look, word) = if other.available { (Look::Good, "yes") } else { (Look::Off, "no") };
+fn not_there(seen: &PageContext<'_>, group: &GroupStatus, other: &OtherServer) -> Markup {
+    let (look, word) = if other.available { (Badge::Good, "yes") } else { (Badge::Off, "no") };
     let fields = [("do", "move"), ("group", group.name.as_str()), ("to", other.server.as_str())];
     html! {
         tr {
@@ -92,7 +92,7 @@ fn not_there(seen: &Seen<'_>, group: &GroupStatus, other: &NotThere) -> Markup {
             }
             @if seen.may_act() {
                 td { @if other.available && group.server.is_some() {
-                    (deed("Move there", other.server.as_str(), &fields))
+                    (action_link("Move there", other.server.as_str(), &fields))
                 } }
             }
         }
@@ -100,10 +100,10 @@ fn not_there(seen: &Seen<'_>, group: &GroupStatus, other: &NotThere) -> Markup {
 }
 
 /// The group's resources in start order, with their dependencies.
-fn resources(seen: &Seen<'_>, group: &GroupStatus) -> Markup {
+fn resources(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
     let state = seen.app.applied();
     let config = state.groups.get(&group.name).and_then(|entry| entry.config.as_ref());
-    let order = config.map(|config| Order::of(&config.value));
+    let order = config.map(|config| GroupOrder::of(&config.value));
     let needs = |name: &ResourceName| -> Vec<String> {
         order.iter().flat_map(|order| order.needs(name)).map(ToString::to_string).collect()
     };
@@ -131,7 +131,7 @@ fn resources(seen: &Seen<'_>, group: &GroupStatus) -> Markup {
 }
 
 /// Sorts resources topologically.
-fn in_order<'a>(resources: &'a [ResourceStatus], order: Option<&Order>) -> Vec<&'a ResourceStatus> {
+fn in_order<'a>(resources: &'a [ResourceStatus], order: Option<&GroupOrder>) -> Vec<&'a ResourceStatus> {
     let Some(order) = order else { return resources.iter().collect() };
     let mut left: Vec<&ResourceStatus> = resources.iter().collect();
     let (mut sorted, mut names) = (Vec::new(), BTreeSet::new());

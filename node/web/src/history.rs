@@ -5,11 +5,11 @@ use tasuki_app::{AppError, Role};
 use tasuki_core::ids::Revision;
 
 use super::{
-    page::{Page, Part, Seen, at, deed},
+    page::{Page, PageContext, Part, action_link, at},
     requests::Fields,
 };
 
-pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
+pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let state = seen.app.applied();
     let kept: Vec<_> = state.versions.iter().rev().collect();
     let before = |of: Revision| kept.iter().find(|version| version.revision < of);
@@ -35,7 +35,7 @@ pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
                     td data-label="Time" { (at(version.at)) }
                     td data-label="By" { (version.author) }
                     @if seen.by.role >= Role::Admin {
-                        td { @if number > 0 { (deed("Roll back to", &revision, &[("do", "rollback"), ("version", &revision)])) } }
+                        td { @if number > 0 { (action_link("Roll back to", &revision, &[("do", "rollback"), ("version", &revision)])) } }
                     }
                 }
             } }

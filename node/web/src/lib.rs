@@ -49,7 +49,7 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use maud::{Markup, html};
-use tasuki_app::{App, AppError, Caller, error::Exit, old::answered, wall_now, web::Door};
+use tasuki_app::{App, AppError, Caller, error::Exit, old::answered, wall_now, web::LoginLinks};
 use tasuki_core::{
     config::NetworkUse,
     ids::{NetworkName, ServerName},
@@ -58,9 +58,9 @@ use tasuki_identity::{Identity, IdentityError};
 
 use self::{
     deeds::Outcome,
-    page::{Others, Page, Part, Seen, document, failure, frame},
-    passwords::Tries,
-    requests::{Refused, fields, segments},
+    page::{Page, PageContext, Part, PeerUrls, document, failure, frame},
+    passwords::LoginAttempts,
+    requests::{HttpRejection, fields, segments},
     sessions::{Session, Sessions},
 };
 pub use self::{
@@ -82,9 +82,9 @@ pub struct Web(Arc<Parts>);
 
 struct Parts {
     app: App,
-    door: Arc<Door>,
+    door: Arc<LoginLinks>,
     sessions: Sessions,
-    tries: Tries,
+    tries: LoginAttempts,
     me: ServerName,
     settings: WebSettings,
 }
@@ -96,12 +96,12 @@ impl Web {
     /// If the server's identity files are invalid.
     pub fn new(
         app: App,
-        door: Arc<Door>,
+        door: Arc<LoginLinks>,
         identity: &Identity,
         settings: WebSettings,
     ) -> Result<Self, IdentityError> {
         let (sessions, me) = (Sessions::new(identity.voucher()?), identity.server().clone());
-        Ok(Self(Arc::new(Parts { app, door, sessions, tries: Tries::default(), me, settings })))
+        Ok(Self(Arc::new(Parts { app, door, sessions, tries: LoginAttempts::default(), me, settings })))
     }
 
     fn app(&self) -> &App {
@@ -112,7 +112,7 @@ impl Web {
         &self.0.sessions
     }
 
-    fn tries(&self) -> &Tries {
+    fn tries(&self) -> &LoginAttempts {
         &self.0.tries
     }
 
@@ -141,7 +141,7 @@ impl Web {
     }
 
     /// The URLs of the other servers, on the network that the request came by.
-    fn others(&self, host: &str) -> Others {
+    fn others(&self, host: &str) -> PeerUrls {
         let state = self.app().applied();
         let asked: Option<IpAddr> = requests::name_of(host).parse().ok();
         let own = state.servers.get(&self.0.me).map(|server| server.config.value.addresses.clone());
@@ -160,9 +160,9 @@ impl Web {
             .filter(|(name, server)| **name != self.0.me && server.config.value.role.runs_groups());
         let places = others.filter_map(|(_, server)| {
             let address = server.config.value.addresses.get(network?)?;
-            Some(listen::place(*address, port))
+            Some(listen::base_url(*address, port))
         });
-        Others { places: places.collect(), floats: same.is_none() }
+        PeerUrls { places: places.collect(), floats: same.is_none() }
     }
 
     /// Handles one HTTP request.
@@ -177,13 +177,13 @@ impl Web {
             self.settings().names.iter().any(|own| own == name)
                 || self.app().applied().servers.keys().any(|server| server.as_str().to_lowercase() == name)
         };
-        if let Err(refused) = requests::is_meant(host.as_deref(), known) {
+        if let Err(refused) = requests::check_host(host.as_deref(), known) {
             return plainly(refused);
         }
         let host = host.unwrap_or_default();
         let response = match head.method {
             Method::GET | Method::HEAD => self.show(&head, &host).await,
-            _ => self.act(&head, Body::new(body), &host).await.unwrap_or_else(plainly),
+            _ => self.handle_post(&head, Body::new(body), &host).await.unwrap_or_else(plainly),
         };
         secured(response, &self.others(&host).places.join(" "))
     }
@@ -257,7 +257,7 @@ impl Web {
         };
         let part = Part { id: "failure", content: failure(error) };
         let made = Page { is_live: false, ..Page::new("Request failed", vec![part]) };
-        match Seen::now(self.app(), by).await {
+        match PageContext::now(self.app(), by).await {
             Ok(seen) => page(status, document(&seen, &made, path, &self.others(host))),
             Err(_) => page(status, frame("Tasuki", html! { main { (failure(error)) } })),
         }
@@ -270,9 +270,9 @@ impl Web {
         path: &str,
         query: &str,
         is_open: bool,
-    ) -> Result<(Seen<'a>, Page), AppError> {
+    ) -> Result<(PageContext<'a>, Page), AppError> {
         let making = async {
-            let seen = Seen::now(self.app(), by).await?;
+            let seen = PageContext::now(self.app(), by).await?;
             let segments = segments(path);
             let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
             let fields = fields(query);
@@ -313,10 +313,15 @@ impl Web {
     }
 
     /// Handles POST, and rejects other methods.
-    async fn act(&self, head: &Head, body: Body, host: &str) -> Result<Response<Body>, Refused> {
+    async fn handle_post(
+        &self,
+        head: &Head,
+        body: Body,
+        host: &str,
+    ) -> Result<Response<Body>, HttpRejection> {
         if head.method != Method::POST {
             let text = format!("The method {} is not supported.", head.method);
-            return Err(Refused(StatusCode::METHOD_NOT_ALLOWED, text));
+            return Err(HttpRejection(StatusCode::METHOD_NOT_ALLOWED, text));
         }
         let segments = segments(head.uri.path());
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
@@ -333,7 +338,7 @@ impl Web {
                 Err(why) => page(StatusCode::FORBIDDEN, self.log_in(Some(&why), "/")),
             });
         }
-        requests::is_own(&head.headers, host)?;
+        requests::check_origin(&head.headers, host)?;
         if segments == ["login"] {
             return Ok(self.by_password(head, &requests::form(head, body).await?).await);
         }
@@ -374,13 +379,16 @@ impl Web {
                 let (by, fields) = (session.caller(), requests::form(head, body).await?);
                 Ok(self.perform(&by, &fields, host).await)
             }
-            _ => Err(Refused(StatusCode::NOT_FOUND, format!("There is no action at {}.", head.uri.path()))),
+            _ => Err(HttpRejection(
+                StatusCode::NOT_FOUND,
+                format!("There is no action at {}.", head.uri.path()),
+            )),
         }
     }
 
     async fn perform(&self, by: &Caller, fields: &requests::Fields, host: &str) -> Response<Body> {
         let acting = async {
-            let seen = Seen::now(self.app(), by).await?;
+            let seen = PageContext::now(self.app(), by).await?;
             let outcome = deeds::perform(&seen, fields).await?;
             Ok::<_, AppError>((seen, outcome))
         };
@@ -446,7 +454,7 @@ fn file(kind: &'static str, text: &'static str) -> Response<Body> {
     response
 }
 
-fn plainly(Refused(status, why): Refused) -> Response<Body> {
+fn plainly(HttpRejection(status, why): HttpRejection) -> Response<Body> {
     answer(status, "text/plain; charset=utf-8", Body::from(why + "\n"))
 }
 

@@ -17,7 +17,7 @@ use hyper_util::{
 use socket2::SockRef;
 use tasuki_net::{
     listen::bind_tcp,
-    places::{Guest, Places, Room},
+    places::{ConnectionLimits, ConnectionSlots, LimitedConnection},
 };
 use tokio::{
     net::TcpListener,
@@ -28,10 +28,10 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Extensions, transport::server::TcpConnectInfo};
 
-use super::{Web, passwords::AskedFrom};
+use super::{Web, passwords::ClientAddress};
 
 /// The timeout for the TLS handshake, for request headers, and for HTTP/2 keep-alives.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client that reads nothing for this long is disconnected.
 const READS_WITHIN: Duration = Duration::from_secs(30);
 /// The interval between checks for new addresses of this server.
@@ -42,7 +42,7 @@ const AT_ONCE: u32 = 64;
 /// Listens on all of the web manager's addresses, including ones added later, until `shutdown` is cancelled.
 /// A port in use is only logged: no group depends on the web manager.
 pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken) {
-    let places = Places::new(Room::default());
+    let places = ConnectionSlots::new(ConnectionLimits::default());
     let mut registry = web.app().watch();
     let mut open: BTreeMap<SocketAddr, CancellationToken> = BTreeMap::new();
     let mut said: Vec<SocketAddr> = Vec::new();
@@ -95,7 +95,7 @@ async fn until(ends: CancellationToken, does: impl Future<Output = ()>) {
 async fn accept(
     web: Web,
     listener: TcpListener,
-    places: Places,
+    places: ConnectionSlots,
     tls: Arc<ServerConfig>,
     ends: CancellationToken,
 ) {
@@ -115,28 +115,28 @@ async fn accept(
     }
 }
 
-async fn connection(web: Web, guest: Guest, places: Places, tls: TlsAcceptor) {
+async fn connection(web: Web, guest: LimitedConnection, places: ConnectionSlots, tls: TlsAcceptor) {
     let mut from = Extensions::new();
     from.insert::<TcpConnectInfo>(tonic::transport::server::Connected::connect_info(&guest));
     let place = from.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
-    let Ok(Ok(stream)) = timeout(PATIENCE, tls.accept(guest)).await else { return };
+    let Ok(Ok(stream)) = timeout(CLIENT_TIMEOUT, tls.accept(guest)).await else { return };
     let stays = places.stays();
     let answering =
         hyper_util::service::TowerToHyperService::new(tower::service_fn(move |mut request: Request<_>| {
             places.called(&from);
             if let Some(place) = place {
-                request.extensions_mut().insert(AskedFrom(place.ip()));
+                request.extensions_mut().insert(ClientAddress(place.ip()));
             }
             let web = web.clone();
             async move { Ok::<_, std::convert::Infallible>(web.answer(request).await) }
         }));
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(PATIENCE);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(CLIENT_TIMEOUT);
     builder
         .http2()
         .timer(TokioTimer::new())
-        .keep_alive_interval(PATIENCE)
-        .keep_alive_timeout(PATIENCE)
+        .keep_alive_interval(CLIENT_TIMEOUT)
+        .keep_alive_timeout(CLIENT_TIMEOUT)
         .max_concurrent_streams(AT_ONCE);
     let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), answering));
     // A connection error has no recipient.
@@ -148,6 +148,6 @@ async fn connection(web: Web, guest: Guest, places: Places, tls: TlsAcceptor) {
 }
 
 /// The base URL for an address and port.
-pub fn place(address: IpAddr, port: u16) -> String {
+pub fn base_url(address: IpAddr, port: u16) -> String {
     format!("https://{}", SocketAddr::new(address, port))
 }

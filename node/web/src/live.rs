@@ -27,16 +27,16 @@ use super::{
 
 /// The page is rendered again at this interval even without a registry change, since link states are not in
 /// the registry.
-const LOOK: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// The keep-alive interval, independent of how long rendering takes.
-const HERE: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Changes within this time are sent as one batch.
 const GATHER: Duration = Duration::from_millis(150);
 /// How often a page gets a new token for moving its session to another server.
 const PASS_EVERY: Duration = Duration::from_secs(30);
 
 /// The state of one page's stream, with the versions already sent.
-struct Follower {
+struct PageStream {
     web: Web,
     session: Session,
     path: String,
@@ -71,7 +71,7 @@ fn event(kind: &str, data: &str) -> Bytes {
 /// The stream for one page. A client that stops reading blocks only its own stream.
 pub fn follow(web: Web, session: Session, page: &str) -> Body {
     let (path, query) = page.split_once('?').unwrap_or((page, ""));
-    let follower = Follower {
+    let follower = PageStream {
         registry: web.app().watch(),
         path: path.to_owned(),
         query: query.to_owned(),
@@ -90,24 +90,24 @@ pub fn follow(web: Web, session: Session, page: &str) -> Body {
             if follower.over {
                 return None;
             }
-            follower.look().await;
+            follower.wait_and_refresh().await;
         }
         let next = follower.ready.pop_front()?;
         Some((next, (follower, ends)))
     });
     let here = stream::unfold((), |()| async {
-        sleep(HERE).await;
+        sleep(KEEP_ALIVE_INTERVAL).await;
         Some((event("here", ""), ()))
     });
     let here = here.take_until(over.cancelled_owned());
     Body::from_stream(stream::select(looks, here).map(Ok::<_, Infallible>))
 }
 
-impl Follower {
-    async fn look(&mut self) {
+impl PageStream {
+    async fn wait_and_refresh(&mut self) {
         if self.begun {
             // The registry's channel closes only when the node stops.
-            if let Ok(Ok(())) = timeout(LOOK, self.registry.changed()).await {
+            if let Ok(Ok(())) = timeout(REFRESH_INTERVAL, self.registry.changed()).await {
                 sleep(GATHER).await;
             }
         }

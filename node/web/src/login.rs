@@ -1,7 +1,7 @@
 //! The login pages, and the landing page for a session that moves from another server.
 
 use maud::{Markup, html};
-use tasuki_app::web::Guest;
+use tasuki_app::web::PendingLogin;
 
 use super::page::frame;
 
@@ -35,7 +35,7 @@ pub fn without(why: Option<&str>, path: &str, has_passwords: bool) -> Markup {
 }
 
 /// The page of a valid login link. Its button consumes the link.
-pub fn by_link(guest: &Guest) -> Markup {
+pub fn by_link(guest: &PendingLogin) -> Markup {
     frame(
         "Log in · Tasuki",
         html! {

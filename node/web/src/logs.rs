@@ -14,7 +14,7 @@ use futures::{
 use tasuki_app::{
     App, AppError, Caller,
     collected::{
-        Piece, Wanted,
+        BundleChunk, CollectRequest,
         archive::{Archive, name_of},
     },
     wall_now,
@@ -29,7 +29,8 @@ const LATELY: u64 = 24 * 3600 * 1000;
 /// The last day's logs of all servers.
 pub fn archive(app: &App, by: &Caller) -> Result<Response<Body>, AppError> {
     let now = wall_now();
-    let wanted = Wanted { since: WallTime(now.0.saturating_sub(LATELY)), ..Wanted::default() };
+    let wanted =
+        CollectRequest { since: WallTime(now.0.saturating_sub(LATELY)), ..CollectRequest::default() };
     let pieces = app.log_collect(by, wanted)?;
     let cluster = app.applied().settings.as_ref().map_or_else(String::new, |known| known.value.name.clone());
     let mut response = answer(
@@ -44,13 +45,13 @@ pub fn archive(app: &App, by: &Caller) -> Result<Response<Body>, AppError> {
 }
 
 fn packed(
-    pieces: BoxStream<'static, Piece>,
+    pieces: BoxStream<'static, BundleChunk>,
     archive: Archive<Vec<u8>>,
 ) -> impl futures::Stream<Item = io::Result<Bytes>> {
     stream::unfold(Some((pieces, archive)), |going| async move {
         let (mut pieces, mut archive) = going?;
         loop {
-            let Some(Piece { server, file, data }) = pieces.next().await else {
+            let Some(BundleChunk { server, file, data }) = pieces.next().await else {
                 return Some((archive.finish().map(Bytes::from), None));
             };
             if let Err(error) = archive.add(server.as_str(), &file, &data) {

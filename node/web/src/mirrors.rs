@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use tasuki_app::{
     AppError, Role,
-    mirrors::{CopyHere, CopyStatus, Difference, ProgressView, VolumeStatus, remedy},
+    mirrors::{CopyStatus, Difference, LocalReplica, ProgressView, VolumeStatus, remedy},
 };
 use tasuki_core::{
     ids::{ServerName, VolumeName},
@@ -13,14 +13,14 @@ use tasuki_render::mirror::{bytes, verdict};
 
 use super::{
     deeds::open_on,
-    page::{Look, Page, Part, Seen, at, deed, group_deeds, group_link, server_link},
+    page::{Badge, Page, PageContext, Part, action_link, at, group_actions, group_link, server_link},
     requests::quoted,
 };
 
 /// The most files or ranges listed for each replica.
 const NAMED: usize = 100;
 
-pub async fn all(seen: &Seen<'_>) -> Result<Page, AppError> {
+pub async fn all(seen: &PageContext<'_>) -> Result<Page, AppError> {
     let volumes = seen.app.mirror_status(seen.by, None).await?;
     let content = html! {
         @if volumes.is_empty() { p { "No mirrored disks are configured." } }
@@ -49,7 +49,7 @@ fn disk_link(name: &VolumeName) -> Markup {
     html! { a href={ "/mirror/" (quoted(name.as_str())) } { (name) } }
 }
 
-pub async fn one(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
+pub async fn one(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     let name = VolumeName::new(name);
     let volumes = seen.app.mirror_status(seen.by, Some(&name)).await?;
     let content = html! { @for volume in &volumes {
@@ -75,10 +75,10 @@ fn owner(volume: &VolumeStatus) -> Markup {
 
 fn state(copy: &CopyStatus) -> Markup {
     let look = match copy.colour {
-        Colour::Green => Look::Good,
-        Colour::Yellow => Look::Going,
-        Colour::Red => Look::Bad,
-        Colour::Grey => Look::Unknown,
+        Colour::Green => Badge::Good,
+        Colour::Yellow => Badge::Going,
+        Colour::Red => Badge::Bad,
+        Colour::Grey => Badge::Unknown,
     };
     match &copy.here {
         Some(here) => look.says(here.disk),
@@ -86,7 +86,12 @@ fn state(copy: &CopyStatus) -> Markup {
     }
 }
 
-fn side(seen: &Seen<'_>, volume: &VolumeStatus, copy: &CopyStatus, open: Option<&ServerName>) -> Markup {
+fn side(
+    seen: &PageContext<'_>,
+    volume: &VolumeStatus,
+    copy: &CopyStatus,
+    open: Option<&ServerName>,
+) -> Markup {
     html! {
         article {
             h2 { (server_link(&copy.server)) }
@@ -125,7 +130,7 @@ fn asks(word: &str, volume: &VolumeStatus, copy: &CopyStatus, does: &str, more: 
     let (disk, server) = (volume.name.as_str(), copy.server.as_str());
     let fields = [("do", does), ("disk", disk), ("server", server)];
     let fields: Vec<_> = fields.into_iter().chain(more.map(|more| (more, "yes"))).collect();
-    deed(word, &format!("{disk} on {server}"), &fields)
+    action_link(word, &format!("{disk} on {server}"), &fields)
 }
 
 /// The actions that the primary can run on another replica in its current state.
@@ -160,7 +165,7 @@ fn copying(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
 }
 
 /// Offers to force this replica if no up-to-date one is reachable. That may lose data.
-fn last_way_out(seen: &Seen<'_>, volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
+fn last_way_out(seen: &PageContext<'_>, volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
     let answers =
         |server: &ServerName| volume.copies.iter().any(|copy| copy.server == *server && copy.here.is_some());
     let is_last = copy.here.is_some() && !volume.good.is_empty() && !volume.good.iter().any(answers);
@@ -172,17 +177,17 @@ fn last_way_out(seen: &Seen<'_>, volume: &VolumeStatus, copy: &CopyStatus) -> Ma
 }
 
 /// The actions on the whole disk.
-fn whole(seen: &Seen<'_>, volume: &VolumeStatus, open: Option<&ServerName>) -> Markup {
+fn whole(seen: &PageContext<'_>, volume: &VolumeStatus, open: Option<&ServerName>) -> Markup {
     let name = volume.name.as_str();
     html! {
         @if open.is_some() {
             p.acts {
-                (deed("Grow", name, &[("do", "mirror-resize"), ("disk", name)])) " "
+                (action_link("Grow", name, &[("do", "mirror-resize"), ("disk", name)])) " "
                 a.act href={ "/mirror/" (quoted(name)) "/differences" } { "Differences" }
             }
         } @else {
             p { "Resync and verification need a primary: start the disk's group. "
-                (group_deeds(seen, &volume.group, false)) }
+                (group_actions(seen, &volume.group, false)) }
         }
     }
 }
@@ -200,7 +205,7 @@ fn details(copy: &CopyStatus) -> Markup {
     }
 }
 
-fn more(here: &CopyHere) -> Markup {
+fn more(here: &LocalReplica) -> Markup {
     let counters = &here.counters;
     html! {
         dt { "Epoch" } dd { (here.epoch.0) ", generation " (here.generation.0)  }
@@ -226,7 +231,7 @@ fn bar(progress: &ProgressView, copy: &CopyStatus) -> Markup {
 }
 
 /// `/mirror/NAME/differences`: the data that each replica has and another may lack.
-pub async fn differences(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
+pub async fn differences(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     let name = VolumeName::new(name);
     let sides = seen.app.mirror_differences(seen.by, &name, false).await?;
     let content = html! {

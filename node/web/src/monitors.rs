@@ -4,9 +4,9 @@ use maud::{Markup, html};
 use tasuki_app::{AppError, monitors::MonitorStatus};
 use tasuki_core::ids::ResourceName;
 
-use super::page::{Look, Page, Part, Seen, deed, monitor_state, resource_link, server_link};
+use super::page::{Badge, Page, PageContext, Part, action_link, monitor_state, resource_link, server_link};
 
-pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
+pub fn page(seen: &PageContext<'_>) -> Result<Page, AppError> {
     let monitors = seen.app.monitor_status(seen.by, None)?;
     let content = html! {
         @if monitors.is_empty() { p { "No monitors are configured." } }
@@ -36,7 +36,7 @@ pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
                                 }
                             }
                         } }
-                        @if seen.may_act() { td { (deeds(seen, monitor)) } }
+                        @if seen.may_act() { td { (monitor_actions(seen, monitor)) } }
                     }
                 } }
             }
@@ -46,7 +46,7 @@ pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
 }
 
 /// The monitors that check or recover a resource.
-pub fn of(seen: &Seen<'_>, resource: &ResourceName) -> Result<Markup, AppError> {
+pub fn of(seen: &PageContext<'_>, resource: &ResourceName) -> Result<Markup, AppError> {
     let mut monitors = seen.app.monitor_status(seen.by, None)?;
     monitors.retain(|one| one.watches.as_ref() == Some(resource) || one.mends == resource.as_str());
     Ok(html! {
@@ -64,7 +64,7 @@ pub fn of(seen: &Seen<'_>, resource: &ResourceName) -> Result<Markup, AppError> 
                         td data-label="Result" { @for on in monitor.servers.iter().filter(|on| !on.detail.is_empty()) {
                             div { (on.server) ": " (on.detail) }
                         } }
-                        @if seen.may_act() { td { (deeds(seen, monitor)) } }
+                        @if seen.may_act() { td { (monitor_actions(seen, monitor)) } }
                     }
                 } }
             }
@@ -75,20 +75,20 @@ pub fn of(seen: &Seen<'_>, resource: &ResourceName) -> Result<Markup, AppError> 
 fn state(monitor: &MonitorStatus) -> Markup {
     html! {
         (monitor_state(monitor.state))
-        @if let Some(aside) = monitor.aside() { " " (Look::Aside.says(aside)) }
+        @if let Some(aside) = monitor.aside() { " " (Badge::Aside.says(aside)) }
     }
 }
 
 /// The actions on a monitor. The guards' built-in monitor is not in the registry and cannot be suspended.
-fn deeds(seen: &Seen<'_>, monitor: &MonitorStatus) -> Markup {
+fn monitor_actions(seen: &PageContext<'_>, monitor: &MonitorStatus) -> Markup {
     let name = monitor.name.as_str();
     html! {
         @if seen.app.applied().monitors.contains_key(&monitor.name) {
             span.acts {
                 @if monitor.suspended {
-                    (deed("Resume", name, &[("do", "monitor-resume"), ("monitor", name)])) " "
+                    (action_link("Resume", name, &[("do", "monitor-resume"), ("monitor", name)])) " "
                 }
-                (deed("Suspend", name, &[("do", "monitor-suspend"), ("monitor", name), ("for", "2h")]))
+                (action_link("Suspend", name, &[("do", "monitor-suspend"), ("monitor", name), ("for", "2h")]))
             }
         }
     }

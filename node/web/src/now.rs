@@ -8,7 +8,10 @@ use tasuki_app::{
 
 use super::{
     events,
-    page::{Look, Page, Part, Seen, group_deeds, group_link, group_state, server_link, server_state, wrong},
+    page::{
+        Badge, Page, PageContext, Part, group_actions, group_link, group_state, server_link, server_state,
+        wrong,
+    },
 };
 
 /// The number of recent events shown.
@@ -16,7 +19,7 @@ const LATELY: usize = 10;
 /// The number of groups that fill a screen.
 const IN_SIGHT: usize = 10;
 
-pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
+pub fn page(seen: &PageContext<'_>) -> Result<Page, AppError> {
     let lately = events::changes(seen, "", LATELY)?;
     let parts = vec![
         Part { id: "wrong", content: wrong(seen) },
@@ -36,7 +39,7 @@ pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
     Ok(Page::new("Overview", parts))
 }
 
-fn places(seen: &Seen<'_>) -> Markup {
+fn places(seen: &PageContext<'_>) -> Markup {
     let state = seen.app.applied();
     let may = |group: &GroupStatus, server: &ServerStatus| {
         let config = state.groups.get(&group.name).and_then(|entry| entry.config.as_ref());
@@ -71,14 +74,14 @@ fn places(seen: &Seen<'_>) -> Markup {
                         @for server in seen.servers() {
                             @let here = group.server.as_ref() == Some(&server.name);
                             td.place.not-here[!here] data-label=(server.name) {
-                                @if here { (Look::Good.says("here")) }
-                                @else if group.next.as_ref() == Some(&server.name) { (Look::Going.says("next")) }
+                                @if here { (Badge::Good.says("here")) }
+                                @else if group.next.as_ref() == Some(&server.name) { (Badge::Going.says("next")) }
                                 @else if may(group, server) { span.may { "eligible" } }
                             }
                         }
                         td data-label="Reason" { (tasuki_render::group_because(group)) }
                         @if seen.may_act() {
-                            td { (group_deeds(seen, &group.name, group.server.is_some())) }
+                            td { (group_actions(seen, &group.name, group.server.is_some())) }
                         }
                     }
                 } } }

@@ -3,7 +3,7 @@
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use tasuki_app::{
     App, AppError, Caller, Role,
-    health::{self, Level},
+    health::{self, HealthLevel},
     status::{ClusterStatus, MemberKind, ServerState, ServerStatus},
 };
 use tasuki_core::{
@@ -17,7 +17,7 @@ use super::{STYLE, live::version, requests::quoted};
 
 /// The style of a state badge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Look {
+pub enum Badge {
     Good,
     /// In transition.
     Going,
@@ -30,7 +30,7 @@ pub enum Look {
     Unknown,
 }
 
-impl Look {
+impl Badge {
     fn shape(self) -> (&'static str, &'static str) {
         match self {
             Self::Good => ("good", "●"),
@@ -53,34 +53,34 @@ impl Look {
 
 pub fn group_state(state: GroupState) -> Markup {
     let look = match state {
-        GroupState::Online => Look::Good,
-        GroupState::Offline => Look::Off,
-        GroupState::OnlinePending | GroupState::OfflinePending => Look::Going,
-        GroupState::Error => Look::Bad,
-        GroupState::Unknown => Look::Unknown,
+        GroupState::Online => Badge::Good,
+        GroupState::Offline => Badge::Off,
+        GroupState::OnlinePending | GroupState::OfflinePending => Badge::Going,
+        GroupState::Error => Badge::Bad,
+        GroupState::Unknown => Badge::Unknown,
     };
     look.says(state)
 }
 
 pub fn resource_state(state: ResourceState) -> Markup {
     let look = match state {
-        ResourceState::Online => Look::Good,
-        ResourceState::Offline => Look::Off,
-        ResourceState::OnlinePending | ResourceState::OfflinePending => Look::Going,
-        ResourceState::Intermediate => Look::Caution,
-        ResourceState::OnlineFailure | ResourceState::OfflineFailure => Look::Bad,
-        ResourceState::Unknown => Look::Unknown,
+        ResourceState::Online => Badge::Good,
+        ResourceState::Offline => Badge::Off,
+        ResourceState::OnlinePending | ResourceState::OfflinePending => Badge::Going,
+        ResourceState::Intermediate => Badge::Caution,
+        ResourceState::OnlineFailure | ResourceState::OfflineFailure => Badge::Bad,
+        ResourceState::Unknown => Badge::Unknown,
     };
     look.says(state)
 }
 
 pub fn monitor_state(state: MonitorState) -> Markup {
     let look = match state {
-        MonitorState::Normal => Look::Good,
-        MonitorState::Caution => Look::Caution,
-        MonitorState::Error => Look::Bad,
-        MonitorState::Unused => Look::Off,
-        MonitorState::Unknown => Look::Unknown,
+        MonitorState::Normal => Badge::Good,
+        MonitorState::Caution => Badge::Caution,
+        MonitorState::Error => Badge::Bad,
+        MonitorState::Unused => Badge::Off,
+        MonitorState::Unknown => Badge::Unknown,
     };
     look.says(state)
 }
@@ -88,25 +88,25 @@ pub fn monitor_state(state: MonitorState) -> Markup {
 /// A server's state, worded as on the command line.
 pub fn server_state(server: &ServerStatus) -> Markup {
     let look = match server.state {
-        ServerState::Up if server.silent => Look::Bad,
-        ServerState::Up if server.caution => Look::Caution,
-        ServerState::Up if server.standby => Look::Aside,
-        ServerState::Up | ServerState::Heard | ServerState::Joined => Look::Good,
-        ServerState::Leaving => Look::Going,
-        ServerState::Down | ServerState::NotHeard => Look::Bad,
-        ServerState::NotJoined => Look::Off,
+        ServerState::Up if server.silent => Badge::Bad,
+        ServerState::Up if server.caution => Badge::Caution,
+        ServerState::Up if server.standby => Badge::Aside,
+        ServerState::Up | ServerState::Heard | ServerState::Joined => Badge::Good,
+        ServerState::Leaving => Badge::Going,
+        ServerState::Down | ServerState::NotHeard => Badge::Bad,
+        ServerState::NotJoined => Badge::Off,
     };
     look.says(tasuki_render::server_state(server).0)
 }
 
 /// The context for rendering a page: the current cluster status and the caller.
-pub struct Seen<'a> {
+pub struct PageContext<'a> {
     pub app: &'a App,
     pub by: &'a Caller,
     pub status: ClusterStatus,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> PageContext<'a> {
     pub async fn now(app: &'a App, by: &'a Caller) -> Result<Self, AppError> {
         Ok(Self { app, by, status: app.cluster_status(by).await? })
     }
@@ -154,16 +154,16 @@ impl Page {
 }
 
 /// The banner: cluster health, unacknowledged alerts, the answering server and quorum.
-pub fn top(seen: &Seen<'_>) -> Markup {
+pub fn top(seen: &PageContext<'_>) -> Markup {
     let status = &seen.status;
     let health = health::health(status);
     let look = match health.level {
-        Level::Ok => Look::Good,
-        Level::Warning => Look::Caution,
-        Level::Critical => Look::Bad,
+        HealthLevel::Ok => Badge::Good,
+        HealthLevel::Warning => Badge::Caution,
+        HealthLevel::Critical => Badge::Bad,
     };
     let sentence = match (health.level, health.because.len()) {
-        (Level::Ok, _) => "The cluster is healthy.".to_owned(),
+        (HealthLevel::Ok, _) => "The cluster is healthy.".to_owned(),
         (_, 1) => "1 problem:".to_owned(),
         (_, count) => format!("{count} problems; the first:"),
     };
@@ -171,7 +171,7 @@ pub fn top(seen: &Seen<'_>) -> Markup {
     html! {
         p.health {
             (look.says(sentence))
-            " " @if health.level != Level::Ok { (health.because.first().map_or("", String::as_str)) }
+            " " @if health.level != HealthLevel::Ok { (health.because.first().map_or("", String::as_str)) }
         }
         @let unseen = seen.app.applied().alerts.unseen();
         @if unseen > 0 {
@@ -192,10 +192,10 @@ pub fn top(seen: &Seen<'_>) -> Markup {
 }
 
 /// The cluster's problems, worst first.
-pub fn wrong(seen: &Seen<'_>) -> Markup {
+pub fn wrong(seen: &PageContext<'_>) -> Markup {
     let health = health::health(&seen.status);
     html! {
-        @if health.level != Level::Ok {
+        @if health.level != HealthLevel::Ok {
             h2 { "Problems" }
             ul.wrong { @for why in &health.because { li { (why) } } }
         }
@@ -218,24 +218,24 @@ pub fn server_link(name: &ServerName) -> Markup {
 }
 
 /// A link to an action's confirmation page, styled as a button.
-pub fn deed(word: &str, about: &str, fields: &[(&str, &str)]) -> Markup {
+pub fn action_link(word: &str, about: &str, fields: &[(&str, &str)]) -> Markup {
     let fields: Vec<String> =
         fields.iter().map(|(name, value)| format!("{name}={}", quoted(value))).collect();
     html! { a.act href={ "/plan?" (fields.join("&")) } aria-label={ (word) " " (about) } { (word) "…" } }
 }
 
 /// The actions on a group.
-pub fn group_deeds(seen: &Seen<'_>, name: &GroupName, runs: bool) -> Markup {
+pub fn group_actions(seen: &PageContext<'_>, name: &GroupName, runs: bool) -> Markup {
     let group = name.as_str();
     html! {
         // Resource instances are controlled through their resource.
         @if seen.may_act() && resource_of(name).is_none() {
             span.acts {
                 @if runs {
-                    (deed("Move", group, &[("do", "move"), ("group", group)])) " "
-                    (deed("Stop", group, &[("do", "stop"), ("group", group)]))
+                    (action_link("Move", group, &[("do", "move"), ("group", group)])) " "
+                    (action_link("Stop", group, &[("do", "stop"), ("group", group)]))
                 } @else {
-                    (deed("Start", group, &[("do", "start"), ("group", group)]))
+                    (action_link("Start", group, &[("do", "start"), ("group", group)]))
                 }
             }
         }
@@ -244,7 +244,7 @@ pub fn group_deeds(seen: &Seen<'_>, name: &GroupName, runs: bool) -> Markup {
 
 /// The other servers that an open page can fail over to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Others {
+pub struct PeerUrls {
     /// Base URLs such as `https://192.0.2.2:29003`.
     pub places: Vec<String>,
     /// The page was loaded from a floating address, so the script first waits for that to move.
@@ -284,7 +284,7 @@ fn keys() -> Markup {
 }
 
 /// The whole document.
-pub fn document(seen: &Seen<'_>, page: &Page, path: &str, others: &Others) -> Markup {
+pub fn document(seen: &PageContext<'_>, page: &Page, path: &str, others: &PeerUrls) -> Markup {
     let cluster = &seen.status.cluster;
     frame(
         &format!("{} · {cluster}", page.title),
@@ -340,7 +340,7 @@ pub fn frame(title: &str, body: Markup) -> Markup {
 /// Renders an error and its remedy.
 pub fn failure(error: &AppError) -> Markup {
     html! {
-        p.failure role="alert" { (Look::Bad.says(error)) " (" (error.code()) ")" }
+        p.failure role="alert" { (Badge::Bad.says(error)) " (" (error.code()) ")" }
         @if let AppError::Config(problems) = error {
             ul { @for problem in problems { li { (problem.message) } } }
         }
@@ -355,10 +355,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_told_apart_without_colours() {
-        let all = [Look::Good, Look::Going, Look::Caution, Look::Bad, Look::Off, Look::Aside, Look::Unknown];
+    fn states_are_distinguishable_without_colours() {
+        let all =
+            [Badge::Good, Badge::Going, Badge::Caution, Badge::Bad, Badge::Off, Badge::Aside, Badge::Unknown];
         let shapes: BTreeSet<&str> = all.iter().map(|look| look.shape().1).collect();
         assert_eq!(shapes.len(), all.len());
-        assert!(Look::Bad.says("<b>").into_string().contains("✖</i>\u{a0}&lt;b&gt;"));
+        assert!(Badge::Bad.says("<b>").into_string().contains("✖</i>\u{a0}&lt;b&gt;"));
     }
 }

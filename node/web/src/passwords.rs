@@ -13,7 +13,7 @@ use axum::{
     http::{Response, StatusCode, request::Parts as Head},
 };
 use tasuki_app::wall_now;
-use tasuki_core::{guesses::Guesses, time::Timestamp};
+use tasuki_core::{guesses::LoginThrottle, time::Timestamp};
 use tokio::sync::Semaphore;
 
 use super::{Web, goes_to, own_path, page, requests::Fields, sessions::Session};
@@ -21,22 +21,22 @@ use super::{Web, goes_to, own_path, page, requests::Fields, sessions::Session};
 /// The most sources tracked. Beyond that, the one with the oldest attempt is evicted.
 const MOST: usize = 10_000;
 /// The most concurrent logins from unknown browsers.
-const STRANGERS: usize = 8;
+const MAX_CONCURRENT_LOGINS: usize = 8;
 
 /// The client's address.
 #[derive(Clone, Copy, Debug)]
-pub struct AskedFrom(pub IpAddr);
+pub struct ClientAddress(pub IpAddr);
 
 /// The key by which failed logins are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
+enum LoginSource {
     /// An IPv4 address or an IPv6 /64, since one client can use any address in its /64.
     Network(IpAddr),
     /// A browser that has logged in before.
     Browser(u64),
 }
 
-impl Place {
+impl LoginSource {
     fn of(address: IpAddr) -> Self {
         Self::Network(match address.to_canonical() {
             IpAddr::V6(address) => IpAddr::V6((u128::from(address) >> 64 << 64).into()),
@@ -46,30 +46,34 @@ impl Place {
 }
 
 /// The login throttle.
-pub struct Tries {
+pub struct LoginAttempts {
     began: Instant,
-    wrong: Mutex<BTreeMap<Place, Guesses>>,
+    wrong: Mutex<BTreeMap<LoginSource, LoginThrottle>>,
     strangers: Semaphore,
 }
 
-impl Default for Tries {
+impl Default for LoginAttempts {
     fn default() -> Self {
-        Self { began: Instant::now(), wrong: Mutex::default(), strangers: Semaphore::new(STRANGERS) }
+        Self {
+            began: Instant::now(),
+            wrong: Mutex::default(),
+            strangers: Semaphore::new(MAX_CONCURRENT_LOGINS),
+        }
     }
 }
 
-impl Tries {
+impl LoginAttempts {
     fn now(&self) -> Timestamp {
         Timestamp(0) + self.began.elapsed()
     }
 
-    fn wrong(&self) -> MutexGuard<'_, BTreeMap<Place, Guesses>> {
+    fn wrong(&self) -> MutexGuard<'_, BTreeMap<LoginSource, LoginThrottle>> {
         self.wrong.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts the attempt as failed before it is checked, so that concurrent attempts cannot evade the
     /// throttle.
-    fn begin(&self, place: Place) -> Result<(), Duration> {
+    fn begin(&self, place: LoginSource) -> Result<(), Duration> {
         let (now, mut wrong) = (self.now(), self.wrong());
         let before = wrong.get(&place).copied().unwrap_or_default();
         let wait = before.wait(now);
@@ -90,7 +94,7 @@ impl Tries {
     }
 
     /// Clears the count after a successful login.
-    fn end(&self, place: Place) {
+    fn end(&self, place: LoginSource) {
         self.wrong().remove(&place);
     }
 }
@@ -102,9 +106,9 @@ impl Web {
         let (name, to) = (said("name").trim(), own_path(fields.get("page")));
         let again = |status, why: &str| page(status, self.log_in(Some(why), to));
         let registry = self.app().applied();
-        let known = self.sessions().knows(&head.headers, name, &registry).map(Place::Browser);
-        let from = head.extensions.get::<AskedFrom>().map(|from| from.0);
-        let place = known.or(from.map(Place::of)).unwrap_or(Place::Browser(0));
+        let known = self.sessions().knows(&head.headers, name, &registry).map(LoginSource::Browser);
+        let from = head.extensions.get::<ClientAddress>().map(|from| from.0);
+        let place = known.or(from.map(LoginSource::of)).unwrap_or(LoginSource::Browser(0));
         if let Err(wait) = self.tries().begin(place) {
             let seconds = wait.as_secs() + 1;
             let why = format!("too many failed logins; try again in {seconds} s, or use a login link");
@@ -134,17 +138,17 @@ impl Web {
 mod tests {
     use super::*;
 
-    fn place(address: &str) -> Place {
-        Place::of(address.parse().unwrap_or(IpAddr::from([0, 0, 0, 0])))
+    fn place(address: &str) -> LoginSource {
+        LoginSource::of(address.parse().unwrap_or(IpAddr::from([0, 0, 0, 0])))
     }
 
     #[test]
-    fn who_guesses_waits_and_others_do_not() {
-        let tries = Tries::default();
+    fn a_guessing_client_is_throttled_and_others_are_not() {
+        let tries = LoginAttempts::default();
         let (guesser, other) = (place("192.0.2.7"), place("192.0.2.8"));
         let tried = (0..20).take_while(|_| tries.begin(guesser).is_ok()).count();
         assert_eq!(tried, 3);
-        assert!(tries.begin(other).is_ok() && tries.begin(Place::Browser(7)).is_ok());
+        assert!(tries.begin(other).is_ok() && tries.begin(LoginSource::Browser(7)).is_ok());
         tries.end(guesser);
         assert!(tries.begin(guesser).is_ok());
     }
@@ -158,10 +162,12 @@ mod tests {
 
     #[test]
     fn no_more_than_some_are_remembered() {
-        let tries = Tries::default();
+        let tries = LoginAttempts::default();
         for number in 0..MOST as u64 + 100 {
-            assert!(tries.begin(Place::Browser(number)).is_ok());
+            assert!(tries.begin(LoginSource::Browser(number)).is_ok());
         }
-        assert!(tries.wrong().len() <= MOST && tries.wrong().contains_key(&Place::Browser(MOST as u64)));
+        assert!(
+            tries.wrong().len() <= MOST && tries.wrong().contains_key(&LoginSource::Browser(MOST as u64))
+        );
     }
 }

@@ -15,7 +15,7 @@ const FORM_WITHIN: Duration = Duration::from_secs(10);
 
 /// The status and message for a rejected request.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Refused(pub StatusCode, pub String);
+pub struct HttpRejection(pub StatusCode, pub String);
 
 /// The fields of a form or a query string.
 pub type Fields = BTreeMap<String, String>;
@@ -77,7 +77,7 @@ pub fn name_of(host: &str) -> &str {
 ///
 /// # Errors
 /// If it is not an IP address, `localhost` or a name that `known` accepts.
-pub fn is_meant(host: Option<&str>, known: impl Fn(&str) -> bool) -> Result<(), Refused> {
+pub fn check_host(host: Option<&str>, known: impl Fn(&str) -> bool) -> Result<(), HttpRejection> {
     let name = host.map(name_of).unwrap_or_default();
     if name.parse::<IpAddr>().is_ok() || name == "localhost" || known(name) {
         return Ok(());
@@ -85,14 +85,14 @@ pub fn is_meant(host: Option<&str>, known: impl Fn(&str) -> bool) -> Result<(), 
     let text = format!(
         "Unknown host name {name:?}. Use the server's address, or add the name to TASUKI_WEB on every server."
     );
-    Err(Refused(StatusCode::MISDIRECTED_REQUEST, text))
+    Err(HttpRejection(StatusCode::MISDIRECTED_REQUEST, text))
 }
 
 /// Checks that a form is same-origin, against CSRF.
 ///
 /// # Errors
 /// If the origin is another site, or the browser does not send it.
-pub fn is_own(headers: &HeaderMap, host: &str) -> Result<(), Refused> {
+pub fn check_origin(headers: &HeaderMap, host: &str) -> Result<(), HttpRejection> {
     let said = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let own = match said("origin") {
         Some(origin) => origin.to_lowercase() == format!("https://{host}"),
@@ -103,14 +103,14 @@ pub fn is_own(headers: &HeaderMap, host: &str) -> Result<(), Refused> {
     }
     let from = said("origin").unwrap_or("an unknown origin");
     let text = format!("The request came from {from}, not from https://{host}: nothing was done.");
-    Err(Refused(StatusCode::FORBIDDEN, text))
+    Err(HttpRejection(StatusCode::FORBIDDEN, text))
 }
 
 /// Reads a form.
 ///
 /// # Errors
 /// If the body is not a form, is too large, or times out.
-pub async fn form(head: &Parts, body: Body) -> Result<Fields, Refused> {
+pub async fn form(head: &Parts, body: Body) -> Result<Fields, HttpRejection> {
     text(head, body, LARGEST_FORM).await.map(|text| fields(&text))
 }
 
@@ -118,22 +118,22 @@ pub async fn form(head: &Parts, body: Body) -> Result<Fields, Refused> {
 ///
 /// # Errors
 /// If the body is not a form, is too large, or times out.
-pub async fn text(head: &Parts, body: Body, largest: usize) -> Result<String, Refused> {
+pub async fn text(head: &Parts, body: Body, largest: usize) -> Result<String, HttpRejection> {
     let kind =
         head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if !kind.starts_with("application/x-www-form-urlencoded") {
         let text = "The content type must be application/x-www-form-urlencoded.".to_owned();
-        return Err(Refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
+        return Err(HttpRejection(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
     match tokio::time::timeout(FORM_WITHIN, to_bytes(body, largest)).await {
         Ok(Ok(bytes)) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
         Ok(Err(_)) => {
             let text = format!("The form is larger than {largest} bytes, or incomplete.");
-            Err(Refused(StatusCode::PAYLOAD_TOO_LARGE, text))
+            Err(HttpRejection(StatusCode::PAYLOAD_TOO_LARGE, text))
         }
         Err(_) => {
             let text = format!("The form did not arrive within {} s.", FORM_WITHIN.as_secs());
-            Err(Refused(StatusCode::REQUEST_TIMEOUT, text))
+            Err(HttpRejection(StatusCode::REQUEST_TIMEOUT, text))
         }
     }
 }
@@ -159,10 +159,10 @@ mod tests {
     fn a_server_answers_to_its_own_names_only() {
         let known = |name: &str| name == "kiki";
         for right in ["192.0.2.1:29003", "[2001:db8::1]:29003", "kiki:29003", "kiki", "localhost:1"] {
-            assert!(is_meant(Some(right), known).is_ok(), "{right}");
+            assert!(check_host(Some(right), known).is_ok(), "{right}");
         }
         for wrong in [None, Some("example.com"), Some("kiki.example.com:29003"), Some("")] {
-            assert_eq!(is_meant(wrong, known).unwrap_err().0, StatusCode::MISDIRECTED_REQUEST, "{wrong:?}");
+            assert_eq!(check_host(wrong, known).unwrap_err().0, StatusCode::MISDIRECTED_REQUEST, "{wrong:?}");
         }
     }
 
@@ -172,8 +172,8 @@ mod tests {
             all.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
         };
         let host = "192.0.2.1:29003";
-        assert!(is_own(&headers(&[("origin", "https://192.0.2.1:29003")]), host).is_ok());
-        assert!(is_own(&headers(&[("sec-fetch-site", "same-origin")]), host).is_ok());
+        assert!(check_origin(&headers(&[("origin", "https://192.0.2.1:29003")]), host).is_ok());
+        assert!(check_origin(&headers(&[("sec-fetch-site", "same-origin")]), host).is_ok());
         for wrong in [
             headers(&[]),
             headers(&[("origin", "null")]),
@@ -182,7 +182,7 @@ mod tests {
             headers(&[("origin", "https://evil.example"), ("sec-fetch-site", "same-origin")]),
             headers(&[("sec-fetch-site", "same-site")]),
         ] {
-            assert_eq!(is_own(&wrong, host).unwrap_err().0, StatusCode::FORBIDDEN, "{wrong:?}");
+            assert_eq!(check_origin(&wrong, host).unwrap_err().0, StatusCode::FORBIDDEN, "{wrong:?}");
         }
     }
 }

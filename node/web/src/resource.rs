@@ -5,14 +5,14 @@ use maud::{Markup, html};
 use tasuki_app::{
     AppError,
     resources::{
-        log::{Asked, Printed},
+        log::{OutputRequest, ResourceOutput},
         view::{InstanceState, InstanceView, ResourceView},
     },
     secrets,
     status::ResourceStatus,
 };
 use tasuki_core::{
-    group::order::Order,
+    group::order::GroupOrder,
     ids::{GroupName, ResourceName, ServerName},
     registry::state::{ResourceState, Target},
     time::WallTime,
@@ -24,7 +24,8 @@ use super::{
     group::forget,
     monitors,
     page::{
-        Look, Page, Part, Seen, at, deed, group_deeds, group_link, resource_link, resource_state, server_link,
+        Badge, Page, PageContext, Part, action_link, at, group_actions, group_link, resource_link,
+        resource_state, server_link,
     },
     requests::quoted,
 };
@@ -32,7 +33,7 @@ use super::{
 /// The lines of output that the page shows.
 const PRINTED: usize = 30;
 
-pub async fn page(seen: &Seen<'_>, name: &str, is_open: bool) -> Result<Page, AppError> {
+pub async fn page(seen: &PageContext<'_>, name: &str, is_open: bool) -> Result<Page, AppError> {
     let name = ResourceName::new(name);
     let views = seen.app.resource_status(seen.by, Some(&name))?;
     let Some(view) = views.first() else { return Ok(Page::new("", Vec::new())) };
@@ -44,20 +45,25 @@ pub async fn page(seen: &Seen<'_>, name: &str, is_open: bool) -> Result<Page, Ap
     ];
     // This queries every server, so it runs only on an explicit page load.
     if !is_open {
-        let asked =
-            Asked { name: name.clone(), server: None, lines: Some(PRINTED), since: WallTime(0), here: false };
+        let asked = OutputRequest {
+            name: name.clone(),
+            server: None,
+            lines: Some(PRINTED),
+            since: WallTime(0),
+            here: false,
+        };
         let printed = seen.app.resource_log(seen.by, asked).await?;
         parts.push(Part { id: "printed", content: output(&name, &printed) });
     }
     Ok(Page::new(format!("Resource {name}"), parts))
 }
 
-fn how(seen: &Seen<'_>, view: &ResourceView) -> Markup {
+fn how(seen: &PageContext<'_>, view: &ResourceView) -> Markup {
     html! {
         dl {
             dt { "Type" } dd { (view.type_name) }
             @if let Some(group) = &view.group { dt { "Group" } dd { (group_link(group)) } }
-            @if !view.enabled { dt { "Disabled" } dd { (Look::Aside.says("will not be started")) } }
+            @if !view.enabled { dt { "Disabled" } dd { (Badge::Aside.says("will not be started")) } }
         }
         table.cards {
             thead { tr {
@@ -69,18 +75,18 @@ fn how(seen: &Seen<'_>, view: &ResourceView) -> Markup {
                 @for server in elsewhere(seen, view) {
                     tr {
                         th scope="row" { (server_link(&server)) }
-                        td data-label="State" { (Look::Off.says("not here")) }
+                        td data-label="State" { (Badge::Off.says("not here")) }
                         td {} td {} td {}
                     }
                 }
             }
         }
-        @if seen.may_act() { (deeds(seen, view)) }
+        @if seen.may_act() { (resource_actions(seen, view)) }
     }
 }
 
 /// The other servers of its group.
-fn elsewhere(seen: &Seen<'_>, view: &ResourceView) -> Vec<ServerName> {
+fn elsewhere(seen: &PageContext<'_>, view: &ResourceView) -> Vec<ServerName> {
     let state = seen.app.applied();
     let config = view.group.as_ref().and_then(|group| state.groups.get(group)?.config.as_ref());
     let mut servers = config.map(|config| config.value.servers.clone()).unwrap_or_default();
@@ -89,12 +95,12 @@ fn elsewhere(seen: &Seen<'_>, view: &ResourceView) -> Vec<ServerName> {
 }
 
 /// An instance's status as its owner reports it.
-fn said(seen: &Seen<'_>, unit: &GroupName, name: &ResourceName) -> Option<ResourceStatus> {
+fn said(seen: &PageContext<'_>, unit: &GroupName, name: &ResourceName) -> Option<ResourceStatus> {
     let group = seen.status.groups.iter().find(|group| group.name == *unit)?;
     group.resources.iter().find(|resource| resource.name == *name).cloned()
 }
 
-fn row(seen: &Seen<'_>, view: &ResourceView, instance: &InstanceView) -> Markup {
+fn row(seen: &PageContext<'_>, view: &ResourceView, instance: &InstanceView) -> Markup {
     let said = said(seen, &instance.unit, &view.name);
     // The four instance states do not distinguish failures, so prefer the owner's report.
     let state = match (instance.state, said.map(|said| said.state)) {
@@ -120,12 +126,12 @@ fn row(seen: &Seen<'_>, view: &ResourceView, instance: &InstanceView) -> Markup 
             td data-label="Online since" { @if runs { (at(instance.last_restart)) } }
             td data-label="Detail" { (instance.details) }
             td data-label="Restarts used" { (instance.current_rcount) }
-            @if seen.may_act() && view.group.is_none() { td { (instance_deeds(view, instance)) } }
+            @if seen.may_act() && view.group.is_none() { td { (instance_actions(view, instance)) } }
         }
     }
 }
 
-fn instance_deeds(view: &ResourceView, instance: &InstanceView) -> Markup {
+fn instance_actions(view: &ResourceView, instance: &InstanceView) -> Markup {
     let name = view.name.as_str();
     let about =
         instance.server.as_ref().map_or_else(|| name.to_owned(), |server| format!("{name} on {server}"));
@@ -136,28 +142,28 @@ fn instance_deeds(view: &ResourceView, instance: &InstanceView) -> Markup {
     let runs = instance.state != InstanceState::Offline;
     html! {
         span.acts {
-            @if runs && !view.local { (deed("Move", &about, &fields("move-resource"))) " " }
-            @if runs { (deed("Stop", &about, &fields("stop-resource"))) }
-            @else { (deed("Start", &about, &fields("start-resource"))) }
+            @if runs && !view.local { (action_link("Move", &about, &fields("move-resource"))) " " }
+            @if runs { (action_link("Stop", &about, &fields("stop-resource"))) }
+            @else { (action_link("Start", &about, &fields("start-resource"))) }
         }
     }
 }
 
 /// The actions on the whole resource.
-fn deeds(seen: &Seen<'_>, view: &ResourceView) -> Markup {
+fn resource_actions(seen: &PageContext<'_>, view: &ResourceView) -> Markup {
     html! {
         @match &view.group {
             Some(group) => p {
                 "It starts, stops and moves with its group " (group_link(group)) ": "
-                (group_deeds(seen, group, view.instances.iter().any(|instance| instance.server.is_some())))
+                (group_actions(seen, group, view.instances.iter().any(|instance| instance.server.is_some())))
             },
             None if view.instances.len() > 1 => p.acts {
                 @let fields = |does| [("do", does), ("resource", view.name.as_str())];
                 @if view.instances.iter().any(|one| one.state == InstanceState::Offline) {
-                    (deed("Start all", view.name.as_str(), &fields("start-resource")))
+                    (action_link("Start all", view.name.as_str(), &fields("start-resource")))
                 }
                 @if view.instances.iter().any(|one| one.state != InstanceState::Offline) {
-                    (deed("Stop all", view.name.as_str(), &fields("stop-resource")))
+                    (action_link("Stop all", view.name.as_str(), &fields("stop-resource")))
                 }
             },
             None => {},
@@ -166,7 +172,7 @@ fn deeds(seen: &Seen<'_>, view: &ResourceView) -> Markup {
 }
 
 /// The reasons for the resource's state, and its dependencies.
-fn because(seen: &Seen<'_>, view: &ResourceView) -> Result<Markup, AppError> {
+fn because(seen: &PageContext<'_>, view: &ResourceView) -> Result<Markup, AppError> {
     let state = seen.app.applied();
     let mut needs: Vec<ResourceName> = Vec::new();
     let mut sentences = Vec::new();
@@ -174,7 +180,7 @@ fn because(seen: &Seen<'_>, view: &ResourceView) -> Result<Markup, AppError> {
         let why = seen.app.explain(seen.by, &instance.unit)?;
         sentences.push((instance.unit.clone(), why.because, why.failures));
         let config = state.groups.get(&instance.unit).and_then(|entry| entry.config.as_ref());
-        let order = config.map(|config| Order::of(&config.value));
+        let order = config.map(|config| GroupOrder::of(&config.value));
         needs.extend(order.iter().flat_map(|order| order.needs(&view.name)).cloned());
     }
     let unit = view.instances.first().map(|instance| &instance.unit);
@@ -202,7 +208,7 @@ fn because(seen: &Seen<'_>, view: &ResourceView) -> Result<Markup, AppError> {
 }
 
 /// The resource's configuration, without default values.
-fn keys(seen: &Seen<'_>, name: &ResourceName) -> Markup {
+fn keys(seen: &PageContext<'_>, name: &ResourceName) -> Markup {
     let config = seen.app.applied().config().map(|config| secrets::shown_to(seen.by, &config));
     let keys = config.and_then(|config| tasuki_config::resource_keys(&config, name)).unwrap_or_default();
     html! {
@@ -213,7 +219,7 @@ fn keys(seen: &Seen<'_>, name: &ResourceName) -> Markup {
     }
 }
 
-fn output(name: &ResourceName, printed: &Printed) -> Markup {
+fn output(name: &ResourceName, printed: &ResourceOutput) -> Markup {
     let lines = printed.lines.iter();
     let lines: Vec<String> = lines
         .map(|line| {

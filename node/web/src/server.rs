@@ -8,9 +8,9 @@ use tasuki_app::{
 };
 use tasuki_core::{ids::ServerName, membership::view::PathState};
 
-use super::page::{Look, Page, Part, Seen, deed, group_link, server_state};
+use super::page::{Badge, Page, PageContext, Part, action_link, group_link, server_state};
 
-pub fn page(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
+pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     let name = ServerName::new(name);
     let server = seen.status.servers.iter().find(|server| server.name == name);
     let server = server.ok_or_else(|| AppError::NotFound { kind: Kind::Server, name: name.to_string() })?;
@@ -30,11 +30,11 @@ pub fn page(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
         @if seen.may_act() && server.kind == MemberKind::Server {
             p.acts {
                 @let fields = |word| [("do", word), ("server", name.as_str())];
-                @if server.standby { (deed("Resume", name.as_str(), &fields("resume"))) }
-                @else { (deed("Put on standby", name.as_str(), &fields("standby"))) }
+                @if server.standby { (action_link("Resume", name.as_str(), &fields("resume"))) }
+                @else { (action_link("Put on standby", name.as_str(), &fields("standby"))) }
                 @if server.state == ServerState::Up {
-                    " " (deed("Stop Tasuki on", name.as_str(), &fields("shutdown")))
-                    " " (deed("Reboot", name.as_str(), &[&fields("shutdown")[..], &[("after", "reboot")]].concat()))
+                    " " (action_link("Stop Tasuki on", name.as_str(), &fields("shutdown")))
+                    " " (action_link("Reboot", name.as_str(), &[&fields("shutdown")[..], &[("after", "reboot")]].concat()))
                 }
             }
         }
@@ -50,11 +50,11 @@ pub fn page(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
                 } }
                 tbody { @for path in &server.paths {
                     @let look = match path.state {
-                        PathState::Normal => Look::Good,
-                        PathState::Caution => Look::Caution,
-                        PathState::Error => Look::Bad,
-                        PathState::Unused => Look::Off,
-                        PathState::Unknown => Look::Unknown,
+                        PathState::Normal => Badge::Good,
+                        PathState::Caution => Badge::Caution,
+                        PathState::Error => Badge::Bad,
+                        PathState::Unused => Badge::Off,
+                        PathState::Unknown => Badge::Unknown,
                     };
                     tr {
                         th scope="row" { (path.network) }

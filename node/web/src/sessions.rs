@@ -10,13 +10,13 @@ use std::{
 
 use axum::http::{HeaderMap, header::COOKIE};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tasuki_app::{AppError, BY_CERTIFICATE, Caller, wall_now, web::Guest};
+use tasuki_app::{AppError, BY_CERTIFICATE, Caller, wall_now, web::PendingLogin};
 use tasuki_core::{
     ids::Fingerprint,
     registry::{State, passwords::Password},
     time::WallTime,
 };
-use tasuki_identity::{Voucher, is_good};
+use tasuki_identity::{TokenSigner, check_certificate};
 
 const LASTS: Duration = Duration::from_secs(10 * 3600);
 /// The lifetime of a token that moves a session to another server.
@@ -45,7 +45,7 @@ pub struct Session {
 
 /// A single-use token that moves a session to another server.
 #[derive(Serialize, Deserialize)]
-struct Pass {
+struct HandoverToken {
     session: Session,
     until: WallTime,
     id: u64,
@@ -53,7 +53,7 @@ struct Pass {
 
 /// The cookie of a browser that has logged in before.
 #[derive(Serialize, Deserialize)]
-struct Known {
+struct KnownBrowser {
     name: String,
     until: WallTime,
     id: u64,
@@ -62,7 +62,7 @@ struct Known {
 /// Issues and verifies sessions.
 #[derive(Debug)]
 pub struct Sessions {
-    voucher: Voucher,
+    voucher: TokenSigner,
     /// The tokens already used on this server, kept until they expire.
     used: Mutex<BTreeMap<u64, WallTime>>,
 }
@@ -74,7 +74,7 @@ fn after(now: WallTime, span: Duration) -> WallTime {
 impl Session {
     /// A session from a login link; `None` if the caller has no role.
     #[must_use]
-    pub fn of(guest: Guest, now: WallTime) -> Option<Self> {
+    pub fn of(guest: PendingLogin, now: WallTime) -> Option<Self> {
         let role = tasuki_identity::Role::parse(guest.by.role.word())?;
         Some(Self { name: guest.by.name, role, key: guest.key, password: None, until: after(now, LASTS) })
     }
@@ -92,7 +92,7 @@ impl Session {
     }
 
     /// Why the session is no longer valid, if it is not.
-    fn over(&self, registry: &State, now: WallTime) -> Option<String> {
+    fn invalid_reason(&self, registry: &State, now: WallTime) -> Option<String> {
         if self.until <= now {
             return Some("your session has expired".to_owned());
         }
@@ -101,7 +101,7 @@ impl Session {
         }
         let key = self.key.as_ref()?;
         let name = self.name.strip_suffix(BY_CERTIFICATE).unwrap_or(&self.name).to_owned();
-        is_good(&tasuki_identity::Caller::Operator { name, role: self.role }, key, registry)
+        check_certificate(&tasuki_identity::Caller::Operator { name, role: self.role }, key, registry)
             .err()
             .map(|error| error.to_string())
     }
@@ -109,16 +109,21 @@ impl Session {
 
 impl Sessions {
     #[must_use]
-    pub fn new(voucher: Voucher) -> Self {
+    pub fn new(voucher: TokenSigner) -> Self {
         Self { voucher, used: Mutex::default() }
     }
 
-    fn vouched<T: DeserializeOwned>(&self, purpose: &str, text: &str, registry: &State) -> Result<T, String> {
+    fn verify_token<T: DeserializeOwned>(
+        &self,
+        purpose: &str,
+        text: &str,
+        registry: &State,
+    ) -> Result<T, String> {
         let content = self.voucher.vouched(purpose, text, registry)?;
         serde_json::from_slice(&content).map_err(|error| error.to_string())
     }
 
-    fn vouch(&self, purpose: &str, content: &impl Serialize) -> Result<String, AppError> {
+    fn sign_token(&self, purpose: &str, content: &impl Serialize) -> Result<String, AppError> {
         let content = serde_json::to_vec(content).map_err(|error| AppError::Failed(error.to_string()))?;
         Ok(self.voucher.vouch(purpose, &content)?)
     }
@@ -129,20 +134,20 @@ impl Sessions {
     /// If signing fails.
     pub fn cookie(&self, session: &Session) -> Result<String, AppError> {
         let seconds = session.until.0.saturating_sub(wall_now().0) / 1000;
-        Ok(set(COOKIE_NAME, &self.vouch(SESSION, session)?, seconds))
+        Ok(set(COOKIE_NAME, &self.sign_token(SESSION, session)?, seconds))
     }
 
     /// The `Set-Cookie` value that marks a browser as known; only for users with a password.
     pub fn known_cookie(&self, session: &Session, registry: &State) -> Option<String> {
         registry.password(&session.name)?;
         let until = after(wall_now(), KNOWN_LASTS);
-        let known = Known { name: session.name.clone(), until, id: rand::random() };
-        Some(set(KNOWN_NAME, &self.vouch(KNOWN, &known).ok()?, KNOWN_LASTS.as_secs()))
+        let known = KnownBrowser { name: session.name.clone(), until, id: rand::random() };
+        Some(set(KNOWN_NAME, &self.sign_token(KNOWN, &known).ok()?, KNOWN_LASTS.as_secs()))
     }
 
     /// The browser's id, if this user has logged in with it before.
     pub fn knows(&self, headers: &HeaderMap, name: &str, registry: &State) -> Option<u64> {
-        let known: Known = self.vouched(KNOWN, cookie(headers, KNOWN_NAME)?, registry).ok()?;
+        let known: KnownBrowser = self.verify_token(KNOWN, cookie(headers, KNOWN_NAME)?, registry).ok()?;
         (known.name == name && known.until > wall_now()).then_some(known.id)
     }
 
@@ -158,9 +163,9 @@ impl Sessions {
     ) -> Result<Session, Option<String>> {
         let text = cookie(headers, COOKIE_NAME).ok_or(None)?;
         let session: Session = self
-            .vouched(SESSION, text, registry)
+            .verify_token(SESSION, text, registry)
             .map_err(|why| Some(format!("your session is invalid: {why}")))?;
-        match session.over(registry, now) {
+        match session.invalid_reason(registry, now) {
             None => Ok(session),
             why => Err(why),
         }
@@ -171,7 +176,7 @@ impl Sessions {
     /// # Errors
     /// Why it is not.
     pub fn lasts(&self, session: &Session, registry: &State) -> Result<(), String> {
-        session.over(registry, wall_now()).map_or(Ok(()), Err)
+        session.invalid_reason(registry, wall_now()).map_or(Ok(()), Err)
     }
 
     /// Issues a token with which a page continues its session on another server.
@@ -180,7 +185,7 @@ impl Sessions {
     /// If signing fails.
     pub fn pass(&self, session: &Session) -> Result<String, AppError> {
         let until = after(wall_now(), PASS_LASTS);
-        self.vouch(PASS, &Pass { session: session.clone(), until, id: rand::random() })
+        self.sign_token(PASS, &HandoverToken { session: session.clone(), until, id: rand::random() })
     }
 
     /// Redeems such a token, once on each server.
@@ -188,7 +193,7 @@ impl Sessions {
     /// # Errors
     /// If the token or its session is invalid, expired or already used.
     pub fn passed(&self, text: &str, registry: &State, now: WallTime) -> Result<Session, String> {
-        let pass: Pass = self.vouched(PASS, text, registry)?;
+        let pass: HandoverToken = self.verify_token(PASS, text, registry)?;
         if pass.until <= now {
             return Err("the page was disconnected for too long".to_owned());
         }
@@ -197,7 +202,7 @@ impl Sessions {
         if used.insert(pass.id, pass.until).is_some() {
             return Err("the token that moves your session was already used".to_owned());
         }
-        match pass.session.over(registry, now) {
+        match pass.session.invalid_reason(registry, now) {
             None => Ok(pass.session),
             Some(why) => Err(why),
         }

@@ -12,7 +12,7 @@ use tasuki_core::{
     ids::{NetworkName, ServerName},
 };
 
-use super::listen::place;
+use super::listen::base_url;
 
 /// The default port.
 pub const PORT: u16 = 29003;
@@ -58,7 +58,7 @@ impl WebSettings {
         };
         let address =
             own.and_then(|own| own.iter().find(|(network, _)| public(network)).or(own.iter().next()));
-        place(address.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |(_, address)| *address), self.port)
+        base_url(address.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |(_, address)| *address), self.port)
     }
 
     fn parse(text: &str) -> Result<Option<Self>, String> {
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_off_until_somebody_asks_for_it() {
+    fn the_web_interface_is_off_until_enabled() {
         assert_eq!(WebSettings::parse("off"), Ok(None));
         for unsaid in ["", "  "] {
             assert!(!WebSettings::parse(unsaid).unwrap().unwrap().always, "{unsaid:?}");

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use tasuki_app::{
     AppError,
-    plan::{MatrixRow, Supposed},
+    plan::{MatrixRow, PlanScenario},
     status::ServerState,
 };
 use tasuki_core::ids::ServerName;
@@ -11,14 +11,14 @@ use tasuki_render::forecast::happens;
 
 use super::{
     follows::{outcome, steps},
-    page::{Look, Page, Part, Seen, group_link},
+    page::{Badge, Page, PageContext, Part, group_link},
     requests::Fields,
 };
 
 /// The prefix of each server's checkbox name.
 const OFF: &str = "off.";
 
-pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
+pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
     let ticked = fields.keys().filter_map(|field| field.strip_prefix(OFF).map(ServerName::new));
     let off: Vec<ServerName> = ticked.collect();
     let choice = html! {
@@ -40,8 +40,10 @@ pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
         each_loss(&seen.app.plan_matrix(seen.by).await?)
     } else {
         let names = off.iter().map(ServerName::as_str).collect::<Vec<_>>().join(", ");
-        let plan =
-            seen.app.plan_forecast(seen.by, &Supposed { server_down: off, ..Supposed::default() }).await?;
+        let plan = seen
+            .app
+            .plan_forecast(seen.by, &PlanScenario { server_down: off, ..PlanScenario::default() })
+            .await?;
         html! { h2 { "Without " (names) } (outcome(&plan)) (steps(&plan)) }
     };
     let parts = vec![Part { id: "choice", content: choice }, Part { id: "follows", content }];
@@ -57,8 +59,8 @@ fn each_loss(rows: &[MatrixRow]) -> Markup {
                 tr {
                     th scope="row" { (row.loss) }
                     td data-label="Groups offline" {
-                        @if row.down.is_empty() { (Look::Good.says("none")) }
-                        @else { (Look::Bad.says("")) " " @for group in &row.down { (group_link(group)) " " } }
+                        @if row.down.is_empty() { (Badge::Good.says("none")) }
+                        @else { (Badge::Bad.says("")) " " @for group in &row.down { (group_link(group)) " " } }
                     }
                     td data-label="Effect" { (happens(row)) }
                 }

@@ -55,7 +55,7 @@ pub struct Summary {
 
 /// A stored record, with the input skipped.
 #[derive(Deserialize)]
-struct Short {
+struct SummaryRecord {
     /// Records in a newer format fail to parse, and are skipped.
     #[serde(default, rename = "format")]
     _format: Format,
@@ -171,14 +171,14 @@ impl Decisions {
 /// When the files cannot be read.
 pub fn summaries(dir: &Path, limit: usize) -> Result<Vec<Summary>, StoreError> {
     // The newer file first: a rotation in between then duplicates records instead of losing them.
-    let newer = read::<Short>(&dir.join(CURRENT))?.0;
-    let older = read::<Short>(&dir.join(BEFORE))?.0;
-    let mut all: BTreeMap<u64, Short> = older.into_iter().map(|short| (short.id, short)).collect();
+    let newer = read::<SummaryRecord>(&dir.join(CURRENT))?.0;
+    let older = read::<SummaryRecord>(&dir.join(BEFORE))?.0;
+    let mut all: BTreeMap<u64, SummaryRecord> = older.into_iter().map(|short| (short.id, short)).collect();
     all.extend(newer.into_iter().map(|short| (short.id, short)));
     let left_out = all.len().saturating_sub(limit);
     let kept = all.into_values().skip(left_out);
     Ok(kept
-        .map(|Short { id, at, kind, about, input, outcome, .. }| Summary {
+        .map(|SummaryRecord { id, at, kind, about, input, outcome, .. }| Summary {
             id,
             at,
             kind,

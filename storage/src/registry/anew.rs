@@ -15,7 +15,7 @@ use super::{
     identity, keys,
     log_store::entries,
     migrate,
-    snapshot::{Shelf, StoredSnapshot},
+    snapshot::{SnapshotStore, StoredSnapshot},
     state_machine::{self, read_state},
 };
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
 
 /// The registry as one store has it.
 #[derive(Clone, Debug, Default)]
-pub struct LeftOver {
+pub struct SurvivingRegistry {
     /// The registry at the end of the log.
     pub state: State,
     /// When its last entry was proposed.
@@ -37,14 +37,14 @@ pub struct LeftOver {
 ///
 /// # Errors
 /// When a node has the store open, or it is damaged.
-pub fn left_over(dir: &Path, options: &OpenOptions) -> Result<LeftOver, StoreError> {
+pub fn left_over(dir: &Path, options: &OpenOptions) -> Result<SurvivingRegistry, StoreError> {
     let engine = Engine::open(dir, options)?;
     migrate::to_current_format(&engine)?;
     identity::check(&engine, options)?;
-    let snapshot = Shelf::on_disk(&dir.join("snapshots"))?.newest()?;
+    let snapshot = SnapshotStore::on_disk(&dir.join("snapshots"))?.newest()?;
     check::log(&engine, snapshot.as_ref())?;
     let damaged = |what: String| StoreError::damaged(dir, what);
-    let mut found = LeftOver::default();
+    let mut found = SurvivingRegistry::default();
     let mut next = 0;
     if let Some(StoredSnapshot { meta, data }) = snapshot {
         found.state = read_state(&data).map_err(|error| damaged(error.to_string()))?;
@@ -80,7 +80,7 @@ pub fn begin_with(dir: &Path, whose: &Identity, member: Member, state: &State) -
         last_membership: StoredMembership::new(Some(first), members),
     };
     let data = serde_json::to_vec(state).map_err(|error| failed(error.into()))?;
-    Shelf::on_disk(&dir.join("snapshots"))?.put(&StoredSnapshot { meta, data })?;
+    SnapshotStore::on_disk(&dir.join("snapshots"))?.store(&StoredSnapshot { meta, data })?;
     engine.write(keys::PURGED_KEY, &Some(first)).map_err(failed)?;
     identity::bind(&engine, whose)?;
     engine.sync()

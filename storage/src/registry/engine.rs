@@ -67,7 +67,7 @@ impl Engine {
     }
 
     /// A channel that closes when the engine is dropped.
-    pub(crate) fn held(&self) -> watch::Receiver<()> {
+    pub(crate) fn drop_signal(&self) -> watch::Receiver<()> {
         self.held.subscribe()
     }
 

@@ -27,7 +27,7 @@ impl fmt::Display for Identity {
 
 /// The identity that the opener expects, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Expected {
+pub struct ExpectedIdentity {
     pub server: ServerName,
     /// The cluster ID, once it has joined.
     pub lineage: Option<Lineage>,
@@ -35,7 +35,7 @@ pub struct Expected {
     pub raft_id: Option<RaftId>,
 }
 
-impl Expected {
+impl ExpectedIdentity {
     fn agrees_with(&self, found: &Identity) -> bool {
         self.server == found.server
             && self.lineage.as_ref().is_none_or(|lineage| *lineage == found.lineage)
@@ -43,7 +43,7 @@ impl Expected {
     }
 }
 
-impl fmt::Display for Expected {
+impl fmt::Display for ExpectedIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "server {}", self.server)?;
         if let Some(lineage) = &self.lineage {

@@ -19,7 +19,7 @@ use openraft::{
     storage::{IOFlushed, LogState, RaftLogStorage},
 };
 
-use super::{engine::Engine, flusher::Flusher, keys, snapshot::Shelf};
+use super::{engine::Engine, flusher::Flusher, keys, snapshot::SnapshotStore};
 use crate::{
     error::from_sled,
     raft_types::{Entry, LogId, Registry, Vote},
@@ -30,13 +30,18 @@ use crate::{
 pub struct LogStore {
     engine: Arc<Engine>,
     flusher: Flusher,
-    shelf: Shelf,
+    shelf: SnapshotStore,
     /// The purge point that Raft sees; earlier entries may remain for an older snapshot.
     purged: Arc<Mutex<Option<LogId>>>,
 }
 
 impl LogStore {
-    pub(crate) fn new(engine: Arc<Engine>, flusher: Flusher, shelf: Shelf, purged: Option<LogId>) -> Self {
+    pub(crate) fn new(
+        engine: Arc<Engine>,
+        flusher: Flusher,
+        shelf: SnapshotStore,
+        purged: Option<LogId>,
+    ) -> Self {
         Self { engine, flusher, shelf, purged: Arc::new(Mutex::new(purged)) }
     }
 

@@ -7,32 +7,32 @@ use crate::StoreError;
 /// starts over.
 pub(crate) fn to_current_format(engine: &Engine) -> Result<(), StoreError> {
     match found(engine)? {
-        Found::Nothing => set_format(engine),
-        Found::Format(0) => from_v0(engine),
-        Found::Format(keys::FORMAT) => drop_v0(engine),
-        Found::Format(found) => {
+        StoredFormat::Nothing => set_format(engine),
+        StoredFormat::Format(0) => from_v0(engine),
+        StoredFormat::Format(keys::FORMAT) => drop_v0(engine),
+        StoredFormat::Format(found) => {
             Err(StoreError::NewerFormat { dir: engine.dir().to_owned(), found, known: keys::FORMAT })
         }
     }
 }
 
-enum Found {
+enum StoredFormat {
     Nothing,
     Format(u32),
 }
 
-fn found(engine: &Engine) -> Result<Found, StoreError> {
+fn found(engine: &Engine) -> Result<StoredFormat, StoreError> {
     let format = engine.meta.get(keys::FORMAT_KEY).map_err(|e| fail(engine, e))?;
     match format {
         Some(bytes) => {
             let bytes = bytes.as_ref().try_into();
             let bytes = bytes.map_err(|_| StoreError::damaged(engine.dir(), "its format is not a number"))?;
-            Ok(Found::Format(u32::from_be_bytes(bytes)))
+            Ok(StoredFormat::Format(u32::from_be_bytes(bytes)))
         }
         None if has_tree(engine, keys::V0_META_TREE) || has_tree(engine, keys::V0_LOG_TREE) => {
-            Ok(Found::Format(0))
+            Ok(StoredFormat::Format(0))
         }
-        None if engine.log.is_empty() && engine.meta.is_empty() => Ok(Found::Nothing),
+        None if engine.log.is_empty() && engine.meta.is_empty() => Ok(StoredFormat::Nothing),
         None => Err(StoreError::damaged(engine.dir(), "it has no format version")),
     }
 }

@@ -28,13 +28,13 @@ use tasuki_core::registry::State;
 use tokio::{sync::watch, task::spawn_blocking};
 
 pub use self::{
-    anew::{LeftOver, begin_with, left_over},
-    identity::{Expected, Identity},
+    anew::{SurvivingRegistry, begin_with, left_over},
+    identity::{ExpectedIdentity, Identity},
     log_store::LogStore,
     state_machine::{SnapshotBuilder, StateMachine},
 };
 use self::{engine::Engine, flusher::Flusher};
-pub(crate) use self::{log_store::indexes, snapshot::Shelf};
+pub(crate) use self::{log_store::indexes, snapshot::SnapshotStore};
 use crate::StoreError;
 
 /// How writes are synced.
@@ -49,7 +49,7 @@ pub enum Flush {
 
 impl Flush {
     /// Runs slow or blocking work off the async runtime's threads.
-    async fn aside<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    async fn offload<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         match self {
             Self::Grouped => spawn_blocking(work).await.map_err(io::Error::other),
             Self::Inline => Ok(work()),
@@ -61,7 +61,7 @@ impl Flush {
 pub struct OpenOptions {
     pub flush: Flush,
     /// The expected identity. Checked only if the store has one.
-    pub expected: Option<Expected>,
+    pub expected: Option<ExpectedIdentity>,
     /// Refuse an empty directory: this server has voted before (R23).
     pub must_exist: bool,
     /// Writes are refused as "disk full" while less than this is free, in bytes, so that there is
@@ -111,7 +111,7 @@ pub fn open(dir: &Path, options: &OpenOptions) -> Result<RegistryStore, StoreErr
     let engine = Arc::new(Engine::open(dir, options)?);
     migrate::to_current_format(&engine)?;
     identity::check(&engine, options)?;
-    let shelf = Shelf::on_disk(&dir.join("snapshots"))?;
+    let shelf = SnapshotStore::on_disk(&dir.join("snapshots"))?;
     let snapshot = shelf.newest()?;
     let purged = check::log(&engine, snapshot.as_ref())?;
     engine.sync()?;
@@ -142,7 +142,11 @@ impl RegistryStore {
     /// Resolves when the store's last user, including Raft's tasks, has dropped it, so that it can be
     /// reopened. Call this before dropping the store.
     pub fn closing(&self) -> impl Future<Output = ()> + Send + 'static {
-        let mut held = self.engine.held();
+        let mut held = self.engine.drop_signal();
         async move { while held.changed().await.is_ok() {} }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ExpectedIdentity as Expected, SurvivingRegistry as LeftOver};

@@ -41,12 +41,12 @@ impl StoredSnapshot {
 
 /// The storage of snapshots.
 #[derive(Clone)]
-pub(crate) enum Shelf {
+pub(crate) enum SnapshotStore {
     Disk(PathBuf),
     Memory(Arc<Mutex<Option<StoredSnapshot>>>),
 }
 
-impl Shelf {
+impl SnapshotStore {
     pub(crate) fn on_disk(dir: &Path) -> Result<Self, StoreError> {
         fs::create_dir_all(dir).map_err(|e| StoreError::io("create", dir, e))?;
         for (path, ending) in list(dir)? {
@@ -74,7 +74,7 @@ impl Shelf {
     }
 
     /// Stores a snapshot durably.
-    pub(crate) fn put(&self, snapshot: &StoredSnapshot) -> Result<(), StoreError> {
+    pub(crate) fn store(&self, snapshot: &StoredSnapshot) -> Result<(), StoreError> {
         match self {
             Self::Memory(kept) => {
                 *kept.lock().unwrap_or_else(PoisonError::into_inner) = Some(snapshot.clone());

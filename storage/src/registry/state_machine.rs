@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use super::{
     Flush,
     engine::Engine,
-    snapshot::{Shelf, StoredSnapshot},
+    snapshot::{SnapshotStore, StoredSnapshot},
 };
 use crate::{
     StoreError,
@@ -33,17 +33,17 @@ pub struct StateMachine {
 }
 
 struct Shared {
-    held: Mutex<Held>,
+    held: Mutex<AppliedState>,
     state: watch::Sender<Arc<State>>,
     applied: watch::Sender<u64>,
-    shelf: Shelf,
+    shelf: SnapshotStore,
     flush: Flush,
     /// Keeps the store's lock while snapshots may still be written.
     _engine: Option<Arc<Engine>>,
 }
 
 #[derive(Clone, Default)]
-struct Held {
+struct AppliedState {
     state: Arc<State>,
     applied: Option<LogId>,
     membership: StoredMembership,
@@ -51,13 +51,13 @@ struct Held {
 
 impl StateMachine {
     pub(crate) fn new(
-        shelf: Shelf,
+        shelf: SnapshotStore,
         snapshot: Option<StoredSnapshot>,
         engine: Option<Arc<Engine>>,
         flush: Flush,
     ) -> Result<Self, StoreError> {
         let held = match snapshot {
-            None => Held::default(),
+            None => AppliedState::default(),
             Some(StoredSnapshot { meta, data }) => restore(&meta, &data).map_err(|e| {
                 let dir = engine.as_ref().map(|engine| engine.dir().to_owned()).unwrap_or_default();
                 StoreError::NewerEntries { dir, what: format!("the snapshot's state ({e})") }
@@ -81,14 +81,14 @@ impl StateMachine {
         self.shared.applied.subscribe()
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn lock_held(&self) -> MutexGuard<'_, AppliedState> {
         self.shared.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// With `quiet`, subscribers of the state are not woken.
-    fn publish(&self, held: Held, quiet: bool) {
+    fn publish(&self, held: AppliedState, quiet: bool) {
         let (state, applied) = (Arc::clone(&held.state), index(held.applied));
-        *self.held() = held;
+        *self.lock_held() = held;
         self.shared.state.send_if_modified(|shown| {
             let changed = !Arc::ptr_eq(shown, &state);
             *shown = state;
@@ -103,7 +103,7 @@ impl RaftStateMachine<Registry> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        let held = self.held();
+        let held = self.lock_held();
         Ok((held.applied, held.membership.clone()))
     }
 
@@ -124,8 +124,8 @@ impl RaftStateMachine<Registry> for StateMachine {
         }
         // Parts of an incomplete command change nothing visible.
         let quiet = batch.iter().all(|(entry, _)| is_part(entry));
-        let held = self.held().clone();
-        let (held, replies) = self.shared.flush.aside(move || apply_all(held, batch)).await?;
+        let held = self.lock_held().clone();
+        let (held, replies) = self.shared.flush.offload(move || apply_all(held, batch)).await?;
         // Publish before replying, so that a caller reads its own write. Reply even if reading the log
         // failed, or the callers would wait for ever.
         self.publish(held, quiet);
@@ -136,7 +136,7 @@ impl RaftStateMachine<Registry> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        let Held { state, applied, membership } = self.held().clone();
+        let AppliedState { state, applied, membership } = self.lock_held().clone();
         let meta = SnapshotMeta { last_log_id: applied, last_membership: membership };
         SnapshotBuilder { state, meta, shelf: self.shared.shelf.clone(), flush: self.shared.flush }
     }
@@ -159,7 +159,7 @@ impl RaftStateMachine<Registry> for StateMachine {
 pub struct SnapshotBuilder {
     state: Arc<State>,
     meta: SnapshotMeta,
-    shelf: Shelf,
+    shelf: SnapshotStore,
     flush: Flush,
 }
 
@@ -168,7 +168,7 @@ impl RaftSnapshotBuilder<Registry> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let state = self.state.clone();
-        let data = self.flush.aside(move || serde_json::to_vec(&*state)).await??;
+        let data = self.flush.offload(move || serde_json::to_vec(&*state)).await??;
         let snapshot = StoredSnapshot { meta: self.meta.clone(), data };
         put(&self.shelf, self.flush, snapshot.clone()).await?;
         Ok(Snapshot { meta: snapshot.meta, snapshot: snapshot.data })
@@ -176,20 +176,23 @@ impl RaftSnapshotBuilder<Registry> for SnapshotBuilder {
 }
 
 /// A sync can block for long, so it runs off the async runtime's threads.
-async fn put(shelf: &Shelf, flush: Flush, snapshot: StoredSnapshot) -> io::Result<()> {
+async fn put(shelf: &SnapshotStore, flush: Flush, snapshot: StoredSnapshot) -> io::Result<()> {
     let shelf = shelf.clone();
-    flush.aside(move || shelf.put(&snapshot)).await??;
+    flush.offload(move || shelf.store(&snapshot)).await??;
     Ok(())
 }
 
 /// A reply and its recipient.
-type Answered = (ApplyResponder<Registry>, Reply);
+type PendingReply = (ApplyResponder<Registry>, Reply);
 
 fn is_part(entry: &Entry) -> bool {
     matches!(&entry.payload, EntryPayload::Normal(Proposal { command: Command::Part { .. }, .. }))
 }
 
-fn apply_all(mut held: Held, batch: Vec<EntryResponder<Registry>>) -> (Held, Vec<Answered>) {
+fn apply_all(
+    mut held: AppliedState,
+    batch: Vec<EntryResponder<Registry>>,
+) -> (AppliedState, Vec<PendingReply>) {
     let mut replies = Vec::new();
     for (entry, responder) in batch {
         let reply = match &entry.payload {
@@ -217,8 +220,8 @@ pub(super) fn apply(state: &mut State, proposal: &Proposal) -> Reply {
     }
 }
 
-fn restore(meta: &SnapshotMeta, data: &[u8]) -> io::Result<Held> {
-    Ok(Held {
+fn restore(meta: &SnapshotMeta, data: &[u8]) -> io::Result<AppliedState> {
+    Ok(AppliedState {
         state: Arc::new(read_state(data)?),
         applied: meta.last_log_id,
         membership: meta.last_membership.clone(),

@@ -63,7 +63,7 @@ pub struct Head {
 
 /// The result of decoding a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum DecodedBlock {
     /// Zeroes: never written.
     Blank,
     /// Intact.
@@ -95,30 +95,30 @@ pub fn seal(head: &Head, payload: &[u8]) -> Option<[u8; BLOCK]> {
 }
 
 /// Decodes a block of the expected kind.
-pub fn open(kind: Kind, block: &[u8]) -> Found {
+pub fn open(kind: Kind, block: &[u8]) -> DecodedBlock {
     if block.iter().all(|byte| *byte == 0) {
-        return Found::Blank;
+        return DecodedBlock::Blank;
     }
     if block.len() != BLOCK {
-        return Found::Strange;
+        return DecodedBlock::Strange;
     }
     if get::<8>(block, 0) != *MAGIC {
         // Sectors of 512 bytes are written atomically: after a torn first write, the first may still be
         // blank.
         let first = block.get(..512).unwrap_or_default();
-        return if first.iter().all(|byte| *byte == 0) { Found::Torn } else { Found::Strange };
+        return if first.iter().all(|byte| *byte == 0) { DecodedBlock::Torn } else { DecodedBlock::Strange };
     }
     let format = u16::from_le_bytes(get(block, 8));
     if format > FORMAT {
-        return Found::Newer(format);
+        return DecodedBlock::Newer(format);
     }
     let length = usize::try_from(u32::from_le_bytes(get(block, 48))).unwrap_or(usize::MAX);
-    let Some(payload) = block.get(HEAD..HEAD.saturating_add(length)) else { return Found::Torn };
+    let Some(payload) = block.get(HEAD..HEAD.saturating_add(length)) else { return DecodedBlock::Torn };
     if u32::from_le_bytes(get(block, 52)) != checksum(block) {
-        return Found::Torn;
+        return DecodedBlock::Torn;
     }
     if u16::from_le_bytes(get(block, 10)) != kind as u16 {
-        return Found::Strange;
+        return DecodedBlock::Strange;
     }
     let head = Head {
         kind,
@@ -129,7 +129,7 @@ pub fn open(kind: Kind, block: &[u8]) -> Found {
         sequence: u64::from_le_bytes(get(block, 32)),
         superblock: u64::from_le_bytes(get(block, 56)),
     };
-    Found::Whole(head, payload.to_vec())
+    DecodedBlock::Whole(head, payload.to_vec())
 }
 
 fn checksum(block: &[u8]) -> u32 {
@@ -160,15 +160,15 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sealed_is_found_again_and_any_change_of_it_is_noticed() {
+    fn a_checksummed_block_round_trips_and_any_change_is_detected() {
         let block = seal(&head(4), b"regions").unwrap();
-        assert_eq!(open(Kind::Log, &block), Found::Whole(head(4), b"regions".to_vec()));
-        assert_eq!(open(Kind::Map, &block), Found::Strange);
-        assert_eq!(open(Kind::Log, &[0; BLOCK]), Found::Blank);
+        assert_eq!(open(Kind::Log, &block), DecodedBlock::Whole(head(4), b"regions".to_vec()));
+        assert_eq!(open(Kind::Map, &block), DecodedBlock::Strange);
+        assert_eq!(open(Kind::Log, &[0; BLOCK]), DecodedBlock::Blank);
         for byte in 0..BLOCK {
             let mut damaged = block;
             damaged[byte] ^= 0x10;
-            assert!(!matches!(open(Kind::Log, &damaged), Found::Whole(..)), "byte {byte}");
+            assert!(!matches!(open(Kind::Log, &damaged), DecodedBlock::Whole(..)), "byte {byte}");
         }
         assert!(seal(&head(4), &[0; PAYLOAD + 1]).is_none());
     }
@@ -182,18 +182,18 @@ mod tests {
                 let mut torn = *back;
                 torn[..cut].copy_from_slice(&front[..cut]);
                 if torn != *front && torn != *back {
-                    assert!(!matches!(open(Kind::Log, &torn), Found::Whole(..)), "{cut} bytes");
+                    assert!(!matches!(open(Kind::Log, &torn), DecodedBlock::Whole(..)), "{cut} bytes");
                 }
             }
         }
     }
 
     #[test]
-    fn a_first_writing_without_its_first_sector_is_torn_and_not_somebody_elses() {
+    fn a_first_write_without_its_first_sector_is_torn_and_not_foreign() {
         let mut block = seal(&head(1), &[b'x'; PAYLOAD]).unwrap();
         block[..512].fill(0);
-        assert_eq!(open(Kind::Log, &block), Found::Torn);
+        assert_eq!(open(Kind::Log, &block), DecodedBlock::Torn);
         block[1] = 1;
-        assert_eq!(open(Kind::Log, &block), Found::Strange);
+        assert_eq!(open(Kind::Log, &block), DecodedBlock::Strange);
     }
 }

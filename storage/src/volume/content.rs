@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_three_ext_file_systems_are_told_apart() {
+    fn the_three_ext_file_systems_are_distinguished() {
         for (journal, newer, name) in [(0, 2, "ext2"), (4, 2, "ext3"), (4, 0xc2, "ext4"), (0, 0x40, "ext4")] {
             let area = MemoryArea::new(1 << 20);
             area.write_at(b"\x53\xef", EXT_MAGIC).unwrap();

@@ -18,8 +18,8 @@ use std::{
 use tasuki_core::{ids::Epoch, mirror::handshake::LocalCopy};
 
 pub use self::{
-    log::Active,
-    maps::{MapFound, MapPage},
+    log::ActiveRegions,
+    maps::{MapPage, StoredDirtyMap},
 };
 use super::{
     area::Area,
@@ -38,7 +38,7 @@ pub struct Management {
     /// The sequence number of the newest log block.
     log: Mutex<u64>,
     maps: Mutex<[maps::Pages; PEERS]>,
-    found: Active,
+    found: ActiveRegions,
     failed: OnceLock<String>,
 }
 
@@ -130,3 +130,7 @@ fn read(area: &dyn Area, offset: u64) -> Result<Vec<u8>, AreaError> {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ActiveRegions as Active, StoredDirtyMap as MapFound};

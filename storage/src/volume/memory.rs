@@ -13,7 +13,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use self::bytes::{Bytes, PAGE, What, Written};
+use self::bytes::{Bytes, PAGE, WriteContent, WriteRecord};
 use super::area::Area;
 
 /// The smallest unit that a disk writes atomically.
@@ -42,15 +42,15 @@ type Watcher = Arc<dyn Fn(Operation) -> io::Result<()> + Send + Sync>;
 /// An area in memory. Clones share it.
 #[derive(Clone)]
 pub struct MemoryArea {
-    kept: Arc<Mutex<Kept>>,
+    kept: Arc<Mutex<MemoryAreaState>>,
 }
 
-struct Kept {
+struct MemoryAreaState {
     size: u64,
     seen: Bytes,
     durable: Bytes,
     /// Oldest first.
-    unsynced: VecDeque<Written>,
+    unsynced: VecDeque<WriteRecord>,
     /// Counts the writes.
     writes: u64,
     watcher: Option<Watcher>,
@@ -65,7 +65,7 @@ impl Debug for MemoryArea {
 impl MemoryArea {
     #[must_use]
     pub fn new(size: u64) -> Self {
-        let kept = Kept {
+        let kept = MemoryAreaState {
             size,
             seen: Bytes::default(),
             durable: Bytes::default(),
@@ -117,7 +117,7 @@ impl MemoryArea {
     #[must_use]
     pub fn snapshot(&self) -> Self {
         let kept = self.kept();
-        let copy = Kept {
+        let copy = MemoryAreaState {
             size: kept.size,
             seen: kept.seen.clone(),
             durable: kept.durable.clone(),
@@ -146,7 +146,7 @@ impl MemoryArea {
         })
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, MemoryAreaState> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -156,10 +156,10 @@ impl MemoryArea {
     }
 
     /// Returns the write's number.
-    fn write(&self, offset: u64, what: What) -> io::Result<u64> {
+    fn write(&self, offset: u64, what: WriteContent) -> io::Result<u64> {
         let mut kept = self.kept();
         kept.writes += 1;
-        let written = Written { number: kept.writes, offset, what, durable: false };
+        let written = WriteRecord { number: kept.writes, offset, what, durable: false };
         if offset.saturating_add(written.length()) > kept.size {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "beyond the end of the area"));
         }
@@ -169,7 +169,7 @@ impl MemoryArea {
     }
 }
 
-impl Kept {
+impl MemoryAreaState {
     /// Marks these writes as durable. They are applied in order, so that an earlier unsynced write cannot
     /// overwrite them.
     fn synced(&mut self, which: impl Fn(u64) -> bool) {
@@ -213,13 +213,13 @@ impl Area for MemoryArea {
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.ask(Operation::Write(offset, bytes.len() as u64))?;
-        self.write(offset, What::Bytes(bytes.to_vec())).map(|_| ())
+        self.write(offset, WriteContent::Bytes(bytes.to_vec())).map(|_| ())
     }
 
     fn write_durable(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.ask(Operation::Write(offset, bytes.len() as u64))?;
         // A power loss can tear it until the flush completes.
-        let number = self.write(offset, What::Bytes(bytes.to_vec()))?;
+        let number = self.write(offset, WriteContent::Bytes(bytes.to_vec()))?;
         self.ask(Operation::Flush)?;
         self.kept().synced(|written| written == number);
         Ok(())
@@ -238,7 +238,7 @@ impl Area for MemoryArea {
 
     fn zero(&self, offset: u64, length: u64) -> io::Result<()> {
         self.ask(Operation::Zero(offset, length))?;
-        self.write(offset, What::Zeroes(length)).map(|_| ())
+        self.write(offset, WriteContent::Zeroes(length)).map(|_| ())
     }
 
     fn write_zeroes(&self, offset: u64, length: u64) -> io::Result<()> {
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_flushed_is_seen_at_once_and_may_be_lost_sector_by_sector() {
+    fn unflushed_writes_are_visible_at_once_and_may_be_lost_by_sector() {
         let area = MemoryArea::new(1 << 20);
         area.write_at(&[1; 1024], 100).unwrap();
         area.flush().unwrap();

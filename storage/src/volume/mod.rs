@@ -34,7 +34,11 @@ pub use self::{
     error::AreaError,
     file_area::FileArea,
     layout::{MANAGEMENT_FILE, MANAGEMENT_LEAST},
-    management::{Active, Management, MapFound, MapPage},
+    management::{ActiveRegions, Management, MapPage, StoredDirtyMap},
     memory::MemoryArea,
     superblock::{Owner, Superblock},
 };
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ActiveRegions as Active, StoredDirtyMap as MapFound};

@@ -92,13 +92,13 @@ impl Device {
     }
 
     /// Its directory in sysfs.
-    fn place(self) -> Option<PathBuf> {
+    fn sysfs_directory(self) -> Option<PathBuf> {
         let (major, minor) = (rustix::fs::major(self.0), rustix::fs::minor(self.0));
         fs::canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()
     }
 
     fn holders(self) -> Vec<String> {
-        let holders = self.place().and_then(|place| fs::read_dir(place.join("holders")).ok());
+        let holders = self.sysfs_directory().and_then(|place| fs::read_dir(place.join("holders")).ok());
         holders
             .into_iter()
             .flatten()
@@ -109,7 +109,7 @@ impl Device {
 
     /// The whole disks that it lies on.
     fn disks(self) -> Vec<PathBuf> {
-        self.place().map(|place| disks_below(&place, 8)).unwrap_or_default()
+        self.sysfs_directory().map(|place| disks_below(&place, 8)).unwrap_or_default()
     }
 }
 

@@ -30,7 +30,7 @@ impl fmt::Display for Owner {
 
 /// A peer's slot among the dirty maps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PeerPlace {
+pub struct PeerSlot {
     pub server: ServerName,
     /// The slot's generation: pages with an earlier one are ignored.
     pub tenure: u32,
@@ -53,7 +53,7 @@ pub struct Superblock {
     /// before the first write, and cleared only when the log is empty or its regions are in the dirty maps.
     pub primary: Option<Epoch>,
     /// The peer of each dirty map slot.
-    pub(super) peers: [Option<PeerPlace>; PEERS],
+    pub(super) peers: [Option<PeerSlot>; PEERS],
     /// The last tenure assigned.
     pub(super) tenures: u32,
     /// The maps are being rewritten for another extent size: until that ends, everything is dirty.
@@ -113,3 +113,7 @@ impl Superblock {
         })
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::PeerSlot as PeerPlace;

@@ -10,12 +10,12 @@ use super::{
     error::VoteError,
     layout::{BLOCK, BLOCKS, FORMAT, FileId, Header, LEAST, beat, register},
     paxos::{Block, Blocks, SLOTS},
-    sealed::{Found, Kind, open, seal},
+    sealed::{DecodedVoteBlock, Kind, open, seal},
 };
 
 /// The state of a file before it is used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Examined {
+pub enum FileInspection {
     /// It does not exist, but its directory does.
     Absent,
     /// Zeros throughout.
@@ -50,12 +50,12 @@ pub struct Owner {
 ///
 /// # Errors
 /// When it cannot be read, is too small, or is damaged.
-pub fn examine(path: &Path) -> Result<Examined, VoteError> {
+pub fn examine(path: &Path) -> Result<FileInspection, VoteError> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             let folder = path.parent().unwrap_or_else(|| Path::new("/"));
             fs::read_dir(folder).map_err(|source| io_error("open the directory of", path, source))?;
-            return Ok(Examined::Absent);
+            return Ok(FileInspection::Absent);
         }
         Err(source) => return Err(io_error("stat", path, source)),
         Ok(_) => {}
@@ -63,9 +63,9 @@ pub fn examine(path: &Path) -> Result<Examined, VoteError> {
     let disk = sized(path)?;
     let all = read(&disk, path, 0, usize::try_from(BLOCKS).unwrap_or_default())?;
     match header(path, &all) {
-        Ok(header) => Ok(Examined::Voting(header)),
-        Err(VoteError::Blank(_)) if all.iter().all(|byte| *byte == 0) => Ok(Examined::Blank),
-        Err(VoteError::Blank(_) | VoteError::Unknown(_)) => Ok(Examined::Unknown),
+        Ok(header) => Ok(FileInspection::Voting(header)),
+        Err(VoteError::Blank(_)) if all.iter().all(|byte| *byte == 0) => Ok(FileInspection::Blank),
+        Err(VoteError::Blank(_) | VoteError::Unknown(_)) => Ok(FileInspection::Unknown),
         Err(other) => Err(other),
     }
 }
@@ -76,7 +76,7 @@ pub fn examine(path: &Path) -> Result<Examined, VoteError> {
 /// When its content may not be overwritten, it is on a mirrored volume, or it is too small.
 pub fn create(path: &Path, owner: &Owner, now: WallTime, overwrite: Overwrite) -> Result<Header, VoteError> {
     match examine(path) {
-        Ok(Examined::Absent) => {
+        Ok(FileInspection::Absent) => {
             let make = fs::OpenOptions::new().write(true).create_new(true).open(path);
             let file = make.map_err(|source| io_error("create", path, source))?;
             let zeros = vec![0; usize::try_from(LEAST).unwrap_or_default()];
@@ -86,15 +86,15 @@ pub fn create(path: &Path, owner: &Owner, now: WallTime, overwrite: Overwrite) -
             let synced = folder.and_then(|folder| folder.sync_all());
             synced.map_err(|source| io_error("sync the directory of", path, source))?;
         }
-        Ok(Examined::Blank) => {}
+        Ok(FileInspection::Blank) => {}
         _ if overwrite == Overwrite::Anything => {}
-        Ok(Examined::Voting(header)) if header.retired || header.lineage == owner.lineage => {
+        Ok(FileInspection::Voting(header)) if header.retired || header.lineage == owner.lineage => {
             if overwrite == Overwrite::Blank {
                 return Err(VoteError::Replaced(path.to_owned()));
             }
         }
-        Ok(Examined::Voting(header)) => return Err(foreign(path, &header)),
-        Ok(Examined::Unknown) => return Err(VoteError::Unknown(path.to_owned())),
+        Ok(FileInspection::Voting(header)) => return Err(foreign(path, &header)),
+        Ok(FileInspection::Unknown) => return Err(VoteError::Unknown(path.to_owned())),
         Err(error) => return Err(error),
     }
     let disk = sized(path)?;
@@ -174,7 +174,7 @@ impl VotingFile {
         };
         file.check_header(lineage)?;
         let own = read(&file.disk, path, beat(slot), 1)?;
-        if let Found::Whole { seq, .. } = file.opened(Kind::Beat, slot, &own)? {
+        if let DecodedVoteBlock::Whole { seq, .. } = file.opened(Kind::Beat, slot, &own)? {
             file.beat_seq = seq;
         }
         file.read_parts::<serde_json::Value>()?;
@@ -206,7 +206,9 @@ impl VotingFile {
         }
         let mut others = Vec::new();
         for (slot, block) in (1..=slots).zip(blocks.chunks(BLOCK)) {
-            let Found::Whole { file, seq, payload } = open(Kind::Beat, slot, block) else { continue };
+            let DecodedVoteBlock::Whole { file, seq, payload } = open(Kind::Beat, slot, block) else {
+                continue;
+            };
             self.reach = self.reach.max(slot);
             let newest = self.beats.entry(slot).or_default();
             if slot == self.slot || file != self.header.id || seq < *newest {
@@ -229,7 +231,7 @@ impl VotingFile {
         let blocks = read(&self.disk, &self.path, beat(1), usize::try_from(SLOTS).unwrap_or_default())?;
         let mut beats = Vec::new();
         for (slot, block) in (1..=SLOTS).zip(blocks.chunks(BLOCK)) {
-            if let Found::Whole { payload, .. } = self.opened(Kind::Beat, slot, block)?
+            if let DecodedVoteBlock::Whole { payload, .. } = self.opened(Kind::Beat, slot, block)?
                 && let Ok(beat) = serde_json::from_slice(&payload)
             {
                 beats.push((slot, beat));
@@ -267,10 +269,10 @@ impl VotingFile {
             let (mut blank, mut torn) = (0, 0);
             for block in pair.chunks(BLOCK) {
                 match self.opened(Kind::Register, slot, block)? {
-                    Found::Whole { seq, payload, .. } => {
+                    DecodedVoteBlock::Whole { seq, payload, .. } => {
                         newest = newest.filter(|(other, _)| *other > seq).or(Some((seq, payload)));
                     }
-                    Found::Blank => blank += 1,
+                    DecodedVoteBlock::Blank => blank += 1,
                     _ => torn += 1,
                 }
             }
@@ -295,11 +297,11 @@ impl VotingFile {
     }
 
     /// Decodes a block; one from an earlier initialisation of the file counts as blank.
-    fn opened(&self, kind: Kind, slot: u32, block: &[u8]) -> Result<Found, VoteError> {
+    fn opened(&self, kind: Kind, slot: u32, block: &[u8]) -> Result<DecodedVoteBlock, VoteError> {
         match open(kind, slot, block) {
-            Found::Whole { file, .. } if file != self.header.id => Ok(Found::Blank),
-            Found::Newer(found) => Err(newer(&self.path, found)),
-            Found::Strange => Ok(Found::Torn),
+            DecodedVoteBlock::Whole { file, .. } if file != self.header.id => Ok(DecodedVoteBlock::Blank),
+            DecodedVoteBlock::Newer(found) => Err(newer(&self.path, found)),
+            DecodedVoteBlock::Strange => Ok(DecodedVoteBlock::Torn),
             other => Ok(other),
         }
     }
@@ -353,13 +355,13 @@ fn read(disk: &Direct, path: &Path, from: u64, blocks: usize) -> Result<Vec<u8>,
 
 fn header(path: &Path, blocks: &[u8]) -> Result<Header, VoteError> {
     match open(Kind::Header, 0, blocks.get(..BLOCK).unwrap_or_default()) {
-        Found::Blank => Err(VoteError::Blank(path.to_owned())),
-        Found::Newer(found) => Err(newer(path, found)),
-        Found::Strange => Err(VoteError::Unknown(path.to_owned())),
-        Found::Torn => {
+        DecodedVoteBlock::Blank => Err(VoteError::Blank(path.to_owned())),
+        DecodedVoteBlock::Newer(found) => Err(newer(path, found)),
+        DecodedVoteBlock::Strange => Err(VoteError::Unknown(path.to_owned())),
+        DecodedVoteBlock::Torn => {
             Err(VoteError::Damaged { path: path.to_owned(), what: "its header is unreadable".into() })
         }
-        Found::Whole { payload, .. } => serde_json::from_slice(&payload)
+        DecodedVoteBlock::Whole { payload, .. } => serde_json::from_slice(&payload)
             .map_err(|error| VoteError::Damaged { path: path.to_owned(), what: error.to_string() }),
     }
 }
@@ -389,6 +391,10 @@ fn foreign(path: &Path, header: &Header) -> VoteError {
     let (cluster, lineage) = (header.cluster.clone(), header.lineage.to_string());
     VoteError::Foreign { path: path.to_owned(), cluster, lineage }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::FileInspection as Examined;
 
 #[cfg(test)]
 mod tests;

@@ -21,7 +21,11 @@ pub mod sealed;
 pub mod worker;
 
 pub use error::VoteError;
-pub use file::{Examined, Overwrite, Owner, VotingFile, create, examine, retire};
+pub use file::{FileInspection, Overwrite, Owner, VotingFile, create, examine, retire};
 pub use layout::{FileId, Header, slot_of};
-pub use register::{Files, Kept, RegisterFailure, Swapped};
+pub use register::{Files, RegisterFailure, RegisterValue, SwapResult};
 pub use worker::Worker;
+
+// Former names.
+#[doc(hidden)]
+pub use self::{FileInspection as Examined, RegisterValue as Kept, SwapResult as Swapped};

@@ -244,9 +244,9 @@ impl<V: Clone + PartialEq> Round<V> {
         }
         match self.phase {
             // The decision stands even if publishing it failed.
-            Phase::Tell => self.told(),
+            Phase::Tell => self.on_decision_written(),
             _ if hopeless => self.done(Outcome::NoMajority),
-            Phase::Look => self.looked(),
+            Phase::Look => self.on_blocks_read(),
             Phase::Prepare => self.prepared(),
             Phase::Accept => {
                 let Some(proposal) = self.own.value.clone() else { return self.done(Outcome::NoMajority) };
@@ -258,7 +258,7 @@ impl<V: Clone + PartialEq> Round<V> {
         }
     }
 
-    fn looked(&mut self) -> Vec<Action<V>> {
+    fn on_blocks_read(&mut self) -> Vec<Action<V>> {
         // A crash may have left our block on only some files: the newest counts.
         for block in self.answers.values().filter_map(|blocks| blocks.get(&self.slot)) {
             if block.age() > self.own.age() {
@@ -284,7 +284,7 @@ impl<V: Clone + PartialEq> Round<V> {
         if self.hopes == Some(version - 1) {
             self.hopes = None; // another proposer won that version
         }
-        if !pending && self.wish().is_none() {
+        if !pending && self.own_proposal().is_none() {
             return self.done(Outcome::Is(decided));
         }
         let slots = u64::from(SLOTS);
@@ -302,7 +302,7 @@ impl<V: Clone + PartialEq> Round<V> {
             .filter(|block| block.accepted > 0)
             .max_by_key(|block| block.accepted)
             .and_then(|block| block.value.clone());
-        let Some(value) = put_forward.or_else(|| self.wish()) else {
+        let Some(value) = put_forward.or_else(|| self.own_proposal()) else {
             // The pending value reached no majority, and was not found now.
             return self.done(Outcome::Is(self.own.decided.clone()));
         };
@@ -314,7 +314,7 @@ impl<V: Clone + PartialEq> Round<V> {
         self.enter(Phase::Accept)
     }
 
-    fn told(&mut self) -> Vec<Action<V>> {
+    fn on_decision_written(&mut self) -> Vec<Action<V>> {
         let Some(decided) = self.own.decided.clone() else { return self.done(Outcome::NoMajority) };
         match &self.task {
             Task::Read => self.done(Outcome::Is(Some(decided))),
@@ -330,7 +330,7 @@ impl<V: Clone + PartialEq> Round<V> {
     }
 
     /// This server's proposal, if the decided value is the one that it expects.
-    fn wish(&self) -> Option<Proposal<V>> {
+    fn own_proposal(&self) -> Option<Proposal<V>> {
         let Task::Swap { from, to, nonce } = &self.task else { return None };
         let now = self.own.decided.as_ref().map(|decided| &decided.proposal.value);
         (now == from.as_ref()).then(|| Proposal { by: self.slot, nonce: *nonce, value: to.clone() })

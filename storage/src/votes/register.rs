@@ -27,7 +27,7 @@ const HOPS: usize = 8;
 
 /// The register's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct RegisterValue {
     /// The files that hold the register, sorted by path.
     pub home: Vec<PathBuf>,
     /// `None` until a record is created.
@@ -50,7 +50,7 @@ pub enum RegisterFailure {
 
 /// The result of a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Swapped {
+pub enum SwapResult {
     Done,
     /// The register held this other value.
     Other(Option<Record>),
@@ -128,18 +128,18 @@ impl Files {
         files: &[PathBuf],
         from: Option<&Record>,
         to: &Record,
-    ) -> Result<Swapped, RegisterFailure> {
+    ) -> Result<SwapResult, RegisterFailure> {
         let _turn = self.turn.lock().await;
         for _ in 0..HOPS {
             let (home, found) = self.find(files).await?;
             let now = found.map(|decided| decided.proposal.value);
             let record = now.as_ref().and_then(|kept| kept.record.clone());
             if record.as_ref() != from {
-                return Ok(Swapped::Other(record));
+                return Ok(SwapResult::Other(record));
             }
-            let to = Kept { home: home.clone(), record: Some(to.clone()) };
-            if self.put(&home, now, to).await?.is_some() {
-                return Ok(Swapped::Done);
+            let to = RegisterValue { home: home.clone(), record: Some(to.clone()) };
+            if self.compare_and_swap(&home, now, to).await?.is_some() {
+                return Ok(SwapResult::Done);
             }
         }
         Err(RegisterFailure::Unclear)
@@ -161,8 +161,8 @@ impl Files {
                 decided
             } else {
                 let record = now.as_ref().and_then(|kept| kept.record.clone());
-                let to = Kept { home: target.clone(), record };
-                let Some(decided) = self.put(&home, now, to).await? else { continue };
+                let to = RegisterValue { home: target.clone(), record };
+                let Some(decided) = self.compare_and_swap(&home, now, to).await? else { continue };
                 decided
             };
             return self.adopt(&target, &decided, target.len()).await;
@@ -174,7 +174,7 @@ impl Files {
     async fn find(
         &self,
         files: &[PathBuf],
-    ) -> Result<(Vec<PathBuf>, Option<Decided<Kept>>), RegisterFailure> {
+    ) -> Result<(Vec<PathBuf>, Option<Decided<RegisterValue>>), RegisterFailure> {
         let mut home = sorted(files);
         for _ in 0..HOPS {
             let found = match self.run(&home, Task::Read).await? {
@@ -201,12 +201,12 @@ impl Files {
         Err(RegisterFailure::Unclear)
     }
 
-    async fn put(
+    async fn compare_and_swap(
         &self,
         home: &[PathBuf],
-        from: Option<Kept>,
-        to: Kept,
-    ) -> Result<Option<Decided<Kept>>, RegisterFailure> {
+        from: Option<RegisterValue>,
+        to: RegisterValue,
+    ) -> Result<Option<Decided<RegisterValue>>, RegisterFailure> {
         match self.run(home, Task::Swap { from, to, nonce: random() }).await? {
             Outcome::Swapped(decided) => Ok(Some(decided)),
             Outcome::Is(_) => Ok(None),
@@ -218,14 +218,14 @@ impl Files {
     async fn adopt(
         &self,
         files: &[PathBuf],
-        decided: &Decided<Kept>,
+        decided: &Decided<RegisterValue>,
         need: usize,
     ) -> Result<(), RegisterFailure> {
         let told = files.iter().map(|file| async move {
             let (slot, decided) = (self.slot, decided.clone());
             let worker = self.worker(file)?;
             let tell = worker.call(self.whose(), self.within, move |file| {
-                let own = file.register::<Kept>(None)?.remove(&slot).unwrap_or_default();
+                let own = file.register::<RegisterValue>(None)?.remove(&slot).unwrap_or_default();
                 if own.version() <= decided.version {
                     file.register(Some(&Block { decided: Some(decided), ..Block::default() }))?;
                 }
@@ -239,7 +239,11 @@ impl Files {
     }
 
     /// Runs one operation over these files.
-    async fn run(&self, files: &[PathBuf], task: Task<Kept>) -> Result<Outcome<Kept>, RegisterFailure> {
+    async fn run(
+        &self,
+        files: &[PathBuf],
+        task: Task<RegisterValue>,
+    ) -> Result<Outcome<RegisterValue>, RegisterFailure> {
         let mut round = Round::new(self.slot, files.len(), task);
         let mut errors: BTreeMap<usize, VoteError> = BTreeMap::new();
         let mut under_way = FuturesUnordered::new();
@@ -308,6 +312,10 @@ fn sorted(files: &[PathBuf]) -> Vec<PathBuf> {
 fn random() -> u64 {
     std::collections::hash_map::RandomState::new().build_hasher().finish()
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{RegisterValue as Kept, SwapResult as Swapped};
 
 #[cfg(test)]
 mod tests;

@@ -42,7 +42,7 @@ impl Kind {
 
 /// The result of decoding a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum DecodedVoteBlock {
     /// Zeros: never written.
     Blank,
     /// Intact.
@@ -84,28 +84,28 @@ pub fn seal(kind: Kind, file: FileId, slot: u32, seq: u64, payload: &[u8]) -> Re
 
 /// Decodes a block of the expected kind and slot.
 #[must_use]
-pub fn open(kind: Kind, slot: u32, block: &[u8]) -> Found {
+pub fn open(kind: Kind, slot: u32, block: &[u8]) -> DecodedVoteBlock {
     if block.iter().all(|byte| *byte == 0) {
-        return Found::Blank;
+        return DecodedVoteBlock::Blank;
     }
     if block.len() != BLOCK || get::<8>(block, 0) != *MAGIC {
-        return Found::Strange;
+        return DecodedVoteBlock::Strange;
     }
     let format = u16::from_le_bytes(get(block, 8));
     if format > FORMAT {
-        return Found::Newer(format);
+        return DecodedVoteBlock::Newer(format);
     }
     if u32::from_le_bytes(get(block, 44)) != checksum(block) {
-        return Found::Torn;
+        return DecodedVoteBlock::Torn;
     }
     if u16::from_le_bytes(get(block, 10)) != kind.number() || u32::from_le_bytes(get(block, 12)) != slot {
-        return Found::Strange;
+        return DecodedVoteBlock::Strange;
     }
     let length = usize::try_from(u32::from_le_bytes(get(block, 40))).unwrap_or(usize::MAX);
     let end = HEAD.saturating_add(length);
-    let Some(payload) = block.get(HEAD..end) else { return Found::Torn };
+    let Some(payload) = block.get(HEAD..end) else { return DecodedVoteBlock::Torn };
     let (file, seq) = (FileId(get(block, 16)), u64::from_le_bytes(get(block, 32)));
-    Found::Whole { file, seq, payload: payload.to_vec() }
+    DecodedVoteBlock::Whole { file, seq, payload: payload.to_vec() }
 }
 
 fn checksum(block: &[u8]) -> u32 {
@@ -125,6 +125,10 @@ fn get<const N: usize>(block: &[u8], at: usize) -> [u8; N] {
     block.get(at..at + N).and_then(|bytes| bytes.try_into().ok()).unwrap_or([0; N])
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::DecodedVoteBlock as Found;
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -133,17 +137,17 @@ mod tests {
     const FILE: FileId = FileId([7; 16]);
 
     #[test]
-    fn r18_what_was_sealed_is_found_again_and_any_change_of_it_is_noticed() {
+    fn r18_checksummed_data_round_trips_and_any_change_is_detected() {
         let block = seal(Kind::Beat, FILE, 3, 9, b"here").unwrap();
-        let whole = Found::Whole { file: FILE, seq: 9, payload: b"here".to_vec() };
+        let whole = DecodedVoteBlock::Whole { file: FILE, seq: 9, payload: b"here".to_vec() };
         assert_eq!(open(Kind::Beat, 3, &block), whole);
-        assert_eq!(open(Kind::Beat, 4, &block), Found::Strange);
-        assert_eq!(open(Kind::Register, 3, &block), Found::Strange);
-        assert_eq!(open(Kind::Beat, 3, &[0; BLOCK]), Found::Blank);
+        assert_eq!(open(Kind::Beat, 4, &block), DecodedVoteBlock::Strange);
+        assert_eq!(open(Kind::Register, 3, &block), DecodedVoteBlock::Strange);
+        assert_eq!(open(Kind::Beat, 3, &[0; BLOCK]), DecodedVoteBlock::Blank);
         for byte in 0..BLOCK {
             let mut damaged = block;
             damaged[byte] ^= 0x10;
-            assert!(!matches!(open(Kind::Beat, 3, &damaged), Found::Whole { .. }), "byte {byte}");
+            assert!(!matches!(open(Kind::Beat, 3, &damaged), DecodedVoteBlock::Whole { .. }), "byte {byte}");
         }
     }
 
@@ -155,7 +159,7 @@ mod tests {
         for sectors in 1..8 {
             let mut torn = old;
             torn[..sectors * 512].copy_from_slice(&new[..sectors * 512]);
-            assert_eq!(open(Kind::Beat, 3, &torn), Found::Torn, "{sectors} sectors");
+            assert_eq!(open(Kind::Beat, 3, &torn), DecodedVoteBlock::Torn, "{sectors} sectors");
         }
         assert!(seal(Kind::Beat, FILE, 3, 1, &[0; PAYLOAD + 1]).is_err());
     }

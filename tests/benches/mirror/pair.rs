@@ -16,12 +16,12 @@ use tasuki_core::{
     mirror::{geometry::Geometry, state::PeerMode},
 };
 use tasuki_identity::{Identity, KeyRequest, create_cluster};
-use tasuki_net::peer::{Acceptor, Arrived, Cuts, MirrorDialer, MirrorDoor, StreamSettings};
+use tasuki_net::peer::{Acceptor, Cuts, IncomingStream, MirrorDialer, MirrorListener, StreamSettings};
 use tasuki_storage::volume::{FileArea, Management, Owner};
 use tasuki_volume::{
-    block::{BlockError, Door, Request},
-    export::{Export, Offer},
-    path::{Dialer, Duplex, Options, Reception, Volume, VolumeEvent, stream},
+    block::{BlockError, Request, VolumeHandle},
+    export::{Export, ExportSpec},
+    path::{Dialer, Duplex, Options, StreamAcceptor, Volume, VolumeEvent, stream},
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -36,13 +36,13 @@ pub enum Way {
     Plain,
 }
 
-pub async fn write(door: &Door, offset: u64, data: Bytes) -> Result<(), BlockError> {
+pub async fn write(door: &VolumeHandle, offset: u64, data: Bytes) -> Result<(), BlockError> {
     let (answer, answered) = oneshot::channel();
     door.requests.send(Request::Write { offset, data, durable: false, answer }).await.unwrap();
     answered.await.unwrap()
 }
 
-pub async fn flush(door: &Door) -> Result<(), BlockError> {
+pub async fn flush(door: &VolumeHandle) -> Result<(), BlockError> {
     let (answer, answered) = oneshot::channel();
     door.requests.send(Request::Flush { answer }).await.unwrap();
     answered.await.unwrap()
@@ -51,8 +51,8 @@ pub async fn flush(door: &Door) -> Result<(), BlockError> {
 /// A volume, alone or with a peer.
 pub struct Pair {
     volume: Arc<Volume>,
-    _other: Option<(Arc<Volume>, Option<MirrorDoor>)>,
-    pub door: Door,
+    _other: Option<(Arc<Volume>, Option<MirrorListener>)>,
+    pub door: VolumeHandle,
     events: Option<mpsc::UnboundedReceiver<VolumeEvent>>,
 }
 
@@ -138,7 +138,7 @@ impl Pair {
     }
 
     /// Runs this on the volume's own thread, as an export does.
-    pub fn run<T, F>(&self, what: impl FnOnce(Door) -> F + Send + 'static) -> T
+    pub fn run<T, F>(&self, what: impl FnOnce(VolumeHandle) -> F + Send + 'static) -> T
     where
         T: Send + 'static,
         F: Future<Output = T> + 'static,
@@ -150,7 +150,7 @@ impl Pair {
     }
 
     pub fn export(&self, socket: &Path) -> String {
-        let (path, offer) = (socket.to_owned(), Offer::new("data", self.door.clone()));
+        let (path, offer) = (socket.to_owned(), ExportSpec::new("data", self.door.clone()));
         let (tell, told) = std::sync::mpsc::channel();
         self.volume.spawn(move || {
             Box::pin(async move {
@@ -191,14 +191,14 @@ impl Cluster {
 }
 
 /// Passes incoming streams to the peer's replica.
-struct Receptionist(Arc<Reception>);
+struct Receptionist(Arc<StreamAcceptor>);
 
 impl Acceptor for Receptionist {
     fn has(&self, _: &VolumeName) -> bool {
         true
     }
 
-    fn accept(&self, stream: Arrived) {
+    fn accept(&self, stream: IncomingStream) {
         let reception = self.0.clone();
         tokio::task::spawn_local(async move {
             let duplex = Duplex { sink: Box::new(stream.sink), source: Box::new(stream.source) };
@@ -207,16 +207,16 @@ impl Acceptor for Receptionist {
     }
 }
 
-fn reception(volume: &Arc<Volume>) -> Arc<Reception> {
-    let reception = Arc::new(Reception::default());
+fn reception(volume: &Arc<Volume>) -> Arc<StreamAcceptor> {
+    let reception = Arc::new(StreamAcceptor::default());
     reception.add(VolumeName::from("data"), volume);
     reception
 }
 
 /// The other server's mirror port.
-fn listen(identity: &Identity, volume: &Arc<Volume>) -> (SocketAddr, Option<MirrorDoor>) {
+fn listen(identity: &Identity, volume: &Arc<Volume>) -> (SocketAddr, Option<MirrorListener>) {
     let taker = Arc::new(Receptionist(reception(volume)));
-    let door = MirrorDoor::start(identity, PATIENT, Cuts::none(), taker).unwrap();
+    let door = MirrorListener::start(identity, PATIENT, Cuts::none(), taker).unwrap();
     let at = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     door.listen(&[at]).unwrap();
     (at, Some(door))

@@ -22,7 +22,7 @@ use tasuki_core::{
         state::{GroupState, Target},
     },
 };
-use tasuki_sim::twin::{self, Twin};
+use tasuki_sim::twin::{self, TestCluster};
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use self::numbers::Times;
@@ -81,7 +81,7 @@ async fn through_the_whole_path(groups: usize, rounds: usize) {
     println!("| round | registry changes | seconds | changes a second | first start of all, ms |");
     println!("|---|---|---|---|---|");
     let folder = tempfile::tempdir().unwrap();
-    let twin = Twin::form_in(folder.path(), many(groups, false)).await;
+    let twin = TestCluster::form_in(folder.path(), many(groups, false)).await;
     let began = Instant::now();
     twin.until("all run", all_online).await;
     let formed = began.elapsed();
@@ -108,11 +108,11 @@ async fn through_the_whole_path(groups: usize, rounds: usize) {
     }
 }
 
-fn revision(twin: &Twin) -> u64 {
+fn revision(twin: &TestCluster) -> u64 {
     twin.node(&twin.leader().unwrap()).unwrap().state().revision.0
 }
 
-async fn operate(twin: &Twin, command: impl Fn(&GroupName) -> Command) {
+async fn operate(twin: &TestCluster, command: impl Fn(&GroupName) -> Command) {
     let leader = twin.leader().unwrap();
     let node = twin.node(&leader).unwrap();
     let commands: Vec<Command> = node.state().groups.keys().map(command).collect();
@@ -137,7 +137,7 @@ async fn a_server_is_lost(groups: usize, rounds: usize) {
     let (mut whole, mut after) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         let folder = tempfile::tempdir().unwrap();
-        let twin = Twin::form_in(folder.path(), many(groups, true)).await;
+        let twin = TestCluster::form_in(folder.path(), many(groups, true)).await;
         twin.until("all run", all_online).await;
         let home: ServerName = "kiki".into();
         let watched = twin.node(&"lala".into()).unwrap();

@@ -18,7 +18,7 @@ use std::{
 };
 
 use tasuki_sim::{
-    bites::{BITES, Bite},
+    bites::{MUTATIONS, Mutation},
     profile::PROFILES,
     run::{OUTSIDE, Options, Report, run, tie_breaks, watch_panics},
 };
@@ -235,7 +235,8 @@ fn plant(rule: &str) -> Result<(), String> {
 fn bite(arguments: &Arguments) -> ExitCode {
     let mut wrong = 0;
     println!("{:<20} {:<28} {:>5} {:>6}  noticed by", "rule", "where", "runs", "stated");
-    for bite in BITES.iter().filter(|bite| arguments.rule.as_deref().is_none_or(|rule| rule == bite.rule)) {
+    for bite in MUTATIONS.iter().filter(|bite| arguments.rule.as_deref().is_none_or(|rule| rule == bite.rule))
+    {
         let Ok(found) = found(arguments, bite) else { return ExitCode::FAILURE };
         let place = format!("{} servers, {}, {}", bite.servers, bite.tie_break, bite.profile);
         let stated = bite.within.map_or("-".to_owned(), |within| within.to_string());
@@ -250,7 +251,7 @@ fn bite(arguments: &Arguments) -> ExitCode {
 }
 
 /// The first seed that detects the mutation, and the violation.
-fn found(arguments: &Arguments, bite: &Bite) -> std::io::Result<Option<(u64, String)>> {
+fn found(arguments: &Arguments, bite: &Mutation) -> std::io::Result<Option<(u64, String)>> {
     let how = Arguments {
         planted: Some(bite.rule.to_owned()),
         servers: Some(bite.servers),

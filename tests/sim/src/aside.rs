@@ -14,8 +14,8 @@ use tasuki_core::{
 };
 
 use super::{
-    dice::Dice,
-    network::{Parcel, Wire},
+    dice::SeededRng,
+    network::{InFlightMessage, Wire},
     world::{STEP, State},
 };
 
@@ -26,7 +26,7 @@ const LINE: (u64, u64) = (8, 25);
 
 /// The state of all out-of-band paths.
 #[derive(Default)]
-pub struct Aside {
+pub struct OutOfBandPaths {
     /// The last datagram on a disk for each reader, with the sender's path.
     blocks: BTreeMap<Wire, Bytes>,
     /// Datagrams per thousand that noise corrupts, each along with its successor.
@@ -56,7 +56,7 @@ pub fn is_aside(path: &NetworkName) -> bool {
 
 /// Adds out-of-band paths for some seeds: a serial line for two servers, a disk for any number.
 pub fn add(config: &mut ClusterConfig, seed: u64) {
-    let mut dice = Dice::new(seed ^ 0xa51d);
+    let mut dice = SeededRng::new(seed ^ 0xa51d);
     if config.servers.len() == 2 && dice.permille(400) {
         config.settings.heartbeats.push(HeartbeatPath::Com { device: "/dev/ttyS0".into() });
     }
@@ -94,7 +94,7 @@ impl State {
         let takes = self.dice.between(LINE.0, LINE.1);
         let datagram = self.datagram(&wire, Bytes::copy_from_slice(body));
         let at = self.now + STEP + takes * 1_000_000;
-        self.network.push(at, Parcel::Datagram { from, to, datagram });
+        self.network.push(at, InFlightMessage::Datagram { from, to, datagram });
     }
 
     /// Polls the disks when due, for every machine that is on.
@@ -112,7 +112,7 @@ impl State {
             }
             let (from, to) = (wire.0, wire.1);
             let datagram = self.datagram(&wire, body);
-            self.network.push(self.now + STEP, Parcel::Datagram { from, to, datagram });
+            self.network.push(self.now + STEP, InFlightMessage::Datagram { from, to, datagram });
         }
     }
 
@@ -120,3 +120,7 @@ impl State {
         Datagram { from: self.machines[*from].name.clone(), path: path.clone(), body }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::OutOfBandPaths as Aside;

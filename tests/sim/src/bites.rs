@@ -3,7 +3,7 @@
 
 /// One or more disabled rules, named as in `tasuki_core::planted` and [`super::run::OUTSIDE`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bite {
+pub struct Mutation {
     /// The disabled rules.
     pub rule: &'static str,
     pub servers: usize,
@@ -19,13 +19,13 @@ pub struct Bite {
 }
 
 /// Mutations that need more runs are tested by `just bite`, not in CI.
-pub const IN_THE_GATE: u64 = 12;
+pub const MAX_CI_RUNS: u64 = 12;
 
-impl Bite {
+impl Mutation {
     /// Whether CI tests this mutation.
     #[must_use]
     pub fn is_quick(&self) -> bool {
-        self.within.is_some_and(|within| within <= IN_THE_GATE)
+        self.within.is_some_and(|within| within <= MAX_CI_RUNS)
     }
 }
 
@@ -36,13 +36,13 @@ const fn of(
     profile: &'static str,
     from: u64,
     within: Option<u64>,
-) -> Bite {
-    Bite { rule, servers, tie_break, profile, from, within }
+) -> Mutation {
+    Mutation { rule, servers, tie_break, profile, from, within }
 }
 
 /// The limits are about four times the observed counts, because any change to the nodes' messages changes the
 /// run that a seed produces.
-pub const BITES: [Bite; 41] = [
+pub const MUTATIONS: [Mutation; 41] = [
     of("R1", 3, "none", "unanswered", 1, Some(8)),
     of("R2", 3, "none", "mixed", 1, Some(10)),
     of("R2a-ack", 3, "none", "quorum-checks", 1, Some(4)),
@@ -85,3 +85,7 @@ pub const BITES: [Bite; 41] = [
     of("R24", 2, "files", "record", 1, Some(4)),
     of("R38", 3, "none", "clocks", 1, Some(8)),
 ];
+
+// Former names.
+#[doc(hidden)]
+pub use self::{MAX_CI_RUNS as IN_THE_GATE, MUTATIONS as BITES, Mutation as Bite};

@@ -15,7 +15,7 @@ use tasuki_core::{
 };
 
 use super::{
-    fact::{StopCause, What, Which},
+    fact::{FactKind, ResourceKey, StopCause},
     machine::MachineState,
     world::State,
 };
@@ -50,7 +50,7 @@ pub struct Cleaner {
     /// The product's state machine.
     pub cleanup: Cleanup,
     /// Resources that met an obstacle, until their whole group is clean.
-    pub stuck: BTreeSet<Which>,
+    pub stuck: BTreeSet<ResourceKey>,
     /// The groups that were left over when the node started, and still are.
     pub blocked: BTreeSet<GroupName>,
     /// The end of the budget of the latest stop.
@@ -61,22 +61,22 @@ pub struct Cleaner {
     pub why: String,
     /// An agent has exited since the guard last woke.
     pub agent_exited: bool,
-    killed: BTreeSet<Which>,
+    killed: BTreeSet<ResourceKey>,
     /// Agents that run, and when each exits; never, if it hangs.
-    calls: BTreeMap<Which, (AgentCall, Option<Timestamp>)>,
+    calls: BTreeMap<ResourceKey, (AgentCall, Option<Timestamp>)>,
 }
 
 impl MachineState {
     /// The obstacle, if any, to stopping a running resource.
     #[must_use]
-    pub fn obstacle(&self, which: &Which) -> Option<Obstacle> {
+    pub fn obstacle(&self, which: &ResourceKey) -> Option<Obstacle> {
         self.obstacles.get(which).copied().filter(|_| self.running.contains_key(which))
     }
 
     /// Whether a resource may still run here after a takeover: it cannot be stopped, and no watchdog resets the
     /// machine. No rule can prevent that; the server reports it as a leftover.
     #[must_use]
-    pub fn cannot_end(&self, which: &Which) -> bool {
+    pub fn cannot_end(&self, which: &ResourceKey) -> bool {
         self.watchdog.is_none() && self.cleaner.stuck.contains(which)
     }
 
@@ -87,7 +87,7 @@ impl MachineState {
     }
 }
 
-fn work_of(which: &Which) -> Vec<Work> {
+fn work_of(which: &ResourceKey) -> Vec<Work> {
     let agent =
         |holds_address| Work::Agent(AgentStop { needs: BTreeSet::new(), holds_address, timeout: TIMEOUT });
     match which.1.as_str() {
@@ -169,7 +169,7 @@ impl State {
         None
     }
 
-    fn exit_code(&mut self, at: usize, which: &Which, call: AgentCall) -> i32 {
+    fn exit_code(&mut self, at: usize, which: &ResourceKey, call: AgentCall) -> i32 {
         let runs = |state: &Self| state.machines[at].running.contains_key(which);
         match call {
             AgentCall::Monitor if runs(self) => SUCCESS,
@@ -182,13 +182,13 @@ impl State {
         }
     }
 
-    fn end_unless_stuck(&mut self, at: usize, which: &Which) {
+    fn end_unless_stuck(&mut self, at: usize, which: &ResourceKey) {
         let machine = &mut self.machines[at];
         if machine.obstacle(which).is_some() {
             machine.cleaner.stuck.insert(which.clone());
         } else if machine.running.remove(which).is_some() {
             let cause = StopCause::Guard(machine.cleaner.why.clone());
-            self.happened(at, What::Stopped { which: which.clone(), cause });
+            self.happened(at, FactKind::Stopped { which: which.clone(), cause });
         }
     }
 }

@@ -2,9 +2,9 @@
 
 /// A seeded pseudo-random generator (SplitMix64).
 #[derive(Clone, Debug)]
-pub struct Dice(u64);
+pub struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed ^ 0x6a09_e667_f3bc_c908)
@@ -42,3 +42,7 @@ impl Dice {
         Self::new(self.roll())
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::SeededRng as Dice;

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use tasuki_storage::memory::Pace;
+use tasuki_storage::memory::DiskModel;
 
 /// A disk's behaviour, shared with the fault injector.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +38,7 @@ impl DiskPace {
     }
 }
 
-impl Pace for DiskPace {
+impl DiskModel for DiskPace {
     fn sync(&self) -> Duration {
         Duration::from_millis(self.0.sync_millis.load(Ordering::Relaxed))
     }

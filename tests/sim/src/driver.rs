@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use tasuki_actors::{NodeHandle, NodeOptions, StorePlace, ports::Ports};
+use tasuki_actors::{NodeHandle, NodeOptions, StoreLocation, ports::Ports};
 use tasuki_core::{
     config::{ClusterConfig, Role},
     ids::{Lineage, RaftId, ServerName},
@@ -13,18 +13,18 @@ use tasuki_core::{
 
 use super::{
     disk::DiskPace,
-    fact::What,
-    guard::Order,
+    fact::FactKind,
+    guard::GuardEffect,
     host::Host,
     machine::{self, Freeze, MachineState, next_incarnation},
-    network::{self, Broken, NetworkState, Parcel},
+    network::{self, CallFailure, InFlightMessage, NetworkState},
     votes,
     world::{STEP, World},
 };
 use crate::invariants::{Invariants, Violation};
 
 /// A scheduled action.
-pub type Deed = Box<dyn FnOnce(&mut Driver)>;
+pub type ScheduledAction = Box<dyn FnOnce(&mut Driver)>;
 
 /// The state of one run.
 pub struct Driver {
@@ -40,7 +40,7 @@ pub struct Driver {
     /// The first violated invariant.
     pub violation: Option<Violation>,
     /// Scheduled actions.
-    deeds: BTreeMap<(u64, u64), Deed>,
+    deeds: BTreeMap<(u64, u64), ScheduledAction>,
     number: u64,
     /// The newest registry that any node has applied.
     pub newest: Arc<Registry>,
@@ -61,7 +61,7 @@ impl Driver {
         let all = all.iter().filter(|(_, server)| server.role.may_vote());
         let servers: Vec<ServerName> = all.map(|(name, _)| (*name).clone()).collect();
         let paces: Vec<DiskPace> = servers.iter().map(|_| DiskPace::default()).collect();
-        let mut dice = super::dice::Dice::new(seed ^ 0x5eed);
+        let mut dice = super::dice::SeededRng::new(seed ^ 0x5eed);
         let machines = servers.iter().zip(&paces).zip(1..).map(|((name, pace), number)| {
             let disk = tasuki_storage::MemoryDisk::paced(Arc::new(pace.clone()));
             let clock = dice.between(1, 1_000_000) * 1_000_000;
@@ -196,7 +196,7 @@ impl Driver {
         }
         if self.world.state().watchdog_expires(at) {
             self.world.state().say(&format!("the watchdog resets machine {at}"));
-            return self.obey(at, Order::Reset);
+            return self.obey(at, GuardEffect::Reset);
         }
         let orders = self.world.state().guard_turn(at);
         for order in orders {
@@ -210,17 +210,17 @@ impl Driver {
         }
     }
 
-    fn obey(&mut self, at: usize, order: Order) {
+    fn obey(&mut self, at: usize, order: GuardEffect) {
         match order {
-            Order::KillNode => {
+            GuardEffect::KillNode => {
                 if self.hosts[at].is_some() {
                     self.drop_node(at, "killed by its guard");
                 }
                 self.world.state().guard_forgets_node(at);
             }
-            Order::StartNode => self.start_node(at),
-            Order::Reset => self.power_off(at, 0, Some(700)),
-            Order::End(after) => {
+            GuardEffect::StartNode => self.start_node(at),
+            GuardEffect::Reset => self.power_off(at, 0, Some(700)),
+            GuardEffect::End(after) => {
                 self.drop_node(at, "its guard has ended");
                 match after {
                     AfterStop::Nothing => {}
@@ -268,7 +268,7 @@ impl Driver {
         }
         state.network.process_gone(at, now);
         state.machines[at].groups_hang = None;
-        state.happened(at, What::NodeEnds(why.into()));
+        state.happened(at, FactKind::NodeEnds(why.into()));
     }
 
     fn start_node(&mut self, at: usize) {
@@ -290,7 +290,7 @@ impl Driver {
                 raft_id: machine.raft_id,
                 lineage: Lineage::new("sim"),
                 incarnation,
-                store: StorePlace::Memory(machine.disk.clone()),
+                store: StoreLocation::Memory(machine.disk.clone()),
                 journal: None,
                 config,
                 text: None,
@@ -298,10 +298,10 @@ impl Driver {
                 // A founder that lost its store does not bootstrap again.
                 founder: at == self.founder && machine.raft_id == RaftId(at as u64 + 1),
                 store_exists: incarnation.0 > 1 && machine.disk.vote().is_some(),
-                speaks: tasuki_core::registry::level::Spoken::here("sim"),
+                speaks: tasuki_core::registry::level::SupportedVersion::here("sim"),
             };
             let clock = machine.clock;
-            state.happened(at, What::NodeStarts);
+            state.happened(at, FactKind::NodeStarts);
             (options, clock)
         };
         let machine = Arc::new(machine::Ports::new(self.world.clone(), at));
@@ -331,10 +331,10 @@ impl Driver {
         self.config.servers.get(&name).map_or_else(Role::default, |server| server.role)
     }
 
-    fn deliver(&mut self, parcel: Parcel) {
+    fn deliver(&mut self, parcel: InFlightMessage) {
         let to = match &parcel {
-            Parcel::Datagram { to, .. } | Parcel::Request { to, .. } => Some(*to),
-            Parcel::Reply { .. } => None,
+            InFlightMessage::Datagram { to, .. } | InFlightMessage::Request { to, .. } => Some(*to),
+            InFlightMessage::Reply { .. } => None,
         };
         if let Some(to) = to {
             let mut state = self.world.state();
@@ -348,9 +348,11 @@ impl Driver {
             }
         }
         match parcel {
-            Parcel::Datagram { to, datagram, .. } => self.world.state().network.hand_over(to, datagram),
-            Parcel::Reply { call, answer, .. } => self.world.state().network.answered(call, answer),
-            Parcel::Request { from, to, over, call, attempt, method, body } => {
+            InFlightMessage::Datagram { to, datagram, .. } => {
+                self.world.state().network.hand_over(to, datagram)
+            }
+            InFlightMessage::Reply { call, answer, .. } => self.world.state().network.answered(call, answer),
+            InFlightMessage::Request { from, to, over, call, attempt, method, body } => {
                 let Some(host) = &self.hosts[to] else {
                     self.world.state().refuse(from, to, &over, call, attempt);
                     return;
@@ -366,7 +368,7 @@ impl Driver {
                 };
                 host.spawn(async move {
                     let answer = node.serve_peer(&from_name, method, body).await;
-                    let answer = answer.map_err(|error| Broken::Refused(error.to_string()));
+                    let answer = answer.map_err(|error| CallFailure::Refused(error.to_string()));
                     world.state().send_reply(call, attempt, answer);
                 });
             }
@@ -398,7 +400,7 @@ impl Driver {
                 return;
             }
             machine.frozen = Some(how);
-            state.happened(at, What::Frozen);
+            state.happened(at, FactKind::Frozen);
             state.say(&format!("    {how:?} for {millis} ms"));
         }
         self.later(millis, move |driver| driver.thaw(at));
@@ -424,7 +426,7 @@ impl Driver {
             {
                 guard.inbox.push_front(tasuki_system::guard::decide::Event::ClockJumped);
             }
-            state.happened(at, What::Thawed);
+            state.happened(at, FactKind::Thawed);
             let held = state.network.release(at);
             (held, state.dice.permille(500), clock)
         };
@@ -475,25 +477,25 @@ impl Driver {
         if applied > host.applied {
             for index in host.applied + 1..=applied {
                 if let Some(id) = world.machines[at].disk.log_id(index) {
-                    world.happened(at, What::Committed { index, term: id.committed_leader_id().term });
+                    world.happened(at, FactKind::Committed { index, term: id.committed_leader_id().term });
                 }
             }
             host.applied = applied;
         }
         if leads > 0 && leads != host.leads {
-            world.happened(at, What::Leads { term: leads });
+            world.happened(at, FactKind::Leads { term: leads });
         }
         host.leads = leads;
         if presented != host.presented {
             host.presented = presented;
-            world.happened(at, What::Presented(tasuki_core::ids::Incarnation(presented)));
+            world.happened(at, FactKind::Presented(tasuki_core::ids::Incarnation(presented)));
         }
         if let Some(shown) = shown {
             world.retime_guard(at, &shown);
             if shown.revision > self.newest.revision {
                 self.newest = shown.clone();
             }
-            world.happened(at, What::Applied(shown));
+            world.happened(at, FactKind::Applied(shown));
         }
     }
 
@@ -503,3 +505,7 @@ impl Driver {
         end.since(self.world.state().machines[at].now())
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ScheduledAction as Deed;

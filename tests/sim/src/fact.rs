@@ -10,7 +10,7 @@ use tasuki_core::{
 use super::{client::Op, machine::MachineState};
 
 /// A resource on a machine.
-pub type Which = (GroupName, ResourceName);
+pub type ResourceKey = (GroupName, ResourceName);
 
 /// An event, with its true time.
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub struct Fact {
     /// Nanoseconds since the simulation began.
     pub at: u64,
     pub machine: usize,
-    pub what: What,
+    pub what: FactKind,
 }
 
 /// Why a resource stopped.
@@ -35,19 +35,19 @@ pub enum StopCause {
 }
 
 #[derive(Clone, Debug)]
-pub enum What {
+pub enum FactKind {
     /// A resource has started.
     Started {
-        which: Which,
+        which: ResourceKey,
         epoch: Epoch,
         /// The guard held a lease at that moment.
         leased: bool,
     },
     /// The node requested a resource's start, whether or not it was already running.
-    Starts(Which),
+    Starts(ResourceKey),
     /// A resource has stopped.
     Stopped {
-        which: Which,
+        which: ResourceKey,
         cause: StopCause,
     },
     /// The guard begins to self-fence.
@@ -91,21 +91,25 @@ impl Fact {
     pub fn line(&self, machines: &[MachineState]) -> Option<String> {
         let name = machines.get(self.machine).map_or("-".to_owned(), |machine| machine.name.to_string());
         let text = match &self.what {
-            What::Applied(state) => {
+            FactKind::Applied(state) => {
                 let last = state.history.back().map(|change| change.what.clone()).unwrap_or_default();
                 format!("applied revision {}: {last}", state.revision)
             }
-            What::Committed { .. } | What::Starts(_) => return None,
-            What::Started { which: (group, resource), epoch, leased } => {
+            FactKind::Committed { .. } | FactKind::Starts(_) => return None,
+            FactKind::Started { which: (group, resource), epoch, leased } => {
                 let lease = if *leased { "" } else { " WITHOUT A LEASE" };
                 format!("++ {group}/{resource} epoch {epoch}{lease}")
             }
-            What::Stopped { which: (group, resource), cause } => {
+            FactKind::Stopped { which: (group, resource), cause } => {
                 format!("-- {group}/{resource}: {cause:?}")
             }
-            What::Client(op) => op.to_string(),
+            FactKind::Client(op) => op.to_string(),
             other => format!("{other:?}"),
         };
         Some(format!("{name}: {text}"))
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{FactKind as What, ResourceKey as Which};

@@ -13,7 +13,7 @@ use tasuki_core::{
 
 use super::{
     aside::Hangs,
-    dice::Dice,
+    dice::SeededRng,
     driver::Driver,
     machine::Freeze,
     members,
@@ -24,7 +24,7 @@ use super::{
 const RATE: u64 = 60_000;
 
 /// A fault's relative weight, and the function that injects it.
-type Kind = (u64, fn(&mut Driver, &mut Dice));
+type Kind = (u64, fn(&mut Driver, &mut SeededRng));
 
 const KINDS: [Kind; 20] = [
     (12, crash_node),
@@ -50,7 +50,7 @@ const KINDS: [Kind; 20] = [
 ];
 
 /// Injects one fault and schedules the next.
-pub fn begin(driver: &mut Driver, mut dice: Dice, until: u64) {
+pub fn begin(driver: &mut Driver, mut dice: SeededRng, until: u64) {
     if driver.now() >= until {
         return;
     }
@@ -61,7 +61,7 @@ pub fn begin(driver: &mut Driver, mut dice: Dice, until: u64) {
 }
 
 /// Injects one fault.
-pub fn one(driver: &mut Driver, dice: &mut Dice) {
+pub fn one(driver: &mut Driver, dice: &mut SeededRng) {
     let whole: u64 = KINDS.iter().map(|(weight, _)| weight).sum();
     let mut at = dice.below(whole);
     for (weight, fault) in KINDS {
@@ -73,18 +73,18 @@ pub fn one(driver: &mut Driver, dice: &mut Dice) {
     }
 }
 
-pub(super) fn machine(driver: &Driver, dice: &mut Dice) -> usize {
+pub(super) fn machine(driver: &Driver, dice: &mut SeededRng) -> usize {
     usize::try_from(dice.below(driver.hosts.len() as u64)).unwrap_or(0)
 }
 
-pub(super) fn pair(driver: &Driver, dice: &mut Dice) -> (usize, usize) {
+pub(super) fn pair(driver: &Driver, dice: &mut SeededRng) -> (usize, usize) {
     let one = machine(driver, dice);
     let others = driver.hosts.len() - 1;
     let step = 1 + usize::try_from(dice.below(others.max(1) as u64)).unwrap_or(0);
     (one, (one + step) % driver.hosts.len())
 }
 
-fn span(dice: &mut Dice) -> u64 {
+fn span(dice: &mut SeededRng) -> u64 {
     match dice.below(4) {
         0 => dice.between(20, 300),
         1 => dice.between(300, 1200),
@@ -132,13 +132,13 @@ pub(super) fn name(driver: &Driver, at: usize) -> String {
     driver.world.state().machines[at].name.to_string()
 }
 
-fn crash_node(driver: &mut Driver, dice: &mut Dice) {
+fn crash_node(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     say(driver, &format!("the node of {} is killed", name(driver, at)));
     driver.kill_node(at);
 }
 
-fn lose_power(driver: &mut Driver, dice: &mut Dice) {
+fn lose_power(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let (survive, back) = (usize::try_from(dice.below(4)).unwrap_or(0), 200 + span(dice));
     say(driver, &format!("{} loses its power for {back} ms", name(driver, at)));
@@ -157,7 +157,7 @@ fn lose_power(driver: &mut Driver, dice: &mut Dice) {
     }
 }
 
-fn part(driver: &mut Driver, dice: &mut Dice) {
+fn part(driver: &mut Driver, dice: &mut SeededRng) {
     let all = driver.hosts.len();
     let side: BTreeSet<usize> = (0..all).filter(|_| dice.permille(500)).collect();
     let millis = span(dice);
@@ -165,7 +165,7 @@ fn part(driver: &mut Driver, dice: &mut Dice) {
     wires(driver, between(&side, all), millis, |quality| quality.cut = true);
 }
 
-fn one_way(driver: &mut Driver, dice: &mut Dice) {
+fn one_way(driver: &mut Driver, dice: &mut SeededRng) {
     let (from, to) = pair(driver, dice);
     let millis = span(dice);
     let mut pairs = vec![(from, to)];
@@ -179,14 +179,14 @@ fn one_way(driver: &mut Driver, dice: &mut Dice) {
     wires(driver, pairs, millis, |quality| quality.cut = true);
 }
 
-fn cut_pair(driver: &mut Driver, dice: &mut Dice) {
+fn cut_pair(driver: &mut Driver, dice: &mut SeededRng) {
     let (one, other) = pair(driver, dice);
     let millis = span(dice);
     say(driver, &format!("the cable between {one} and {other} is cut for {millis} ms"));
     wires(driver, vec![(one, other), (other, one)], millis, |quality| quality.cut = true);
 }
 
-fn flap(driver: &mut Driver, dice: &mut Dice) {
+fn flap(driver: &mut Driver, dice: &mut SeededRng) {
     let all = driver.hosts.len();
     let side = BTreeSet::from([machine(driver, dice)]);
     let times = dice.between(3, 15);
@@ -202,7 +202,7 @@ fn flap(driver: &mut Driver, dice: &mut Dice) {
     }
 }
 
-fn cut_network(driver: &mut Driver, dice: &mut Dice) {
+fn cut_network(driver: &mut Driver, dice: &mut SeededRng) {
     let nets = networks(driver);
     let Some(net) = dice.pick(&nets).cloned() else { return };
     let (all, millis) = (driver.hosts.len(), span(dice));
@@ -219,7 +219,7 @@ fn cut_network(driver: &mut Driver, dice: &mut Dice) {
     driver.later(millis, move |driver| set(driver, false));
 }
 
-fn delay(driver: &mut Driver, dice: &mut Dice) {
+fn delay(driver: &mut Driver, dice: &mut SeededRng) {
     let (one, other) = pair(driver, dice);
     let least = dice.between(1, 300);
     let most = least + dice.between(0, 300);
@@ -232,7 +232,7 @@ fn delay(driver: &mut Driver, dice: &mut Dice) {
     wires(driver, pairs, millis, move |quality| quality.delay = (least, most));
 }
 
-fn lose(driver: &mut Driver, dice: &mut Dice) {
+fn lose(driver: &mut Driver, dice: &mut SeededRng) {
     let all = driver.hosts.len();
     let (loss, twice, millis) = (dice.between(10, 600), dice.between(0, 300), span(dice));
     let side = BTreeSet::from([machine(driver, dice)]);
@@ -244,7 +244,7 @@ fn lose(driver: &mut Driver, dice: &mut Dice) {
     });
 }
 
-fn rate(driver: &mut Driver, dice: &mut Dice) {
+fn rate(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let off = match dice.below(4) {
         0 => 0,
@@ -256,7 +256,7 @@ fn rate(driver: &mut Driver, dice: &mut Dice) {
     driver.world.state().machines[at].rate = rate;
 }
 
-fn freeze(driver: &mut Driver, dice: &mut Dice) {
+fn freeze(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let how = match dice.below(5) {
         0 | 1 => Freeze::Node,
@@ -272,7 +272,7 @@ fn freeze(driver: &mut Driver, dice: &mut Dice) {
     driver.freeze(at, how, millis);
 }
 
-fn slow_disk(driver: &mut Driver, dice: &mut Dice) {
+fn slow_disk(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let (sync, millis) = (dice.between(5, 900), span(dice));
     say(driver, &format!("a sync takes {sync} ms on {}, for {millis} ms", name(driver, at)));
@@ -280,7 +280,7 @@ fn slow_disk(driver: &mut Driver, dice: &mut Dice) {
     driver.later(millis, move |driver| driver.paces[at].set_sync(0));
 }
 
-fn full_disk(driver: &mut Driver, dice: &mut Dice) {
+fn full_disk(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let millis = span(dice);
     say(driver, &format!("the disk of {} is full for {millis} ms", name(driver, at)));
@@ -288,7 +288,7 @@ fn full_disk(driver: &mut Driver, dice: &mut Dice) {
     driver.later(millis, move |driver| driver.paces[at].set_full(false));
 }
 
-fn service_dies(driver: &mut Driver, dice: &mut Dice) {
+fn service_dies(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let mut state = driver.world.state();
     let runs: Vec<_> = state.machines[at].running.keys().cloned().collect();
@@ -301,7 +301,7 @@ fn service_dies(driver: &mut Driver, dice: &mut Dice) {
     }
 }
 
-fn slow_agent(driver: &mut Driver, dice: &mut Dice) {
+fn slow_agent(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let (pace, millis) = (dice.between(50, 1500), span(dice));
     say(driver, &format!("starts and stops take up to {pace} ms on {}", name(driver, at)));
@@ -309,7 +309,7 @@ fn slow_agent(driver: &mut Driver, dice: &mut Dice) {
     driver.later(millis, move |driver| driver.world.state().machines[at].agent_pace = 40);
 }
 
-fn spoil_votes(driver: &mut Driver, dice: &mut Dice) {
+fn spoil_votes(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let (unreachable, delay, unclear, torn) =
         (dice.permille(300), dice.between(2, 600), dice.between(0, 500), dice.between(0, 700));
@@ -330,7 +330,7 @@ fn spoil_votes(driver: &mut Driver, dice: &mut Dice) {
 }
 
 /// Faults of the out-of-band paths: noise or one-way serial lines, torn blocks and hanging disk operations.
-fn spoil_aside(driver: &mut Driver, dice: &mut Dice) {
+fn spoil_aside(driver: &mut Driver, dice: &mut SeededRng) {
     let (from, to) = pair(driver, dice);
     let paths: Vec<NetworkName> = driver.config.settings.heartbeats.iter().map(HeartbeatPath::name).collect();
     let lines: Vec<NetworkName> =
@@ -362,7 +362,7 @@ fn spoil_aside(driver: &mut Driver, dice: &mut Dice) {
 }
 
 /// An MTU black hole, in one or both directions.
-fn black_hole(driver: &mut Driver, dice: &mut Dice) {
+fn black_hole(driver: &mut Driver, dice: &mut SeededRng) {
     let (from, to) = pair(driver, dice);
     let (most, millis) = (usize::try_from(dice.between(60, 1400)).unwrap_or(60), span(dice));
     let mut pairs = vec![(from, to)];
@@ -373,12 +373,12 @@ fn black_hole(driver: &mut Driver, dice: &mut Dice) {
     wires(driver, pairs, millis, move |quality| quality.most = most);
 }
 
-fn change_members(driver: &mut Driver, dice: &mut Dice) {
+fn change_members(driver: &mut Driver, dice: &mut SeededRng) {
     members::change(driver, dice);
 }
 
 /// Issues a random operator command.
-pub(super) fn operate(driver: &mut Driver, dice: &mut Dice) {
+pub(super) fn operate(driver: &mut Driver, dice: &mut SeededRng) {
     let groups: Vec<GroupName> = driver.config.groups.keys().cloned().collect();
     let Some(group) = dice.pick(&groups).cloned() else { return };
     let at = machine(driver, dice);

@@ -10,13 +10,13 @@ use tasuki_system::guard::decide::{Action, Cause, Decider, Event};
 use tokio::sync::oneshot;
 
 use super::{
-    fact::What,
+    fact::FactKind,
     machine::{Inbox, MachineState},
     world::{STEP, State},
 };
 
 /// The guard of one simulated machine.
-pub struct GuardTwin {
+pub struct SimGuard {
     pub decider: Decider,
     /// Unread events: the pipe from its node, and signals.
     pub inbox: Inbox,
@@ -46,7 +46,7 @@ struct Stop {
 
 /// An action that the driver performs for a guard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum GuardEffect {
     /// The node process is killed.
     KillNode,
     /// A node process begins.
@@ -57,7 +57,7 @@ pub enum Order {
     End(AfterStop),
 }
 
-impl GuardTwin {
+impl SimGuard {
     #[must_use]
     pub fn new(decider: Decider) -> Self {
         Self {
@@ -100,7 +100,7 @@ impl GuardTwin {
 impl State {
     /// One iteration of a machine's guard, in the order of the real loop. It ticks only after reading an
     /// event or when its requested tick is due.
-    pub fn guard_turn(&mut self, at: usize) -> Vec<Order> {
+    pub fn guard_turn(&mut self, at: usize) -> Vec<GuardEffect> {
         let mut orders = Vec::new();
         let now = self.machines[at].now();
         if self.machines[at].guard.is_none() {
@@ -139,7 +139,7 @@ impl State {
             guard.told = guard.decider.lease_end();
             guard.held_nothing = guard.told.is_none();
             cleaner.blocked = cleaner.cleanup.leftovers().into_keys().collect();
-            orders.push(Order::StartNode);
+            orders.push(GuardEffect::StartNode);
         }
         self.guard_takes(at, Event::Tick, &mut orders);
         if let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at]
@@ -158,7 +158,7 @@ impl State {
         if guard.is_busy() { None } else { guard.inbox.pop_front() }
     }
 
-    fn guard_takes(&mut self, at: usize, event: Event, orders: &mut Vec<Order>) {
+    fn guard_takes(&mut self, at: usize, event: Event, orders: &mut Vec<GuardEffect>) {
         let machine = &mut self.machines[at];
         let now = machine.now();
         let Some(guard) = &mut machine.guard else { return };
@@ -172,7 +172,7 @@ impl State {
     /// The first attempt at a stop; later ones are answered at once.
     fn begin_stop(&mut self, at: usize, cause: Cause, deadline: Timestamp) {
         let why = cause.to_string();
-        self.happened(at, What::StandsDown(why.clone()));
+        self.happened(at, FactKind::StandsDown(why.clone()));
         let machine = &mut self.machines[at];
         let now = machine.now();
         // At most what is left of the budget, less the step that the simulation is coarse by. Agents need half of it.
@@ -190,7 +190,7 @@ impl State {
         self.clean_all(at, deadline);
     }
 
-    fn answer_stop(&mut self, at: usize, orders: &mut Vec<Order>) {
+    fn answer_stop(&mut self, at: usize, orders: &mut Vec<GuardEffect>) {
         let machine = &mut self.machines[at];
         let cleanup = &machine.cleaner.cleanup;
         let event = if cleanup.is_done() {
@@ -207,11 +207,11 @@ impl State {
         action: Action,
         stops: bool,
         now: Timestamp,
-        orders: &mut Vec<Order>,
+        orders: &mut Vec<GuardEffect>,
     ) {
         match action {
             Action::KillNode => {
-                orders.push(Order::KillNode);
+                orders.push(GuardEffect::KillNode);
                 if let Some(guard) = &mut self.machines[at].guard {
                     guard.node_at = None;
                     guard.ending.clear();
@@ -247,10 +247,10 @@ impl State {
                     let _ = waiting.send(());
                 }
             }
-            Action::Reset { .. } => orders.push(Order::Reset),
+            Action::Reset { .. } => orders.push(GuardEffect::Reset),
             Action::End { after } => {
                 self.machines[at].guard = None;
-                orders.push(Order::End(after));
+                orders.push(GuardEffect::End(after));
             }
             Action::Overdue => self.say("a guard is overdue"),
             Action::TellNodeToStop => {}
@@ -289,3 +289,7 @@ impl State {
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{GuardEffect as Order, SimGuard as GuardTwin};

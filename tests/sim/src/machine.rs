@@ -6,11 +6,11 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{AgentError, Clock, Guard, Probe, Prober, ResourceAgent, ResourceOrder};
+use tasuki_actors::ports::{AgentError, Clock, Guard, Prober, ResourceAgent, ResourceRequest, RunStatus};
 use tasuki_core::{
     ids::{BootId, Epoch, GroupName, Incarnation, RaftId, ResourceName, ServerName},
-    membership::hang::Watched,
-    monitor::{LookAnswer, LookError, LookOrder},
+    membership::hang::WatchedComponent,
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
     registry::{leftovers::Leftovers, state::AfterStop},
     time::{Timestamp, WallTime},
     timing::Timing,
@@ -21,8 +21,8 @@ use tokio::sync::oneshot;
 
 use super::{
     cleanup::{Cleaner, Obstacle, TIMEOUT},
-    fact::{StopCause, What, Which},
-    guard::GuardTwin,
+    fact::{FactKind, ResourceKey, StopCause},
+    guard::SimGuard,
     watchdog::Watchdog,
     world::{State, World},
 };
@@ -60,7 +60,7 @@ pub struct MachineState {
     /// The true time of the last thaw, and the kind of freeze.
     pub thawed: Option<(u64, Freeze)>,
     /// The guard; none while the machine is off, or Tasuki is stopped on it.
-    pub guard: Option<GuardTwin>,
+    pub guard: Option<SimGuard>,
     /// The guard was killed, and no other has started since.
     pub guard_crashed: bool,
     /// The lease expiry that the guard saved for its successor in this boot.
@@ -69,9 +69,9 @@ pub struct MachineState {
     pub timing: Option<Timing>,
     /// Armed by the guard when the cluster is configured with one.
     pub watchdog: Option<Watchdog>,
-    pub running: BTreeMap<Which, Run>,
+    pub running: BTreeMap<ResourceKey, Run>,
     /// Faults that keep resources from stopping.
-    pub obstacles: BTreeMap<Which, Obstacle>,
+    pub obstacles: BTreeMap<ResourceKey, Obstacle>,
     /// The guard's cleanup.
     pub cleaner: Cleaner,
     /// Its durable store.
@@ -170,7 +170,7 @@ impl State {
         machine.power = true;
         machine.boots += 1;
         machine.frozen = None;
-        self.happened(at, What::Booted);
+        self.happened(at, FactKind::Booted);
         self.start_guard(at, timing);
     }
 
@@ -186,7 +186,7 @@ impl State {
             machine.watchdog.get_or_insert(Watchdog { timeout: timing.watchdog, petted });
         }
         machine.guard_crashed = false;
-        let mut guard = GuardTwin::new(
+        let mut guard = SimGuard::new(
             Decider::new(timing.guard_budget, timing.lease).with_watchdog(machine.watchdog.is_some()),
         );
         let runs = machine.needs_lease();
@@ -213,14 +213,14 @@ impl State {
     /// Marks every resource of a machine as stopped.
     pub fn stop_all(&mut self, at: usize, cause: &StopCause) {
         for which in std::mem::take(&mut self.machines[at].running).into_keys() {
-            self.happened(at, What::Stopped { which, cause: cause.clone() });
+            self.happened(at, FactKind::Stopped { which, cause: cause.clone() });
         }
     }
 
     /// Crashes a service.
-    pub fn kill_service(&mut self, at: usize, which: &Which) {
+    pub fn kill_service(&mut self, at: usize, which: &ResourceKey) {
         if let Some(run) = self.machines[at].running.remove(which) {
-            self.happened(at, What::Stopped { which: which.clone(), cause: StopCause::Itself });
+            self.happened(at, FactKind::Stopped { which: which.clone(), cause: StopCause::Itself });
             for watcher in run.watchers {
                 let _ = watcher.send("killed by SIGKILL".into());
             }
@@ -250,7 +250,7 @@ impl Ports {
         tokio::time::sleep(Duration::from_millis(takes)).await;
     }
 
-    fn watch(&self, which: &Which) -> Option<oneshot::Receiver<String>> {
+    fn watch(&self, which: &ResourceKey) -> Option<oneshot::Receiver<String>> {
         let mut state = self.world.state();
         let run = state.machines[self.at].running.get_mut(which)?;
         let (tell, ended) = oneshot::channel();
@@ -300,19 +300,19 @@ impl Guard for Ports {
         self.world.state().machines[self.at].watchdog.map(|watchdog| watchdog.timeout)
     }
 
-    fn alive(&self, part: Watched) {
+    fn alive(&self, part: WatchedComponent) {
         let at = self.now();
         self.tell(GuardEvent::Alive { part, at });
     }
 
-    fn hangs(&self, part: Watched, why: &str) {
+    fn hangs(&self, part: WatchedComponent, why: &str) {
         self.tell(GuardEvent::Hangs { why: format!("{part} {why}") });
     }
 
     async fn end_lease(&self) -> Result<(), String> {
         let ended = {
             let mut state = self.world.state();
-            state.machines[self.at].guard.as_mut().map(GuardTwin::end_lease)
+            state.machines[self.at].guard.as_mut().map(SimGuard::end_lease)
         };
         match ended {
             Some(ended) => ended.await.map_err(|_| "the guard is gone".into()),
@@ -347,9 +347,9 @@ impl Ports {
 
 #[async_trait]
 impl ResourceAgent for Ports {
-    async fn start(&self, order: &ResourceOrder) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let which = (order.group.clone(), order.resource.clone());
-        self.world.state().happened(self.at, What::Starts(which.clone()));
+        self.world.state().happened(self.at, FactKind::Starts(which.clone()));
         self.work().await;
         {
             let mut state = self.world.state();
@@ -363,7 +363,10 @@ impl ResourceAgent for Ports {
                 let leased = machine.lease().is_some();
                 let run = Run { epoch: order.epoch, watchers: Vec::new() };
                 machine.running.insert(which.clone(), run);
-                state.happened(self.at, What::Started { which: which.clone(), epoch: order.epoch, leased });
+                state.happened(
+                    self.at,
+                    FactKind::Started { which: which.clone(), epoch: order.epoch, leased },
+                );
             }
         }
         let ended = self.watch(&which);
@@ -371,7 +374,7 @@ impl ResourceAgent for Ports {
         Ok(ended)
     }
 
-    async fn stop(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         self.work().await;
         {
             let machine = &mut self.world.state().machines[self.at];
@@ -383,9 +386,9 @@ impl ResourceAgent for Ports {
         self.end(&(order.group.clone(), order.resource.clone()), Some(order.epoch)).await
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let ended = self.watch(&(order.group.clone(), order.resource.clone()));
-        Ok(ended.map_or(Probe::Stopped, |ended| Probe::Running(Some(ended))))
+        Ok(ended.map_or(RunStatus::Stopped, |ended| RunStatus::Running(Some(ended))))
     }
 
     async fn running(&self) -> Result<BTreeSet<(GroupName, ResourceName)>, AgentError> {
@@ -407,7 +410,7 @@ impl ResourceAgent for Ports {
 }
 
 impl Ports {
-    async fn end(&self, which: &Which, epoch: Option<Epoch>) -> Result<(), AgentError> {
+    async fn end(&self, which: &ResourceKey, epoch: Option<Epoch>) -> Result<(), AgentError> {
         let obstacle = self.world.state().machines[self.at].obstacle(which);
         if let Some(obstacle) = obstacle {
             if obstacle != Obstacle::StopFails {
@@ -417,7 +420,7 @@ impl Ports {
         }
         let mut state = self.world.state();
         if state.machines[self.at].running.remove(which).is_some() {
-            let what = What::Stopped { which: which.clone(), cause: StopCause::Asked(epoch) };
+            let what = FactKind::Stopped { which: which.clone(), cause: StopCause::Asked(epoch) };
             state.happened(self.at, what);
         }
         Ok(())
@@ -426,12 +429,12 @@ impl Ports {
 
 #[async_trait]
 impl Prober for Ports {
-    async fn look(&self, order: &LookOrder) -> Result<LookAnswer, LookError> {
+    async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
         if order.kind() == "ip" && self.world.state().machines[self.at].no_echo {
             tokio::time::sleep(order.limit).await;
-            return Err(LookError::Failed("no answer".into()));
+            return Err(ProbeError::Failed("no answer".into()));
         }
-        Ok(LookAnswer::default())
+        Ok(ProbeOutput::default())
     }
 }
 

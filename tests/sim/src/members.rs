@@ -4,7 +4,7 @@
 use tasuki_core::registry::{Author, Command, Key, state::AfterStop};
 
 use super::{
-    dice::Dice,
+    dice::SeededRng,
     driver::Driver,
     faults::{machine, say, tell},
     scripts::stores::{is_whole, join_anew, store_lost},
@@ -14,7 +14,7 @@ use super::{
 const LOOK: u64 = 300;
 
 /// Starts one change; returns the delay before the next.
-pub fn change(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn change(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     // Of two servers without a tie-break record, the remaining one could not continue.
     let may = driver.hosts.len() > 2 || driver.world.state().votes.record.is_some();
     if !may || !is_whole(driver) {
@@ -35,7 +35,7 @@ pub fn is_configured(driver: &Driver, at: usize) -> bool {
 
 /// A server leaves, is removed from the configuration and from Raft, and later rejoins with an empty store.
 /// Meanwhile its machine is off, or is started with its old store.
-fn remove(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn remove(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let at = machine(driver, dice);
     let server = driver.world.state().machines[at].name.clone();
     let Some(by) = asked(driver, at) else { return 300 };
@@ -93,7 +93,7 @@ pub fn configure(driver: &mut Driver, at: usize) {
 }
 
 /// Changes the groups' preferred servers.
-fn push(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn push(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(mut config) = driver.newest.config() else { return 300 };
     let turn = usize::try_from(dice.between(1, 2)).unwrap_or(1);
     for group in config.groups.values_mut() {

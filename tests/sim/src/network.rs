@@ -17,7 +17,7 @@ use tasuki_core::ids::{NetworkName, ServerName};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    aside::{Aside, is_aside},
+    aside::{OutOfBandPaths, is_aside},
     world::{STEP, State, World},
 };
 
@@ -65,7 +65,7 @@ pub const GOOD: Quality = Quality {
 };
 
 /// A message in flight.
-pub enum Parcel {
+pub enum InFlightMessage {
     Datagram {
         from: usize,
         to: usize,
@@ -87,13 +87,13 @@ pub enum Parcel {
         /// The call that it answers.
         call: u64,
         attempt: usize,
-        answer: Result<Bytes, Broken>,
+        answer: Result<Bytes, CallFailure>,
     },
 }
 
 /// Why an attempt gave no answer.
 #[derive(Clone, Debug)]
-pub enum Broken {
+pub enum CallFailure {
     /// The connection was refused or broke. The flag says whether the request had been sent.
     Connection(String, bool),
     /// The node answered with an error.
@@ -103,7 +103,7 @@ pub enum Broken {
 struct Due {
     at: u64,
     number: u64,
-    parcel: Parcel,
+    parcel: InFlightMessage,
 }
 
 impl PartialEq for Due {
@@ -153,9 +153,9 @@ pub struct NetworkState {
     /// The delay between two attempts of a call.
     hedge: Duration,
     /// Messages that arrived while a machine was frozen.
-    held: BTreeMap<usize, Vec<Parcel>>,
+    held: BTreeMap<usize, Vec<InFlightMessage>>,
     /// The out-of-band paths.
-    pub aside: Aside,
+    pub aside: OutOfBandPaths,
     /// The size in bytes of the shortest AppendEntries call: one without entries.
     pub beat: usize,
 }
@@ -174,7 +174,7 @@ impl NetworkState {
             sockets: BTreeMap::new(),
             hedge,
             held: BTreeMap::new(),
-            aside: Aside::default(),
+            aside: OutOfBandPaths::default(),
             beat: usize::MAX,
         }
     }
@@ -212,8 +212,8 @@ impl NetworkState {
             if let Some((from, to, over)) = self.serving.remove(&key)
                 && !self.quality(to, from, &over).cut
             {
-                let answer = Err(Broken::Connection("the connection was reset".into(), true));
-                self.push(now + STEP, Parcel::Reply { call: key.0, attempt: key.1, answer });
+                let answer = Err(CallFailure::Connection("the connection was reset".into(), true));
+                self.push(now + STEP, InFlightMessage::Reply { call: key.0, attempt: key.1, answer });
             }
         }
     }
@@ -227,13 +227,13 @@ impl NetworkState {
     }
 
     /// Queues a message for delivery at the time `at`.
-    pub(super) fn push(&mut self, at: u64, parcel: Parcel) {
+    pub(super) fn push(&mut self, at: u64, parcel: InFlightMessage) {
         self.number += 1;
         self.queue.push(Reverse(Due { at, number: self.number, parcel }));
     }
 
     /// Takes the messages that are due.
-    pub fn arrived(&mut self, now: u64) -> Vec<Parcel> {
+    pub fn arrived(&mut self, now: u64) -> Vec<InFlightMessage> {
         let mut parcels = Vec::new();
         while self.queue.peek().is_some_and(|Reverse(due)| due.at <= now) {
             if let Some(Reverse(due)) = self.queue.pop() {
@@ -244,7 +244,7 @@ impl NetworkState {
     }
 
     /// Buffers a message for a frozen machine, up to the buffer size.
-    pub fn hold(&mut self, at: usize, parcel: Parcel) {
+    pub fn hold(&mut self, at: usize, parcel: InFlightMessage) {
         let held = self.held.entry(at).or_default();
         if held.len() < 200 {
             held.push(parcel);
@@ -252,7 +252,7 @@ impl NetworkState {
     }
 
     /// Takes the messages buffered for a machine.
-    pub fn release(&mut self, at: usize) -> Vec<Parcel> {
+    pub fn release(&mut self, at: usize) -> Vec<InFlightMessage> {
         self.held.remove(&at).unwrap_or_default()
     }
 
@@ -264,12 +264,12 @@ impl NetworkState {
     }
 
     /// Handles a reply or a broken connection.
-    pub fn answered(&mut self, number: u64, answer: Result<Bytes, Broken>) {
+    pub fn answered(&mut self, number: u64, answer: Result<Bytes, CallFailure>) {
         let Some(call) = self.calls.get_mut(&number) else { return };
         let outcome = match answer {
             Ok(body) => Ok(body),
-            Err(Broken::Refused(why)) => Err(PeerError::Refused(why)),
-            Err(Broken::Connection(why, sent)) => {
+            Err(CallFailure::Refused(why)) => Err(PeerError::Refused(why)),
+            Err(CallFailure::Connection(why, sent)) => {
                 call.broken += 1;
                 call.maybe |= sent;
                 // Like the real transport: no reply on another path can tell whether the proposal was
@@ -336,25 +336,25 @@ impl State {
                 let from_name = self.machines[from].name.clone();
                 let datagram =
                     Datagram { from: from_name, path: over.clone(), body: Bytes::copy_from_slice(body) };
-                self.network.push(at, Parcel::Datagram { from, to, datagram });
+                self.network.push(at, InFlightMessage::Datagram { from, to, datagram });
             }
         }
     }
 
     /// Sends a reply over the path of its request.
-    pub fn send_reply(&mut self, call: u64, attempt: usize, answer: Result<Bytes, Broken>) {
+    pub fn send_reply(&mut self, call: u64, attempt: usize, answer: Result<Bytes, CallFailure>) {
         let Some((from, to, over)) = self.network.serving.remove(&(call, attempt)) else { return };
         let length = answer.as_ref().map_or(0, Bytes::len);
         if let Some(at) = self.arrival(to, from, &over, length, true) {
-            self.network.push(at, Parcel::Reply { call, attempt, answer });
+            self.network.push(at, InFlightMessage::Reply { call, attempt, answer });
         }
     }
 
     /// Refuses a connection, because no node is listening.
     pub fn refuse(&mut self, from: usize, to: usize, over: &NetworkName, call: u64, attempt: usize) {
         if let Some(at) = self.arrival(to, from, over, 0, true) {
-            let answer = Err(Broken::Connection("connection refused".into(), false));
-            self.network.push(at, Parcel::Reply { call, attempt, answer });
+            let answer = Err(CallFailure::Connection("connection refused".into(), false));
+            self.network.push(at, InFlightMessage::Reply { call, attempt, answer });
         }
     }
 }
@@ -393,7 +393,7 @@ impl Ports {
         }
         if let Some(at) = state.arrival(self.at, to, &over, body.len(), true) {
             let (from, body) = (self.at, body.clone());
-            state.network.push(at, Parcel::Request { from, to, over, call, attempt, method, body });
+            state.network.push(at, InFlightMessage::Request { from, to, over, call, attempt, method, body });
         }
     }
 }
@@ -477,3 +477,7 @@ pub fn between(one: &BTreeSet<usize>, machines: usize) -> Vec<(usize, usize)> {
     }
     pairs
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{CallFailure as Broken, InFlightMessage as Parcel};

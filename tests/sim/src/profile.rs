@@ -2,7 +2,7 @@
 
 use tasuki_core::config::TieBreak;
 
-use super::{dice::Dice, scripts};
+use super::{dice::SeededRng, scripts};
 
 /// The kind of faults in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Profile {
             let fitting: Vec<Self> = (PROFILES.iter().map(|(_, profile)| *profile))
                 .filter(|profile| scripts::fits(*profile, servers, tie_break))
                 .collect();
-            return Dice::new(seed ^ 0x0f17).pick(&fitting).copied();
+            return SeededRng::new(seed ^ 0x0f17).pick(&fitting).copied();
         }
         PROFILES.iter().find(|(known, _)| *known == name).map(|(_, profile)| *profile)
     }

@@ -22,9 +22,9 @@ use tasuki_core::{
 use super::{
     aside,
     client::{self, Kind, Op, Outcome},
-    dice::Dice,
+    dice::SeededRng,
     driver::Driver,
-    fact::What,
+    fact::FactKind,
     faults, members,
     profile::Profile,
     scripts::{detect, leftovers, one_way, stores, times},
@@ -89,7 +89,7 @@ pub fn watch_panics() {
 /// Runs one seed.
 #[must_use]
 pub fn run(options: &Options) -> Report {
-    let mut dice = Dice::new(options.seed);
+    let mut dice = SeededRng::new(options.seed);
     let servers = options.servers.unwrap_or(if dice.permille(700) { 3 } else { 5 });
     let mut config = configuration(servers, &options.tie_break);
     let profile = Profile::named(&options.profile, options.seed, servers, &options.tie_break);
@@ -182,7 +182,7 @@ fn device_of() -> FenceConfig {
     }
 }
 
-fn play(driver: &mut Driver, dice: &mut Dice, options: &Options, profile: Profile) {
+fn play(driver: &mut Driver, dice: &mut SeededRng, options: &Options, profile: Profile) {
     driver.world.state().say(&format!("a run of the profile {profile:?}"));
     if !form(driver) {
         fail(driver, "the cluster does not form");
@@ -221,7 +221,7 @@ fn play(driver: &mut Driver, dice: &mut Dice, options: &Options, profile: Profil
         return;
     }
     let outcome = if settled { Ok(()) } else { Err(format!("{BOUND} ms after the faults: {missing}")) };
-    driver.world.state().happened(0, What::Settled(outcome));
+    driver.world.state().happened(0, FactKind::Settled(outcome));
     last_read(driver);
     for _ in 0..1000 {
         if !driver.step() || panicked(driver) {
@@ -231,14 +231,14 @@ fn play(driver: &mut Driver, dice: &mut Dice, options: &Options, profile: Profil
 }
 
 fn fail(driver: &mut Driver, why: &str) {
-    driver.world.state().happened(0, What::Settled(Err(why.into())));
+    driver.world.state().happened(0, FactKind::Settled(Err(why.into())));
     driver.step();
 }
 
 fn panicked(driver: &mut Driver) -> bool {
     let panics = std::mem::take(&mut *PANICS.lock().unwrap_or_else(PoisonError::into_inner));
     for panic in &panics {
-        driver.world.state().happened(0, What::Panicked(panic.clone()));
+        driver.world.state().happened(0, FactKind::Panicked(panic.clone()));
     }
     if !panics.is_empty() {
         driver.step();
@@ -312,7 +312,7 @@ fn heal(driver: &mut Driver) {
             machine.whole_budget = false;
             machine.obstacles.clear();
         }
-        state.happened(0, What::Healed);
+        state.happened(0, FactKind::Healed);
     }
     for at in 0..driver.hosts.len() {
         driver.thaw(at);
@@ -395,7 +395,7 @@ fn unsettled(driver: &mut Driver) -> Option<String> {
 }
 
 /// Runs clients on every server until the faults end.
-fn clients(driver: &mut Driver, mut dice: Dice, until: u64) {
+fn clients(driver: &mut Driver, mut dice: SeededRng, until: u64) {
     if driver.now() >= until {
         return;
     }
@@ -414,7 +414,7 @@ fn last_read(driver: &mut Driver) {
 }
 
 /// Clients that read from one server and later submit a conditional write to another.
-fn deciders(driver: &mut Driver, mut dice: Dice, until: u64) {
+fn deciders(driver: &mut Driver, mut dice: SeededRng, until: u64) {
     if driver.now() >= until {
         return;
     }
@@ -443,7 +443,7 @@ fn operation(driver: &mut Driver, at: usize, kind: Kind, named: Option<(Key, u64
     let world = driver.world.clone();
     let id = next_operation();
     if let Some(host) = &driver.hosts[at] {
-        world.state().happened(at, What::Client(Op { id, kind, named: named.clone(), outcome: None }));
+        world.state().happened(at, FactKind::Client(Op { id, kind, named: named.clone(), outcome: None }));
         host.spawn(async move {
             let outcome = match kind {
                 Kind::Write => {
@@ -468,7 +468,7 @@ fn operation(driver: &mut Driver, at: usize, kind: Kind, named: Option<(Key, u64
                     Err(error) => Outcome::NotDone(error.to_string()),
                 },
             };
-            world.state().happened(at, What::Client(Op { id, kind, named, outcome: Some(outcome) }));
+            world.state().happened(at, FactKind::Client(Op { id, kind, named, outcome: Some(outcome) }));
         });
     }
 }

@@ -25,7 +25,7 @@ use tasuki_core::{
 };
 
 use super::{
-    dice::Dice,
+    dice::SeededRng,
     driver::Driver,
     faults::{self, machine, name, networks, operate, pair, say, tell, wires},
     members,
@@ -35,7 +35,7 @@ use super::{
 };
 
 /// Starts a script; returns the milliseconds until the next may start.
-type Script = fn(&mut Driver, &mut Dice) -> u64;
+type Script = fn(&mut Driver, &mut SeededRng) -> u64;
 
 fn of(profile: Profile) -> &'static [Script] {
     match profile {
@@ -67,7 +67,7 @@ fn of(profile: Profile) -> &'static [Script] {
 }
 
 /// Runs the scripts of a profile in sequence.
-pub fn begin(driver: &mut Driver, mut dice: Dice, until: u64, profile: Profile) {
+pub fn begin(driver: &mut Driver, mut dice: SeededRng, until: u64, profile: Profile) {
     if driver.now() >= until {
         return;
     }
@@ -105,7 +105,7 @@ fn leader(driver: &Driver) -> Option<usize> {
     (0..driver.hosts.len()).filter(|at| leads(at).is_some()).max_by_key(|at| leads(at))
 }
 
-fn other(driver: &Driver, dice: &mut Dice, than: usize) -> usize {
+fn other(driver: &Driver, dice: &mut SeededRng, than: usize) -> usize {
     let count = driver.hosts.len();
     let step = usize::try_from(dice.between(1, (count as u64 - 1).max(1))).unwrap_or(1);
     (than + step) % count
@@ -165,7 +165,7 @@ fn power_cycle(driver: &mut Driver, at: usize, back: u64) {
 
 /// R3: a new leader is cut off before it holds a lease whose expiry would stop it. It considers the others
 /// dead, and then learns of the next leader.
-fn deposed(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn deposed(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(old) = leader(driver) else { return 200 };
     let at = other(driver, dice, old);
     let before = incarnation(driver, at);
@@ -200,7 +200,7 @@ fn deposed(driver: &mut Driver, dice: &mut Dice) -> u64 {
 
 /// R4: a freshly started server is silent for a whole takeover wait, and reappears while slow disks delay the
 /// commit that declares it dead.
-fn judged(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn judged(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(old) = leader(driver) else { return 200 };
     let at = other(driver, dice, old);
     let before = incarnation(driver, at);
@@ -231,7 +231,7 @@ fn judged(driver: &mut Driver, dice: &mut Dice) -> u64 {
 }
 
 /// R5: a server reboots before its absence is detected, and its calls are delayed while its datagrams pass.
-fn restart(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn restart(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let runs = |driver: &Driver, at: usize| !driver.world.state().machines[at].running.is_empty();
     let owners: Vec<usize> = (0..driver.hosts.len()).filter(|at| runs(driver, *at)).collect();
     let at = dice.pick(&owners).copied().unwrap_or_else(|| machine(driver, dice));
@@ -251,7 +251,7 @@ fn restart(driver: &mut Driver, dice: &mut Dice) -> u64 {
 }
 
 /// R7: a server leaves while one of its resources does not stop, and replies to it are delayed.
-fn farewell(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn farewell(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let at = machine(driver, dice);
     let runs = {
         let mut state = driver.world.state();
@@ -300,7 +300,7 @@ fn wish_everything(driver: &mut Driver) {
 
 /// R13: an owner's report is delayed for so long that the owner times out, repeats it, and owns the group
 /// again when the original arrives.
-fn late_word(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn late_word(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let registry = driver.newest.clone();
     let owned: Vec<(GroupName, usize)> = (registry.groups.iter())
@@ -333,7 +333,7 @@ fn late_word(driver: &mut Driver, dice: &mut Dice) -> u64 {
 }
 
 /// R12, R13: operators move groups back and forth while calls are delayed.
-fn moves(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn moves(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let (one, to) = pair(driver, dice);
     let most = dice.between(10, 400);
     wires(driver, vec![(one, to), (to, one)], 1500, move |quality| quality.delay = (0, most));
@@ -343,7 +343,7 @@ fn moves(driver: &mut Driver, dice: &mut Dice) -> u64 {
 
 /// R16: one of two servers is isolated for its whole claim delay. While it asks the tie-break, which the
 /// leader cannot reach, it hears the leader again.
-fn claim_while_it_returns(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn claim_while_it_returns(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let cables = alone(leads, driver);
     let (cut, delay) = (dice.between(330, 620), dice.between(80, 390));
@@ -364,7 +364,7 @@ fn claim_while_it_returns(driver: &mut Driver, dice: &mut Dice) -> u64 {
 
 /// R17, R24: after one of two servers has continued alone, the record disappears or is replaced by another
 /// cluster's.
-fn record_lost(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn record_lost(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let all = driver.hosts.len();
     let (first, cut) = (machine(driver, dice), dice.between(1300, 2000));
     let (away, gone) = (dice.between(1500, 4000), dice.permille(500));
@@ -397,7 +397,7 @@ fn mistake(state: &mut State) -> Option<Record> {
 }
 
 /// R15, R20, R22: a server is cut off while it leaves, and then returns.
-fn leave_and_return(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn leave_and_return(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let at = machine(driver, dice);
     let by = other(driver, dice, at);
     let server = driver.world.state().machines[at].name.clone();
@@ -423,7 +423,7 @@ fn leave_and_return(driver: &mut Driver, dice: &mut Dice) -> u64 {
 }
 
 /// R19: one of two servers is fenced; the other continues and loses power; the first boots alone.
-fn cold_start(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn cold_start(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let (first, second) = pair(driver, dice);
     let all = driver.hosts.len();
     let on = dice.between(2500, 4000);
@@ -441,7 +441,7 @@ fn cold_start(driver: &mut Driver, dice: &mut Dice) -> u64 {
 
 /// Only faults that the unsafe ping tie-break can distinguish: a machine dies, or its own link is unplugged,
 /// which also cuts it off from the gateway.
-fn pull(driver: &mut Driver, dice: &mut Dice) -> u64 {
+fn pull(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let at = machine(driver, dice);
     if dice.permille(400) {
         let back = dice.between(1500, 4000);

@@ -10,14 +10,14 @@ use std::{
 
 use async_trait::async_trait;
 use tasuki_actors::ports::{
-    DiskBeat, FenceAction, FenceOrder, Fencer, RegisterError, RegisterPlace, Swap, TieBreakRegister,
+    DiskBeat, FenceAction, FenceAttempt, Fencer, RegisterError, RegisterLocation, Swap, TieBreakRegister,
     VotingFileError, VotingFiles,
 };
 use tasuki_core::{ids::Lineage, membership::tie_break::Record};
 use tokio::sync::oneshot;
 
 use super::{
-    fact::What,
+    fact::FactKind,
     world::{STEP, State, World},
 };
 
@@ -41,16 +41,16 @@ pub struct VotesState {
     blocks: BTreeMap<PathBuf, BTreeMap<u32, DiskBeat>>,
     number: u64,
     /// Requests in flight, by arrival time.
-    asked: BTreeMap<(u64, u64), Asked>,
+    asked: BTreeMap<(u64, u64), DeviceRequest>,
 }
 
 /// A machine's request to a shared device.
-struct Asked {
+struct DeviceRequest {
     by: usize,
-    what: Deed,
+    what: DeviceOperation,
 }
 
-enum Deed {
+enum DeviceOperation {
     Read(oneshot::Sender<Option<Record>>),
     Swap { from: Option<Record>, to: Record, tell: oneshot::Sender<Swap> },
     Fence { target: usize, off: bool, tell: oneshot::Sender<Result<(), String>> },
@@ -70,22 +70,22 @@ impl VotesState {
 impl State {
     /// Executes the requests that have reached the witness, files and devices.
     pub fn votes_turn(&mut self) {
-        let due: Vec<Asked> = {
+        let due: Vec<DeviceRequest> = {
             let later = self.votes.asked.split_off(&(self.now + 1, 0));
             std::mem::replace(&mut self.votes.asked, later).into_values().collect()
         };
         for asked in due {
             // The caller may have stopped waiting.
             match asked.what {
-                Deed::Read(tell) => drop(tell.send(self.votes.record.clone())),
-                Deed::Swap { from, to, tell } => {
+                DeviceOperation::Read(tell) => drop(tell.send(self.votes.record.clone())),
+                DeviceOperation::Swap { from, to, tell } => {
                     let swap = self.swap(asked.by, from.as_ref(), &to);
                     drop(tell.send(swap));
                 }
-                Deed::Fence { target, off, tell } => {
+                DeviceOperation::Fence { target, off, tell } => {
                     let works = self.votes.fences;
                     if works && off {
-                        self.happened(target, What::NodeEnds("fenced".into()));
+                        self.happened(target, FactKind::NodeEnds("fenced".into()));
                         self.lose_power(target, 0);
                         self.votes.switched_off.insert(target);
                     }
@@ -107,12 +107,12 @@ impl State {
         Swap::Done
     }
 
-    fn ask_votes(&mut self, by: usize, what: Deed) {
+    fn ask_votes(&mut self, by: usize, what: DeviceOperation) {
         let most = self.votes.delay;
         let takes = self.dice.between(1, most.max(2));
         self.votes.number += 1;
         let at = (self.now + takes * 1_000_000 + STEP, self.votes.number);
-        self.votes.asked.insert(at, Asked { by, what });
+        self.votes.asked.insert(at, DeviceRequest { by, what });
     }
 }
 
@@ -144,7 +144,10 @@ impl Ports {
     }
 
     /// Sends a request and waits for the reply.
-    async fn ask<T>(&self, what: impl FnOnce(oneshot::Sender<T>) -> Deed) -> Result<T, RegisterError> {
+    async fn ask<T>(
+        &self,
+        what: impl FnOnce(oneshot::Sender<T>) -> DeviceOperation,
+    ) -> Result<T, RegisterError> {
         if self.is_cut_off() {
             return Err(RegisterError::Unreachable("cut off".into()));
         }
@@ -158,18 +161,18 @@ impl Ports {
 
 #[async_trait]
 impl TieBreakRegister for Ports {
-    async fn read(&self, _: &RegisterPlace) -> Result<Option<Record>, RegisterError> {
-        self.ask(Deed::Read).await
+    async fn read(&self, _: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
+        self.ask(DeviceOperation::Read).await
     }
 
     async fn swap(
         &self,
-        _: &RegisterPlace,
+        _: &RegisterLocation,
         from: Option<&Record>,
         to: &Record,
     ) -> Result<Swap, RegisterError> {
         let (from, to) = (from.cloned(), to.clone());
-        let swap = self.ask(|tell| Deed::Swap { from, to, tell }).await?;
+        let swap = self.ask(|tell| DeviceOperation::Swap { from, to, tell }).await?;
         let unclear = {
             let mut state = self.world.state();
             let unclear = state.votes.unclear;
@@ -195,10 +198,10 @@ impl VotingFiles for Ports {
 
 #[async_trait]
 impl Fencer for Ports {
-    async fn act(&self, order: &FenceOrder) -> Result<(), String> {
+    async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
         let target = self.world.state().number(&order.target).ok_or("no such server")?;
         let off = order.action == FenceAction::Off;
-        let outcome = self.ask(|tell| Deed::Fence { target, off, tell }).await;
+        let outcome = self.ask(|tell| DeviceOperation::Fence { target, off, tell }).await;
         outcome.map_err(|error| error.to_string())?
     }
 }

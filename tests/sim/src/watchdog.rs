@@ -8,7 +8,7 @@ use std::time::Duration;
 use tasuki_core::time::Timestamp;
 use tasuki_system::guard::decide::{WatchdogRule, watchdog_cost};
 
-use super::{driver::Driver, fact::What, world::State};
+use super::{driver::Driver, fact::FactKind, world::State};
 
 /// An armed watchdog.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ impl Driver {
         let mut state = self.world.state();
         if state.machines[at].guard.take().is_some() {
             state.machines[at].guard_crashed = true;
-            state.happened(at, What::GuardCrashed);
+            state.happened(at, FactKind::GuardCrashed);
         }
     }
 }

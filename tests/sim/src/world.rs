@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tasuki_core::ids::ServerName;
 
 use super::{
-    dice::Dice,
-    fact::{Fact, What},
+    dice::SeededRng,
+    fact::{Fact, FactKind},
     machine::MachineState,
     network::NetworkState,
     trace::Trace,
@@ -24,7 +24,7 @@ pub struct World(Arc<Mutex<State>>);
 pub struct State {
     /// True time, which no machine knows.
     pub now: u64,
-    pub dice: Dice,
+    pub dice: SeededRng,
     pub trace: Trace,
     /// Links and messages in flight.
     pub network: NetworkState,
@@ -44,7 +44,7 @@ impl World {
     /// A world with these machines, all off.
     #[must_use]
     pub fn new(seed: u64, machines: Vec<MachineState>, network: NetworkState, aloud: bool) -> Self {
-        let dice = Dice::new(seed);
+        let dice = SeededRng::new(seed);
         Self(Arc::new(Mutex::new(State {
             now: 0,
             dice,
@@ -66,7 +66,7 @@ impl World {
 
 impl State {
     /// Records an event on a machine.
-    pub fn happened(&mut self, machine: usize, what: What) {
+    pub fn happened(&mut self, machine: usize, what: FactKind) {
         let fact = Fact { at: self.now, machine, what };
         if let Some(line) = fact.line(&self.machines) {
             self.trace.say(self.now, &line);

@@ -6,10 +6,10 @@
 
 use std::{process::Command, sync::Mutex, thread, time::Instant};
 
-use tasuki_sim::bites::{BITES, Bite};
+use tasuki_sim::bites::{MUTATIONS, Mutation};
 
 /// The run that detected the mutation and its violation, or why it was missed.
-fn search(bite: &Bite, within: u64) -> Result<String, String> {
+fn search(bite: &Mutation, within: u64) -> Result<String, String> {
     let mut command = Command::new(tasuki_sim::program());
     command.args(["--bite", "--rule", bite.rule, "--runs", &within.to_string()]);
     let output = command.output().unwrap();
@@ -20,7 +20,7 @@ fn search(bite: &Bite, within: u64) -> Result<String, String> {
 #[test]
 fn a_rule_that_is_taken_out_is_noticed() {
     let all = std::env::var_os("TASUKI_BITE").is_some();
-    let stated = BITES.iter().filter_map(|bite| Some((bite.within?, bite)));
+    let stated = MUTATIONS.iter().filter_map(|bite| Some((bite.within?, bite)));
     let (mut tried, late): (Vec<_>, Vec<_>) = stated.partition(|(_, bite)| all || bite.is_quick());
     for (_, bite) in late {
         println!("{:<20} is left to just bite", bite.rule);
@@ -52,7 +52,7 @@ fn a_rule_that_is_taken_out_is_noticed() {
 fn without_a_fault_the_first_runs_of_every_search_are_clean() {
     let mut done = std::collections::BTreeSet::new();
     // Several searches share a first run.
-    for bite in BITES.iter().filter(|it| done.insert((it.from, it.servers, it.tie_break, it.profile))) {
+    for bite in MUTATIONS.iter().filter(|it| done.insert((it.from, it.servers, it.tie_break, it.profile))) {
         let seed = bite.from.to_string();
         let servers = bite.servers.to_string();
         let mut command = Command::new(tasuki_sim::program());

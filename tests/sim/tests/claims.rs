@@ -11,17 +11,17 @@ use std::{
 
 use tasuki_actors::{
     NodeHandle,
-    handle::{Claimed, JobProcess, Jobs, Stay},
+    handle::{ClaimSession, ClaimUpdate, JobProcess, Jobs},
 };
 use tasuki_core::{
     ids::{Epoch, ServerName},
     registry::{
         Author,
-        claims::{ClaimId, Place, Word},
+        claims::{ClaimId, ClaimStatus, ClaimTarget},
         level::KNOWN,
     },
 };
-use tasuki_sim::twin::{Twin, config, in_time, servers, until};
+use tasuki_sim::twin::{TestCluster, config, in_time, servers, until};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep, timeout_at},
@@ -43,12 +43,12 @@ struct Held {
 
 type History = Arc<Mutex<Vec<Held>>>;
 
-fn lock(number: usize) -> Place {
-    Place::Lock(format!("lock-{number}"))
+fn lock(number: usize) -> ClaimTarget {
+    ClaimTarget::Lock(format!("lock-{number}"))
 }
 
-async fn three() -> Twin {
-    let twin = Twin::form(config(3, DETECT)).await;
+async fn three() -> TestCluster {
+    let twin = TestCluster::form(config(3, DETECT)).await;
     twin.until_whole().await;
     twin.until("everybody reads it", |state| state.level() == KNOWN).await;
     twin
@@ -68,11 +68,11 @@ async fn program(node: NodeHandle, number: usize, history: History) {
         let enough = Duration::from_millis(20 + 130 * (round as u64 % 7));
         loop {
             let until = held.map_or_else(|| Instant::now() + DETECT * 10, |(_, began)| began + enough);
-            let Ok(Claimed { word, .. }) = timeout_at(until, stay.next()).await else { break };
+            let Ok(ClaimUpdate { word, .. }) = timeout_at(until, stay.next()).await else { break };
             match word {
-                Word::Waits(_) => assert!(held.is_none(), "who holds it does not wait for it again"),
-                Word::Lost => break,
-                Word::Yours { token, span } => {
+                ClaimStatus::Waits(_) => assert!(held.is_none(), "who holds it does not wait for it again"),
+                ClaimStatus::Lost => break,
+                ClaimStatus::Yours { token, span } => {
                     // The latest time at which it may still assume the lock without further news.
                     let (now, mut history) = (Instant::now(), history.lock().unwrap());
                     let (at, _) = *held.get_or_insert_with(|| {
@@ -111,7 +111,7 @@ fn is_one_history(all: &[Held]) {
 }
 
 struct Programs<'a> {
-    twin: &'a Twin,
+    twin: &'a TestCluster,
     history: History,
     running: Vec<(ServerName, JoinHandle<()>)>,
 }
@@ -146,7 +146,7 @@ impl Programs<'_> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn r41_what_programs_saw_of_locks_is_one_history_also_when_leaders_and_holders_are_lost() {
+async fn r41_clients_see_one_lock_history_even_when_leaders_and_holders_are_lost() {
     let twin = three().await;
     let mut programs = Programs { twin: &twin, history: History::default(), running: Vec::new() };
     servers(&ALL).iter().for_each(|server| programs.start(server));
@@ -175,13 +175,13 @@ async fn r41_what_programs_saw_of_locks_is_one_history_also_when_leaders_and_hol
     is_one_history(&history);
 }
 
-async fn leader(twin: &Twin) -> ServerName {
+async fn leader(twin: &TestCluster) -> ServerName {
     until("somebody leads", || twin.leader().is_some()).await;
     twin.leader().unwrap()
 }
 
 /// The server of a program that holds a lock.
-async fn holder(twin: &Twin) -> ServerName {
+async fn holder(twin: &TestCluster) -> ServerName {
     loop {
         let node = ALL.iter().find_map(|server| twin.node(&(*server).into())).unwrap();
         if let Some(first) = node.state().claims.at(&lock(0)).first() {
@@ -194,7 +194,7 @@ async fn holder(twin: &Twin) -> ServerName {
 #[tokio::test(start_paused = true)]
 async fn a_crew_sees_its_members_come_and_go() {
     let twin = three().await;
-    let crew = || Place::Crew("workers".into());
+    let crew = || ClaimTarget::Crew("workers".into());
     let join = async |server: &str, near| {
         let node = twin.node(&server.into()).unwrap();
         node.claim(Author::Operator("mei".into()), crew(), server.to_owned(), near).await.unwrap()
@@ -228,7 +228,7 @@ fn operator() -> Author {
 }
 
 /// kiki holds lock 0 and lala waits for it.
-async fn holder_and_waiter(twin: &Twin, near: bool) -> (Stay, Stay) {
+async fn holder_and_waiter(twin: &TestCluster, near: bool) -> (ClaimSession, ClaimSession) {
     let take = async |server: &str, near| {
         twin.node(&server.into()).unwrap().claim(operator(), lock(0), String::new(), near).await.unwrap()
     };
@@ -237,9 +237,11 @@ async fn holder_and_waiter(twin: &Twin, near: bool) -> (Stay, Stay) {
     (holder, take("lala", true).await)
 }
 
-async fn granted(stay: &mut Stay) {
-    in_time("the lock is granted", async { while !matches!(stay.next().await.word, Word::Yours { .. }) {} })
-        .await;
+async fn granted(stay: &mut ClaimSession) {
+    in_time("the lock is granted", async {
+        while !matches!(stay.next().await.word, ClaimStatus::Yours { .. }) {}
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -288,7 +290,7 @@ async fn r41_a_lock_passes_on_only_when_its_job_is_gone() {
     assert!(kiki.confine(operator(), holder.id(), process).await.unwrap());
     let mut still_waits = async |after: &str| {
         sleep(DETECT * 5).await;
-        assert_eq!(waiter.now().word, Word::Waits(1), "after {after}");
+        assert_eq!(waiter.now().word, ClaimStatus::Waits(1), "after {after}");
     };
 
     assert!(kiki.give_back(operator(), holder.id()).await.is_err());

@@ -7,13 +7,13 @@ use tasuki_core::{
     ids::{GroupName, ServerName},
     registry::{Level, State, state::GroupState},
 };
-use tasuki_sim::twin::{NAMES, Twin, config, online_on, program, servers};
+use tasuki_sim::twin::{NAMES, TestCluster, config, online_on, program, servers};
 
 const DETECT: Duration = Duration::from_secs(1);
 const ALL: [&str; 3] = ["kiki", "lala", "mimi"];
 
-async fn form(config: tasuki_core::config::ClusterConfig) -> Twin {
-    let twin = Twin::form(config).await;
+async fn form(config: tasuki_core::config::ClusterConfig) -> TestCluster {
+    let twin = TestCluster::form(config).await;
     twin.until_whole().await;
     twin.until("every member reads every word", |state| state.level() >= Level::PATIENCE).await;
     twin
@@ -47,7 +47,7 @@ async fn of_many_groups_that_start_at_once_none_is_left_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_fails_on_every_server_is_tried_again_by_itself() {
+async fn a_group_that_fails_on_every_server_is_retried_automatically() {
     let twin = form(config(3, DETECT)).await;
     twin.until_online("web", &servers(&["kiki"])).await;
     ALL.iter().for_each(|server| twin.machine(&(*server).into()).fail_starts(100));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tasuki_core::{
     config::{
-        CheckConfig, ClusterConfig, FinalAction, MonitorKind, MonitorTiming, Named, PoolConfig,
+        CheckConfig, ClusterConfig, DependencyTarget, FinalAction, MonitorKind, MonitorTiming, PoolConfig,
         RecoveryTarget, ResourceKind, StartDependency, StartKind, StopDependency,
     },
     ids::ServerName,
@@ -15,7 +15,7 @@ use tasuki_core::{
     },
 };
 use tasuki_sim::twin::{
-    Happening, Machine, Twin, config, monitor, online_on, program, servers, singleton, until,
+    Machine, MachineEvent, TestCluster, config, monitor, online_on, program, servers, singleton, until,
 };
 
 const GATEWAY: &str = "10.1.0.1";
@@ -29,20 +29,20 @@ fn empty() -> ClusterConfig {
     config
 }
 
-async fn form(config: ClusterConfig) -> Twin {
-    let twin = Twin::form(config).await;
+async fn form(config: ClusterConfig) -> TestCluster {
+    let twin = TestCluster::form(config).await;
     twin.until_whole().await;
     twin
 }
 
-async fn propose(twin: &Twin, through: &str, command: Command) {
+async fn propose(twin: &TestCluster, through: &str, command: Command) {
     twin.command(&through.into(), command).await;
 }
 
 /// `app` needs `db` on its server, starts again when `db` does, and stops when `db` stops.
 fn app_on_db() -> ClusterConfig {
     let mut config = empty();
-    let on = || Named::Resource("db".into());
+    let on = || DependencyTarget::Resource("db".into());
     let kinds = [
         StartKind::Hard { intermediate: false, global: false },
         StartKind::Pullup { always: false, intermediate: false, global: false },
@@ -58,14 +58,14 @@ fn app_on_db() -> ClusterConfig {
 /// The events of `db` and `app` on a machine, in order.
 fn story(machine: &Machine) -> Vec<String> {
     let said = machine.log().into_iter().filter_map(|(_, what)| match what {
-        Happening::Started((_, resource)) => Some(format!("+{resource}")),
-        Happening::Stopped((_, resource)) => Some(format!("-{resource}")),
+        MachineEvent::Started((_, resource)) => Some(format!("+{resource}")),
+        MachineEvent::Stopped((_, resource)) => Some(format!("-{resource}")),
         _ => None,
     });
     said.collect()
 }
 
-async fn both_online(twin: &Twin, on: &[&str]) -> ServerName {
+async fn both_online(twin: &TestCluster, on: &[&str]) -> ServerName {
     twin.until(&format!("db and app are online together on one of {on:?}"), |state| {
         let (db, app) = (online_on(state, "db#1"), online_on(state, "app#1"));
         db.is_some() && db == app && on.contains(&db.unwrap().as_str())
@@ -75,7 +75,7 @@ async fn both_online(twin: &Twin, on: &[&str]) -> ServerName {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_depends_on_a_moved_resource_stops_before_it_and_follows_it() {
+async fn dependents_of_a_moved_resource_stop_before_it_and_follow_it() {
     let twin = form(app_on_db()).await;
     both_online(&twin, &["kiki"]).await;
     assert_eq!(story(&twin.machine(&"kiki".into())), ["+db", "+app"]);
@@ -89,7 +89,7 @@ async fn what_depends_on_a_moved_resource_stops_before_it_and_follows_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_stopped_with_a_resource_is_pulled_up_by_its_return() {
+async fn dependents_stopped_with_a_resource_are_pulled_up_by_its_return() {
     let twin = form(app_on_db()).await;
     both_online(&twin, &["kiki"]).await;
     propose(&twin, "lala", Command::StopGroup { group: "db#1".into(), force: true }).await;
@@ -213,7 +213,7 @@ fn gateway() -> ClusterConfig {
     config
 }
 
-async fn all_find(twin: &Twin, states: [MonitorState; 3]) {
+async fn all_find(twin: &TestCluster, states: [MonitorState; 3]) {
     twin.until(&format!("the gateway is {states:?}"), |state| {
         ALL.iter().zip(states).all(|(server, wanted)| finds(state, "gateway", server) == Some(wanted))
     })
@@ -252,7 +252,7 @@ async fn an_ip_monitor_fails_over_at_once_and_a_standbys_finding_moves_nothing()
 }
 
 #[tokio::test(start_paused = true)]
-async fn monitors_of_a_suspended_cluster_do_not_look_and_changed_ones_begin_anew() {
+async fn monitors_of_a_suspended_cluster_do_not_probe_and_changed_ones_restart() {
     use MonitorState::{Error, Normal, Unused};
     let config = gateway();
     let twin = form(config.clone()).await;
@@ -301,7 +301,7 @@ async fn a_push_starts_what_is_new_and_stops_what_is_gone_while_the_group_runs_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_check_tells_intermediate_and_unknown_and_its_failure_climbs_the_ladder() {
+async fn a_check_reports_intermediate_and_unknown_and_its_failure_escalates() {
     let mut config = config(3, DETECT);
     let service = config.groups.get_mut(&"web".into()).unwrap().resources.get_mut(&"service".into()).unwrap();
     let ResourceKind::Exec(exec) = &mut service.kind else { panic!("web runs a program") };
@@ -351,7 +351,7 @@ async fn a_final_action_resets_the_machine_and_others_take_over() {
     let kiki = twin.machine(&"kiki".into());
     kiki.answers(GATEWAY.parse().unwrap(), false);
     twin.until("kiki's machine is reset", |_| {
-        kiki.log().iter().any(|(_, what)| matches!(what, Happening::Reset(_)))
+        kiki.log().iter().any(|(_, what)| matches!(what, MachineEvent::Reset(_)))
     })
     .await;
     twin.kill_node(&"kiki".into()).await; // as a reset does

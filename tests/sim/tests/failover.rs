@@ -12,21 +12,21 @@ use tasuki_core::{
     },
     time::WallTime,
 };
-use tasuki_sim::twin::{Happening, Twin, config, online_on, servers, until};
+use tasuki_sim::twin::{MachineEvent, TestCluster, config, online_on, servers, until};
 use tokio::time::Instant;
 
 const DETECT: Duration = Duration::from_secs(2);
 /// Longer than a lease plus its grace period, so an unrenewed lease expires.
 const A_LEASE: Duration = DETECT.saturating_mul(2);
 
-async fn three() -> Twin {
-    let twin = Twin::form(config(3, DETECT)).await;
+async fn three() -> TestCluster {
+    let twin = TestCluster::form(config(3, DETECT)).await;
     twin.until_whole().await;
     twin.until_online("web", &servers(&["kiki"])).await;
     twin
 }
 
-async fn propose(twin: &Twin, through: &str, command: Command) {
+async fn propose(twin: &TestCluster, through: &str, command: Command) {
     twin.command(&through.into(), command).await;
 }
 
@@ -78,7 +78,7 @@ async fn r1_a_cut_off_server_stops_before_another_starts() {
     twin.isolate(&kiki);
     twin.until_online("web", &twin.others(&kiki[0])).await;
     twin.assert_one_owner_at_a_time();
-    let stood = |(_, what): &(Duration, Happening)| matches!(what, Happening::StoodDown(_));
+    let stood = |(_, what): &(Duration, MachineEvent)| matches!(what, MachineEvent::StoodDown(_));
     assert!(twin.machine(&kiki[0]).log().iter().any(stood), "kiki has stood down by itself");
     twin.heal();
     twin.kill_node(&kiki[0]).await; // as its guard does
@@ -120,7 +120,7 @@ async fn two_of_three_lost_stops_the_third_and_it_heals() {
     let twin = three().await;
     twin.kill_machine(&"lala".into()).await;
     twin.kill_machine(&"mimi".into()).await;
-    let stood = |(_, what): &(Duration, Happening)| matches!(what, Happening::StoodDown(_));
+    let stood = |(_, what): &(Duration, MachineEvent)| matches!(what, MachineEvent::StoodDown(_));
     until("kiki stands down at its lease's end", || twin.machine(&"kiki".into()).log().iter().any(stood))
         .await;
     twin.kill_node(&"kiki".into()).await;
@@ -168,7 +168,7 @@ async fn r7_a_server_that_leaves_hands_over_without_waiting() {
     twin.until("kiki has stopped", |state| state.presence(&"kiki".into()).is_some_and(|p| !p.up)).await;
     let kiki = ServerName::from("kiki");
     twin.kill_node(&kiki).await;
-    assert_eq!(twin.machine(&kiki).log().last().map(|(_, what)| what.clone()), Some(Happening::Left));
+    assert_eq!(twin.machine(&kiki).log().last().map(|(_, what)| what.clone()), Some(MachineEvent::Left));
     twin.assert_one_owner_at_a_time();
     twin.boot(&kiki).await;
     twin.until_whole().await;
@@ -198,7 +198,7 @@ async fn a_cluster_that_is_shut_down_starts_again_at_home() {
     let twin = three().await;
     propose(&twin, "lala", Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) }).await;
     let all = servers(&["kiki", "lala", "mimi"]);
-    let left = |server| twin.machine(server).log().iter().any(|(_, what)| *what == Happening::Left);
+    let left = |server| twin.machine(server).log().iter().any(|(_, what)| *what == MachineEvent::Left);
     until("all servers leave", || all.iter().all(left)).await;
     for server in &all {
         twin.kill_node(server).await;

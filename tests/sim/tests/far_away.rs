@@ -7,13 +7,13 @@ use tasuki_core::{
     registry::{Author, Command},
     time::WallTime,
 };
-use tasuki_sim::twin::{Happening, Line, Twin, config, servers, until};
+use tasuki_sim::twin::{Line, MachineEvent, TestCluster, config, servers, until};
 use tokio::task::JoinSet;
 
 const DETECT: Duration = Duration::from_secs(1);
 
-async fn three() -> Twin {
-    let twin = Twin::form(config(3, DETECT)).await;
+async fn three() -> TestCluster {
+    let twin = TestCluster::form(config(3, DETECT)).await;
     twin.until_whole().await;
     twin.until_online("web", &servers(&["kiki"])).await;
     twin
@@ -27,7 +27,7 @@ async fn a_voter_fifty_milliseconds_away_makes_a_quorum() {
     twin.lead_over(&mimi, Line { away: Duration::from_millis(50), bytes_a_second: 1 << 24 });
     twin.kill_machine(&lala).await;
     tokio::time::sleep(DETECT * 60).await;
-    let stood = |(_, what): &(Duration, Happening)| matches!(what, Happening::StoodDown(_));
+    let stood = |(_, what): &(Duration, MachineEvent)| matches!(what, MachineEvent::StoodDown(_));
     assert!(!twin.machine(&kiki).log().iter().any(stood), "its lease was renewed all the time");
     assert_eq!(twin.machine(&kiki).starts(), 1);
 

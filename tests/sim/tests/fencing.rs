@@ -13,7 +13,7 @@ use tasuki_core::{
     },
     timing::Timing,
 };
-use tasuki_sim::twin::{Happening, Twin, config, online_on, servers, until};
+use tasuki_sim::twin::{MachineEvent, TestCluster, config, online_on, servers, until};
 use tokio::time::Instant;
 
 const DETECT: Duration = Duration::from_secs(1);
@@ -39,20 +39,20 @@ fn with_fences(levels: &[&[&str]]) -> ClusterConfig {
     config
 }
 
-async fn three(levels: &[&[&str]]) -> Twin {
+async fn three(levels: &[&[&str]]) -> TestCluster {
     formed(with_fences(levels)).await
 }
 
 /// The same, where `dog` is each server's own watchdog.
-async fn three_with_dogs(levels: &[&[&str]]) -> Twin {
+async fn three_with_dogs(levels: &[&[&str]]) -> TestCluster {
     let mut config = with_fences(levels);
     config.settings.timing.watchdog = Duration::ZERO;
     config.settings.fences.get_mut(&"dog".into()).unwrap().kind = FenceKind::Watchdog;
     formed(config).await
 }
 
-async fn formed(config: ClusterConfig) -> Twin {
-    let twin = Twin::form(config).await;
+async fn formed(config: ClusterConfig) -> TestCluster {
+    let twin = TestCluster::form(config).await;
     twin.until_whole().await;
     twin.until_online("web", &servers(&["kiki"])).await;
     twin
@@ -74,12 +74,12 @@ fn by(devices: &[&str]) -> FencingState {
     FencingState::Confirmed { by: devices.iter().map(|device| (*device).into()).collect() }
 }
 
-async fn propose(twin: &Twin, command: Command) {
+async fn propose(twin: &TestCluster, command: Command) {
     twin.command(&"lala".into(), command).await;
 }
 
 /// The newest term that any running node knows.
-fn term(twin: &Twin) -> u64 {
+fn term(twin: &TestCluster) -> u64 {
     let alive = twin.others(&kiki()).into_iter().filter_map(|server| twin.node(&server));
     alive.map(|node| node.status().raft.term.0).max().unwrap_or(0)
 }
@@ -108,7 +108,7 @@ async fn r36_a_silent_server_is_fenced_and_then_taken_over_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn r36_while_the_fence_fails_nobody_takes_over_until_it_works() {
+async fn r36_no_takeover_happens_until_the_failing_fence_works() {
     let twin = three(&[&["ipmi"]]).await;
     twin.power().break_device("ipmi");
     twin.isolate(&[kiki()]);
@@ -117,7 +117,7 @@ async fn r36_while_the_fence_fails_nobody_takes_over_until_it_works() {
     tokio::time::sleep(long_wait() * 3 / 2).await;
     let state = twin.node(&"lala".into()).unwrap().state();
     assert_eq!(state.groups[&"web".into()].ownership.value.owner, Some(kiki()));
-    let stood = |(_, what): &(Duration, Happening)| matches!(what, Happening::StoodDown(_));
+    let stood = |(_, what): &(Duration, MachineEvent)| matches!(what, MachineEvent::StoodDown(_));
     assert!(twin.machine(&kiki()).log().iter().any(stood), "it has stopped by itself long ago");
     twin.power().mend_device("ipmi");
     twin.until_online("web", &twin.others(&kiki())).await;
@@ -246,7 +246,7 @@ async fn r10_an_armed_watchdog_confirms_once_its_time_has_passed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn r10_a_watchdog_that_nobody_told_of_confirms_nothing() {
+async fn r10_an_unreported_watchdog_confirms_nothing() {
     let twin = three_with_dogs(&[&["dog"], &["ipmi"]]).await;
     twin.power().break_device("ipmi");
     twin.machine(&"lala".into()).arm_watchdog(DETECT);

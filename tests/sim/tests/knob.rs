@@ -8,7 +8,7 @@ use tasuki_core::{
     registry::{Command, State},
     timing::Timing,
 };
-use tasuki_sim::twin::{Twin, config, servers};
+use tasuki_sim::twin::{TestCluster, config, servers};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const LEAST: Duration = Duration::from_millis(500);
@@ -24,12 +24,12 @@ fn automatic(least: Option<Duration>) -> ClusterConfig {
     config
 }
 
-async fn calm_cluster() -> Twin {
+async fn calm_cluster() -> TestCluster {
     calm_down_to(None).await
 }
 
-async fn calm_down_to(least: Option<Duration>) -> Twin {
-    let twin = Twin::form(automatic(least)).await;
+async fn calm_down_to(least: Option<Duration>) -> TestCluster {
+    let twin = TestCluster::form(automatic(least)).await;
     twin.until_whole().await;
     twin.until_online("web", &servers(&["kiki"])).await;
     sleep(Duration::from_secs(if least.is_some() { 120 } else { 60 })).await;
@@ -40,7 +40,7 @@ async fn calm_down_to(least: Option<Duration>) -> Twin {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_calm_cluster_takes_over_within_its_least_time_whoever_led() {
+async fn a_calm_cluster_takes_over_within_its_minimum_time_under_any_leader() {
     takes_over(None).await;
 }
 
@@ -123,7 +123,7 @@ async fn a_server_that_is_late_again_and_again_gets_more_time_and_keeps_what_it_
 }
 
 /// The kind and object of every event that nodes emit during `happens` and shortly after.
-async fn told(twin: &Twin, happens: impl FnOnce()) -> Vec<String> {
+async fn told(twin: &TestCluster, happens: impl FnOnce()) -> Vec<String> {
     let all = servers(&["kiki", "lala", "mimi"]);
     let mut heard: Vec<_> = all.iter().map(|server| twin.node(server).unwrap().events()).collect();
     happens();
@@ -163,7 +163,7 @@ async fn a_calm_server_asks_once_a_round_over_one_network_and_loses_nothing_with
 #[tokio::test(start_paused = true)]
 async fn r9_a_new_leader_waits_for_leases_from_before_detect_was_lowered() {
     for (after, restarts) in [(20, false), (20, true), (500, false), (3150, false)] {
-        let twin = Twin::form(config(3, Duration::from_millis(1550))).await;
+        let twin = TestCluster::form(config(3, Duration::from_millis(1550))).await;
         twin.until_whole().await;
         let leader = twin.leader().unwrap();
         twin.until_online("web", std::slice::from_ref(&leader)).await;
@@ -187,7 +187,7 @@ pub async fn nothing_else_stops(mut config: ClusterConfig) {
     let (kiki, lala) = ("kiki".into(), "lala".into());
     for (lost, stays) in [(&kiki, &lala), (&lala, &kiki)] {
         for moment in [1, 4, 30, 55, 99] {
-            let twin = Twin::form(config.clone()).await;
+            let twin = TestCluster::form(config.clone()).await;
             let round = Instant::now() + Duration::from_secs(4);
             twin.until_online("web", &servers(&["kiki"])).await;
             sleep(LEAST * 4).await;
@@ -211,7 +211,7 @@ async fn r9_with_the_least_detect_a_loss_stops_nothing_on_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn after_detect_was_raised_no_command_waits_for_the_next_round() {
-    let twin = Twin::form(config(3, Duration::from_secs(1))).await;
+    let twin = TestCluster::form(config(3, Duration::from_secs(1))).await;
     twin.until_whole().await;
     let (leader, config) = (twin.leader().unwrap(), config(3, Duration::from_secs(10)));
     for _ in 0..20 {

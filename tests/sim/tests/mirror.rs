@@ -15,13 +15,13 @@ use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::{ClusterConfig, InitialCopy, MirrorDiskConfig, ResourceConfig, ResourceKind},
     ids::{ServerName, VolumeName},
-    mirror::{DiskState, LinkState, Role, state::Wish, wire::Wires},
+    mirror::{DiskState, LinkState, Role, state::ResyncRequest, wire::WireVersions},
     registry::{
         Author, Command, State,
         mirror::{Volume, VolumeCommand},
     },
 };
-use tasuki_sim::twin::{Twin, config, online_on, servers, until, volumes::BLOCKS};
+use tasuki_sim::twin::{TestCluster, config, online_on, servers, until, volumes::BLOCKS};
 use tokio::task::JoinHandle;
 
 const DETECT: Duration = Duration::from_secs(2);
@@ -51,10 +51,10 @@ fn mirrored(servers: usize, copies: usize, change: impl Fn(&mut MirrorDiskConfig
     config
 }
 
-async fn form(config: ClusterConfig) -> Arc<Twin> {
+async fn form(config: ClusterConfig) -> Arc<TestCluster> {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
-    let twin = Arc::new(Twin::form(config).await);
+    let twin = Arc::new(TestCluster::form(config).await);
     twin.until_whole().await;
     twin
 }
@@ -64,7 +64,7 @@ fn volume(state: &State) -> Option<&Volume> {
 }
 
 /// Waits until the registry lists exactly these replicas as in sync.
-async fn until_good(twin: &Twin, names: &[&str]) {
+async fn until_good(twin: &TestCluster, names: &[&str]) {
     let wanted = set(names);
     twin.until(&format!("the good copies are {names:?}"), |state| {
         volume(state).is_some_and(|volume| volume.good == wanted)
@@ -74,7 +74,7 @@ async fn until_good(twin: &Twin, names: &[&str]) {
 
 /// A client that writes increasing numbers wherever the device is, and records the acknowledged ones.
 struct Client {
-    twin: Arc<Twin>,
+    twin: Arc<TestCluster>,
     /// For each block the last number that was acknowledged, and the last that was tried.
     told: Arc<Mutex<BTreeMap<usize, (u64, u64)>>>,
     /// The last number.
@@ -86,7 +86,7 @@ struct Client {
 }
 
 impl Client {
-    fn start(twin: &Arc<Twin>) -> Self {
+    fn start(twin: &Arc<TestCluster>) -> Self {
         let told: Arc<Mutex<BTreeMap<usize, (u64, u64)>>> = Arc::default();
         let (writing, known) = (twin.clone(), told.clone());
         let turn: Arc<tokio::sync::Mutex<()>> = Arc::default();
@@ -151,7 +151,7 @@ impl Drop for Client {
 }
 
 /// Three servers, the first two with in-sync replicas. The first runs the group, and a client writes.
-async fn served() -> (Arc<Twin>, Client) {
+async fn served() -> (Arc<TestCluster>, Client) {
     let twin = form(mirrored(3, 2, |_| {})).await;
     twin.until_online("web", &[kiki()]).await;
     until_good(&twin, &["kiki", "lala"]).await;
@@ -160,12 +160,12 @@ async fn served() -> (Arc<Twin>, Client) {
     (twin, client)
 }
 
-async fn propose(twin: &Twin, by: &ServerName, command: Command) {
+async fn propose(twin: &TestCluster, by: &ServerName, command: Command) {
     twin.command(by, command).await;
 }
 
 /// Waits until the leader has planned again after a further registry change.
-async fn wait_for_decisions(twin: &Twin) {
+async fn wait_for_decisions(twin: &TestCluster) {
     let revision = twin.node(&lala()).unwrap().state().revision;
     let token = Command::IssueToken {
         id: "one more".into(),
@@ -178,7 +178,7 @@ async fn wait_for_decisions(twin: &Twin) {
     tokio::time::sleep(DETECT / 2).await; // in which nothing may happen
 }
 
-async fn move_to(twin: &Twin, by: &ServerName, to: &ServerName) {
+async fn move_to(twin: &TestCluster, by: &ServerName, to: &ServerName) {
     let command = Command::MoveGroup { group: "web".into(), to: Some(to.clone()), force: false };
     propose(twin, by, command).await;
 }
@@ -186,7 +186,7 @@ async fn move_to(twin: &Twin, by: &ServerName, to: &ServerName) {
 /// The owner dies during writes. The other replica has every acknowledged write and continues alone. The
 /// first returns through a partial resync and may take over again.
 #[tokio::test(start_paused = true)]
-async fn r25_r28_what_was_acknowledged_is_there_after_every_failover() {
+async fn r25_r28_acknowledged_writes_survive_every_failover() {
     let (twin, mut client) = served().await;
 
     twin.kill_machine(&kiki()).await;
@@ -240,7 +240,7 @@ async fn a_move_closes_and_opens_and_copies_nothing() {
 /// Only the replication link is cut. Writes pause until the registry marks the other replica outdated. The
 /// group stays, and the replica later resyncs.
 #[tokio::test(start_paused = true)]
-async fn r26_r29_a_cut_mirror_cable_outdates_the_other_copy_before_the_next_answer() {
+async fn r26_r29_a_cut_mirror_link_outdates_the_other_replica_before_the_next_ack() {
     let (twin, client) = served().await;
     twin.cut_network("inter");
     until_good(&twin, &["kiki"]).await;
@@ -271,7 +271,7 @@ async fn r28_a_peer_without_a_common_version_is_put_out_and_comes_back_with_its_
             tells.lock().unwrap().push((event.kind, event.text));
         }
     });
-    twin.disks().install(&lala(), Wires { oldest: 2, newest: 3 });
+    twin.disks().install(&lala(), WireVersions { oldest: 2, newest: 3 });
     twin.boot(&kiki()).await;
     let refused = |kind: &str, text: &str| {
         let words = ["TSK-1830", "versions 2 to 3", "kiki version 1: upgrade kiki"];
@@ -283,7 +283,7 @@ async fn r28_a_peer_without_a_common_version_is_put_out_and_comes_back_with_its_
     .await;
     client.goes_on().await;
     assert_eq!(volume(&twin.node(&lala()).unwrap().state()).unwrap().good, set(&["lala"]));
-    twin.disks().install(&kiki(), Wires { oldest: 1, newest: 2 });
+    twin.disks().install(&kiki(), WireVersions { oldest: 1, newest: 2 });
     until_good(&twin, &["kiki", "lala"]).await;
     listening.abort();
     twin.kill_machine(&lala()).await;
@@ -294,7 +294,7 @@ async fn r28_a_peer_without_a_common_version_is_put_out_and_comes_back_with_its_
 /// The server with the in-sync replica dies while the other is outdated. The group waits and reports why; an
 /// operator can force it to use the outdated replica.
 #[tokio::test(start_paused = true)]
-async fn r40_a_group_waits_for_the_server_that_has_the_good_copy() {
+async fn r40_a_group_waits_for_the_server_that_has_the_good_replica() {
     let (twin, client) = served().await;
     twin.cut_network("inter");
     until_good(&twin, &["kiki"]).await;
@@ -323,7 +323,7 @@ async fn r40_a_group_waits_for_the_server_that_has_the_good_copy() {
 /// An operator forces an outdated replica open. The formerly in-sync one is reported as diverged on its
 /// return, and is overwritten only after a second command.
 #[tokio::test(start_paused = true)]
-async fn r35_force_opens_an_old_copy_and_the_other_is_overwritten_only_by_a_second_word() {
+async fn r35_force_opens_an_old_replica_and_overwriting_the_other_needs_confirmation() {
     let (twin, client) = served().await;
     twin.cut_network("inter");
     until_good(&twin, &["kiki"]).await;
@@ -352,7 +352,7 @@ async fn r35_force_opens_an_old_copy_and_the_other_is_overwritten_only_by_a_seco
     until("lala says that they diverged", || events.lock().unwrap().iter().any(|k| k == "mirror-diverged"))
         .await;
     assert_eq!(volume(&node.state()).unwrap().good, set(&["lala"]));
-    let wish = Wish::Rebuild { peer: kiki(), full: false, discard: true };
+    let wish = ResyncRequest::Rebuild { peer: kiki(), full: false, discard: true };
     node.mirrors().wish(&VOLUME.into(), wish).unwrap();
     until_good(&twin, &["kiki", "lala"]).await;
     listening.abort();
@@ -396,7 +396,7 @@ async fn r27_a_primary_without_its_disk_goes_on_through_the_peer() {
 
 /// A replica's server changes its address while the volume is open, and is reached at the new one.
 #[tokio::test(start_paused = true)]
-async fn a_copy_is_called_where_its_server_is_now() {
+async fn a_replica_is_called_at_its_servers_current_address() {
     let (twin, client) = served().await;
     let mut config = mirrored(3, 2, |_| {});
     let addresses = &mut config.servers.get_mut(&lala()).unwrap().addresses;
@@ -480,7 +480,7 @@ async fn r30_a_new_disk_is_copied_whole() {
 
 /// Three replicas: the volume survives the loss of one, and then of another.
 #[tokio::test(start_paused = true)]
-async fn three_copies_lose_one_after_the_other() {
+async fn three_replicas_are_lost_one_after_the_other() {
     let twin = form(mirrored(5, 3, |_| {})).await;
     twin.until_online("web", &[kiki()]).await;
     until_good(&twin, &["kiki", "lala", "mimi"]).await;

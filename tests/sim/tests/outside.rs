@@ -10,7 +10,7 @@ use tasuki_core::{
         state::{Failures, MonitorState},
     },
 };
-use tasuki_sim::twin::{Twin, config, monitor, servers};
+use tasuki_sim::twin::{TestCluster, config, monitor, servers};
 
 const ROUTERS: [&str; 2] = ["10.1.0.1", "10.1.0.2"];
 const DETECT: Duration = Duration::from_secs(1);
@@ -22,14 +22,14 @@ fn watched(kind: MonitorKind) -> ClusterConfig {
     config
 }
 
-async fn form(config: ClusterConfig) -> Twin {
-    let twin = Twin::form(config).await;
+async fn form(config: ClusterConfig) -> TestCluster {
+    let twin = TestCluster::form(config).await;
     twin.until_whole().await;
     twin.until_online("web", &servers(&["kiki"])).await;
     twin
 }
 
-async fn all_find(twin: &Twin, state: MonitorState) {
+async fn all_find(twin: &TestCluster, state: MonitorState) {
     let finds = |registry: &State, server: &str| {
         let reports = &registry.monitors[&"router".into()].reports;
         reports.get(&server.into()).map(|report| report.value.state)
@@ -40,7 +40,7 @@ async fn all_find(twin: &Twin, state: MonitorState) {
     .await;
 }
 
-async fn looks_on(twin: &Twin, server: &str) {
+async fn looks_on(twin: &TestCluster, server: &str) {
     let machine = twin.machine(&server.into());
     let before = machine.looked(ROUTERS[0]);
     twin.until("it has looked some more times", |_| machine.looked(ROUTERS[0]) > before + 5).await;

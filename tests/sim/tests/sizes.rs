@@ -8,7 +8,7 @@ use tasuki_core::{
     ids::{GroupName, ServerName},
     registry::{State, state::GroupState},
 };
-use tasuki_sim::twin::{self, Sent, Twin};
+use tasuki_sim::twin::{self, TestCluster, TrafficCounters};
 use tokio::time::Instant;
 
 /// How long idle traffic is measured.
@@ -38,12 +38,12 @@ fn numbers(servers: usize) -> Vec<ServerName> {
 }
 
 /// Idle traffic per second: of the leader, and of the busiest other server.
-async fn idle(twin: &Twin, servers: usize) -> [Sent; 2] {
+async fn idle(twin: &TestCluster, servers: usize) -> [TrafficCounters; 2] {
     let leader = twin.leader().unwrap();
     let sent = || numbers(servers).into_iter().map(|server| (twin.sent(&server), server)).collect::<Vec<_>>();
     let before = sent();
     tokio::time::sleep(IDLE).await;
-    let mut most = [Sent::default(); 2];
+    let mut most = [TrafficCounters::default(); 2];
     for ((before, _), (after, server)) in before.into_iter().zip(sent()) {
         let most = &mut most[usize::from(server != leader)];
         let a_second = |before: u64, after: u64| (after - before) / IDLE.as_secs();
@@ -59,7 +59,7 @@ async fn many_servers_join_are_lost_split_and_restarted_and_nothing_else_stops()
     let servers = size();
     let (all, mut steps) = (numbers(servers), Steps::begin());
     println!("{servers} servers");
-    let twin = Twin::form(twin::config(servers, Duration::from_secs(1))).await;
+    let twin = TestCluster::form(twin::config(servers, Duration::from_secs(1))).await;
     twin.until_online("web", &all).await;
     twin.until_whole().await;
     steps.done("all have joined");
@@ -108,7 +108,7 @@ async fn many_servers_join_are_lost_split_and_restarted_and_nothing_else_stops()
     steps.done("healed");
 
     // A rolling restart of the nodes leaves resources running.
-    let starts = |twin: &Twin| all.iter().map(|server| twin.machine(server).starts()).sum::<usize>();
+    let starts = |twin: &TestCluster| all.iter().map(|server| twin.machine(server).starts()).sum::<usize>();
     let before = starts(&twin);
     for server in &all {
         let old = twin.newest().presence(server).unwrap().incarnation;
@@ -126,7 +126,7 @@ async fn many_servers_join_are_lost_split_and_restarted_and_nothing_else_stops()
     twin.assert_one_owner_at_a_time();
 }
 
-fn voters(twin: &Twin) -> BTreeSet<ServerName> {
+fn voters(twin: &TestCluster) -> BTreeSet<ServerName> {
     let leader = twin.node(&twin.leader().unwrap()).unwrap();
     leader.status().raft.voters.iter().cloned().collect()
 }
@@ -161,7 +161,7 @@ async fn ten_thousand_resources_are_placed_and_go_elsewhere_when_their_server_is
     let servers = env::var_os("TASUKI_SERVERS").map_or(3, |_| size());
     let mut steps = Steps::begin();
     println!("{servers} servers, 10,000 resources");
-    let twin = Twin::form(ten_thousand_resources(servers)).await;
+    let twin = TestCluster::form(ten_thousand_resources(servers)).await;
     twin.until_whole().await;
     twin.until("all groups run", all_online).await;
     steps.done("all have joined, and all run");

@@ -10,7 +10,7 @@ use std::{
 };
 
 use tasuki_core::config::{MirrorDiskConfig, MonitorKind, RecoveryTarget, ResourceConfig, ResourceKind};
-use tasuki_sim::twin::{Twin, config, monitor, servers};
+use tasuki_sim::twin::{TestCluster, config, monitor, servers};
 
 /// Actors that depend on configuration and ownership, and their source locations.
 const DYNAMIC: [(&str, &str); 8] = [
@@ -53,7 +53,7 @@ fn normalise(tree: &str) -> String {
 }
 
 /// The trees of the server that runs the group, and of one that runs nothing.
-async fn pictures(twin: &Twin) -> String {
+async fn pictures(twin: &TestCluster) -> String {
     let mut text = String::new();
     for (server, what) in [("kiki", "runs the group web"), ("lala", "runs nothing")] {
         let tree = twin.node(&server.into()).unwrap().tree().await;
@@ -73,7 +73,7 @@ async fn the_live_tree_is_the_drawn_one() {
     let disk = ResourceConfig::of(ResourceKind::MirrorDisk(disk));
     config.groups.get_mut(&"web".into()).unwrap().resources.insert("data".into(), disk);
     let folder = tempfile::tempdir().unwrap();
-    let twin = Twin::form_in(folder.path(), config).await;
+    let twin = TestCluster::form_in(folder.path(), config).await;
     twin.until_whole().await;
     twin.until_online("web", &servers(&["kiki"])).await;
     let expected = fs::read_to_string(golden()).unwrap_or_default();
@@ -115,7 +115,7 @@ fn actor_files(folder: &Path, below: &str, found: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn the_folders_are_the_tree() {
+fn the_directories_match_the_supervision_tree() {
     let drawn = fs::read_to_string(golden()).unwrap();
     let lines: Vec<&str> = drawn.lines().filter(|line| !line.starts_with('#')).collect();
     let depth = |line: &str| line.len() - line.trim_start().len();

@@ -5,23 +5,23 @@ use std::{path::PathBuf, time::Duration};
 
 use tasuki_actors::handle::Event;
 use tasuki_core::ids::ServerName;
-use tasuki_sim::twin::{Happening, Twin, config, in_time, until};
+use tasuki_sim::twin::{MachineEvent, TestCluster, config, in_time, until};
 use tokio::{sync::broadcast::Receiver, time::Instant};
 
 const DETECT: Duration = Duration::from_secs(3);
 const SOON: Duration = Duration::from_secs(20);
 
-async fn three(files: &[&str], disk_timeout: Duration) -> Twin {
+async fn three(files: &[&str], disk_timeout: Duration) -> TestCluster {
     let mut config = config(3, DETECT);
     config.settings.votes.files = files.iter().map(PathBuf::from).collect();
     config.settings.votes.disk_timeout = disk_timeout;
-    let twin = Twin::form(config).await;
+    let twin = TestCluster::form(config).await;
     twin.until_whole().await;
     twin
 }
 
-fn stood_down((_, what): &(Duration, Happening)) -> Option<&str> {
-    if let Happening::StoodDown(why) = what { Some(why) } else { None }
+fn stood_down((_, what): &(Duration, MachineEvent)) -> Option<&str> {
+    if let MachineEvent::StoodDown(why) = what { Some(why) } else { None }
 }
 
 async fn event(events: &mut Receiver<Event>, kind: &str) -> Event {

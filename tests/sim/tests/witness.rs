@@ -6,7 +6,7 @@ use tasuki_core::{
     config::{ClusterConfig, Role},
     ids::{Incarnation, RaftId, ServerName},
 };
-use tasuki_sim::twin::{Twin, config, in_time, servers, until};
+use tasuki_sim::twin::{TestCluster, config, in_time, servers, until};
 
 const DETECT: Duration = Duration::from_secs(2);
 
@@ -24,8 +24,8 @@ fn pair() -> ClusterConfig {
     config
 }
 
-async fn formed() -> Twin {
-    let twin = Twin::form(pair()).await;
+async fn formed() -> TestCluster {
+    let twin = TestCluster::form(pair()).await;
     twin.until_online("web", &servers(&["kiki", "lala"])).await;
     until("three vote", || {
         let status = twin.node(&"kiki".into()).unwrap().status();

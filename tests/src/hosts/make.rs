@@ -8,7 +8,7 @@ use super::SERVERS;
 
 /// Options for creating a cluster.
 #[derive(Clone, Debug)]
-pub struct Make {
+pub struct ClusterOptions {
     /// The failure detection timeout.
     pub detect: Duration,
     /// The cluster adapts `detect` itself.
@@ -42,7 +42,7 @@ pub struct Version {
 impl Version {
     /// The initial version of all members.
     #[must_use]
-    pub fn of(make: &Make) -> Self {
+    pub fn of(make: &ClusterOptions) -> Self {
         Self { program: make.program.clone(), hold: make.hold }
     }
 
@@ -60,7 +60,7 @@ pub enum Groups {
     OnEveryServer,
 }
 
-impl Make {
+impl ClusterOptions {
     /// Uses the binary that was built with this test or benchmark. Fails if it is missing.
     pub fn with_detect(detect: Duration) -> io::Result<Self> {
         let (servers, groups) = (SERVERS.len(), Groups::One);

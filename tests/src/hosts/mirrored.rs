@@ -11,20 +11,20 @@ use std::{
 
 use serde_json::Value;
 
-use super::{Cluster, Make, NAMES, await_some, await_true, witness::Witness};
+use super::{Cluster, ClusterOptions, NAMES, await_some, await_true, witness::Witness};
 use crate::{ledger::Writer, network::Lab};
 
 pub const DISK: &str = "md";
 
 /// A two-node cluster with a mirrored disk.
-pub struct Mirrored {
+pub struct MirroredCluster {
     pub cluster: Cluster,
     pub mount: PathBuf,
     /// The data and management areas of each server.
     pub areas: tempfile::TempDir,
 }
 
-impl Mirrored {
+impl MirroredCluster {
     /// Why this host cannot run a mirrored disk, if it cannot.
     #[must_use]
     pub fn impossible() -> Option<String> {
@@ -67,7 +67,7 @@ impl Mirrored {
         }
         prepare(areas.path())?;
         let mount = areas.path().join("mnt");
-        let mut make = Make::with_detect(detect)?;
+        let mut make = ClusterOptions::with_detect(detect)?;
         make.servers = 2;
         make.cluster = Witness::section("register");
         make.group = format!(
@@ -178,3 +178,7 @@ on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
         })
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::MirroredCluster as Mirrored;

@@ -13,9 +13,9 @@ use std::{
 
 use super::{
     Cluster, NAMES, await_some, await_true, floating, missing_servers, online,
-    pictures::{Outcome, Picture},
+    pictures::{Outcome, PartitionPattern},
 };
-use crate::network::presence::{Presence, PresenceProbe, Sought, control_group};
+use crate::network::presence::{Presence, PresenceProbe, TrackedGroup, control_group};
 
 /// The interval at which servers are sampled.
 const LOOK: Duration = Duration::from_millis(4);
@@ -26,8 +26,8 @@ const CALM: Duration = Duration::from_millis(200);
 
 /// The result of one partition.
 #[derive(Clone, Debug)]
-pub struct Parted {
-    pub picture: Picture,
+pub struct PartitionResult {
+    pub picture: PartitionPattern,
     /// From the partition until the last resource that had to stop had stopped.
     pub stopped: Option<Duration>,
     /// From the partition until the first resource started elsewhere.
@@ -51,7 +51,7 @@ pub struct Parted {
 impl Cluster {
     /// Partitions the cluster, waits for the expected outcome, heals it and waits for full recovery. If an
     /// invariant is violated, the error includes the nodes' last log lines.
-    pub fn fall_apart(&self, picture: &Picture) -> io::Result<Parted> {
+    pub fn fall_apart(&self, picture: &PartitionPattern) -> io::Result<PartitionResult> {
         let done = self.part_and_mend(picture).and_then(|parted| match parted.broken() {
             None => Ok(parted),
             Some(what) => Err(io::Error::other(format!("{parted}\n{what}"))),
@@ -63,7 +63,7 @@ impl Cluster {
         })
     }
 
-    fn part_and_mend(&self, picture: &Picture) -> io::Result<Parted> {
+    fn part_and_mend(&self, picture: &PartitionPattern) -> io::Result<PartitionResult> {
         self.await_whole()?;
         let order = self.leader_first()?;
         let probe = PresenceProbe::start(self.lab(), self.sought(), LOOK);
@@ -122,8 +122,8 @@ impl Cluster {
         Ok(std::iter::once(leader).chain(others).collect())
     }
 
-    fn sought(&self) -> Vec<Sought> {
-        let sought = |home| Sought {
+    fn sought(&self) -> Vec<TrackedGroup> {
+        let sought = |home| TrackedGroup {
             group: Self::group_of(home),
             address: floating(home),
             resource: format!("web-{}", NAMES[home]),
@@ -151,13 +151,13 @@ impl Cluster {
 
     fn judge(
         &self,
-        picture: &Picture,
+        picture: &PartitionPattern,
         order: &[usize],
         presence: &Presence,
         leaders: &[(u64, String)],
         (cut, mending): (Instant, Instant),
         healed: Duration,
-    ) -> Parted {
+    ) -> PartitionResult {
         let (mut stopped, mut started, mut gap) = (None, None, None);
         let mut interrupted = BTreeSet::new();
         for (home, name) in NAMES.iter().enumerate().take(self.size()) {
@@ -180,7 +180,7 @@ impl Cluster {
             }
             Outcome::One | Outcome::Nobody | Outcome::Aside(_) => BTreeSet::new(),
         };
-        Parted {
+        PartitionResult {
             picture: picture.clone(),
             stopped: stopped.map(|at| at.saturating_duration_since(cut)),
             started: started.map(|at| at.saturating_duration_since(cut)),
@@ -204,7 +204,7 @@ impl Cluster {
     }
 }
 
-impl Parted {
+impl PartitionResult {
     /// The violated invariant, if any.
     #[must_use]
     pub fn broken(&self) -> Option<String> {
@@ -241,7 +241,7 @@ impl Parted {
     }
 }
 
-impl fmt::Display for Parted {
+impl fmt::Display for PartitionResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |time: Option<Duration>| {
             time.map_or_else(|| "-".to_owned(), |time| format!("{:.0} ms", time.as_secs_f64() * 1e3))
@@ -312,3 +312,7 @@ impl Leaders {
         seen.iter().cloned().collect()
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::PartitionResult as Parted;

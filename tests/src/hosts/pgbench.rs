@@ -43,7 +43,7 @@ pub struct Bench {
 }
 
 /// The result of a consistency check of the database.
-pub struct Found {
+pub struct ConsistencyReport {
     /// Transactions acknowledged before the check.
     pub acknowledged: usize,
     /// Acknowledged transactions that are missing.
@@ -147,7 +147,7 @@ impl Bench {
     }
 
     /// Checks the database against the transactions acknowledged so far.
-    pub fn look(&self) -> io::Result<Found> {
+    pub fn look(&self) -> io::Result<ConsistencyReport> {
         let acknowledged = self.acknowledged()?;
         let there = self.ask("SELECT number FROM bench_numbers")?;
         let there: BTreeSet<u64> = there.lines().filter_map(|line| line.parse().ok()).collect();
@@ -158,7 +158,7 @@ impl Bench {
              AND (SELECT sum(bbalance) FROM pgbench_branches) = (SELECT sum(delta) FROM pgbench_history)",
         )?;
         let missing = acknowledged.iter().copied().filter(|number| !there.contains(number)).collect();
-        Ok(Found { acknowledged: acknowledged.len(), missing, balanced: balanced.trim() == "t" })
+        Ok(ConsistencyReport { acknowledged: acknowledged.len(), missing, balanced: balanced.trim() == "t" })
     }
 
     /// Stops pgbench. The record of acknowledgements remains.
@@ -199,3 +199,7 @@ fn end_with_children(child: &mut Child) -> io::Result<()> {
     let _gone = child.kill();
     child.wait().map(|_| ())
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ConsistencyReport as Found;

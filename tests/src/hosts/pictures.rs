@@ -3,17 +3,17 @@
 
 use std::fmt;
 
-use crate::network::{Frames, Unheard};
+use crate::network::{DropRule, Frames};
 
 /// A partition pattern.
 #[derive(Clone, Debug)]
-pub struct Picture {
+pub struct PartitionPattern {
     /// A diagram: `L B | C` (partitions), `L -/-> B` (one direction), `L -/- B` (both directions).
     pub name: String,
     /// The cluster size.
     pub servers: usize,
     /// Which frames are lost, by position.
-    pub unheard: Vec<Unheard>,
+    pub unheard: Vec<DropRule>,
     /// The expected outcome.
     pub outcome: Outcome,
 }
@@ -34,7 +34,7 @@ pub enum Outcome {
 /// The letters of positions.
 const LETTERS: [char; 5] = ['L', 'B', 'C', 'D', 'E'];
 
-impl Picture {
+impl PartitionPattern {
     /// Every pattern of two servers with a tie-break.
     #[must_use]
     pub fn of_two() -> Vec<Self> {
@@ -141,7 +141,7 @@ impl Picture {
     fn one_way(servers: usize, from: usize, to: usize) -> Self {
         let name = format!("{} -/-> {}", LETTERS[from], LETTERS[to]);
         let mut picture = Self::of(servers, &name, Outcome::Aside(1));
-        picture.unheard.push(Unheard { from, to, frames: Frames::All });
+        picture.unheard.push(DropRule { from, to, frames: Frames::All });
         picture
     }
 
@@ -160,7 +160,7 @@ impl Picture {
         let mut picture = Self::of(servers, &format!("{} {what}", LETTERS[one]), Outcome::Aside(1));
         let others = (0..servers).filter(|other| *other != one);
         let cut = |other| if inward { (other, one) } else { (one, other) };
-        picture.unheard.extend(others.map(cut).map(|(from, to)| Unheard { from, to, frames }));
+        picture.unheard.extend(others.map(cut).map(|(from, to)| DropRule { from, to, frames }));
         picture
     }
 
@@ -181,23 +181,27 @@ impl Picture {
     }
 
     fn cut(&mut self, one: usize, other: usize) {
-        let unheard = |from, to| Unheard { from, to, frames: Frames::All };
+        let unheard = |from, to| DropRule { from, to, frames: Frames::All };
         self.unheard.extend([unheard(one, other), unheard(other, one)]);
     }
 
     /// Maps positions to servers.
     #[must_use]
-    pub fn placed(&self, order: &[usize]) -> Vec<Unheard> {
+    pub fn placed(&self, order: &[usize]) -> Vec<DropRule> {
         let at = |position: usize| order[position];
-        self.unheard.iter().map(|cut| Unheard { from: at(cut.from), to: at(cut.to), ..*cut }).collect()
+        self.unheard.iter().map(|cut| DropRule { from: at(cut.from), to: at(cut.to), ..*cut }).collect()
     }
 }
 
-impl fmt::Display for Picture {
+impl fmt::Display for PartitionPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.name)
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::PartitionPattern as Picture;
 
 #[cfg(test)]
 mod tests {
@@ -205,18 +209,18 @@ mod tests {
 
     #[test]
     fn a_split_cuts_every_pair_across_its_parts_in_both_directions() {
-        let picture = Picture::split("L B | C D E");
+        let picture = PartitionPattern::split("L B | C D E");
         assert_eq!(picture.unheard.len(), 2 * 2 * 3);
         assert_eq!(picture.outcome, Outcome::Wins(vec![2, 3, 4]));
-        assert_eq!(Picture::split("L B | C D | E").outcome, Outcome::Nobody);
-        assert_eq!(Picture::split("L | B | C").servers, 3);
+        assert_eq!(PartitionPattern::split("L B | C D | E").outcome, Outcome::Nobody);
+        assert_eq!(PartitionPattern::split("L | B | C").servers, 3);
     }
 
     #[test]
-    fn no_picture_is_there_twice() {
-        for all in [Picture::of_two(), Picture::of_three(), Picture::of_five()] {
+    fn no_partition_pattern_occurs_twice() {
+        for all in [PartitionPattern::of_two(), PartitionPattern::of_three(), PartitionPattern::of_five()] {
             let servers = all[0].servers;
-            let mut cuts: Vec<Vec<Unheard>> = all.iter().map(|it| it.unheard.clone()).collect();
+            let mut cuts: Vec<Vec<DropRule>> = all.iter().map(|it| it.unheard.clone()).collect();
             cuts.iter_mut().for_each(|it| it.sort());
             let before = cuts.len();
             cuts.sort();

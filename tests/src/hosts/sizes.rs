@@ -8,7 +8,7 @@ use std::{
 use tasuki_core::timing::Timing;
 
 use super::{
-    Cluster, Make, await_true, beside,
+    Cluster, ClusterOptions, await_true, beside,
     cost::{self, Usage},
     fault::Fault,
     round::boot_clock,
@@ -70,7 +70,7 @@ pub fn measure(servers: usize, rounds: u64) -> io::Result<Size> {
 /// Forms a cluster; also returns the duration of the joins and the longest interval without a response. Fails
 /// if a join fails or interrupts the service.
 pub fn form(servers: usize) -> io::Result<(Cluster, Duration, Duration)> {
-    let cluster = Cluster::prepare(Make { servers, ..Make::automatic()? })?;
+    let cluster = Cluster::prepare(ClusterOptions { servers, ..ClusterOptions::automatic()? })?;
     let (joined, gap) = joins(&cluster).map_err(|error| {
         io::Error::other(format!("{servers} servers join: {error}\n{}", cluster.last_words(10)))
     })?;

@@ -16,12 +16,12 @@ use crate::numbers::Times;
 type Looks = BTreeMap<String, Vec<Instant>>;
 
 /// The server runs until the creating process exits.
-pub struct Watched {
+pub struct ProbeTarget {
     port: u16,
     looks: Arc<Mutex<Looks>>,
 }
 
-impl Watched {
+impl ProbeTarget {
     /// Listens on a server's loopback interface.
     pub fn on(cluster: &Cluster, server: usize) -> io::Result<Self> {
         let listener = cluster
@@ -87,3 +87,7 @@ fn serve(mut look: TcpStream, looks: &Mutex<Looks>) -> io::Result<()> {
     }
     look.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ProbeTarget as Watched;

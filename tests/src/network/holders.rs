@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hand_over_between_two_looks_of_one_round_is_no_overlap() {
+    fn a_handover_between_two_probes_of_one_round_is_no_overlap() {
         let holders = seen(&[("kiki", true, 0), ("lala", true, 2), ("kiki", false, 10), ("lala", true, 12)]);
         assert_eq!(holders.overlap(), Duration::ZERO);
     }

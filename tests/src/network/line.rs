@@ -10,9 +10,9 @@ use super::{Lab, Machine, Network, port};
 
 /// Delays a server's traffic until dropped.
 #[derive(Debug)]
-pub struct FarAway(Vec<Child>);
+pub struct LinkDelay(Vec<Child>);
 
-impl Drop for FarAway {
+impl Drop for LinkDelay {
     fn drop(&mut self) {
         for passes_frames in &mut self.0 {
             let _ended_already = passes_frames.kill();
@@ -23,12 +23,12 @@ impl Drop for FarAway {
 
 impl Lab {
     /// Delays a server's traffic by `each_way` in both directions. Needs Python.
-    pub fn move_away(&self, server: usize, each_way: Duration) -> io::Result<FarAway> {
+    pub fn move_away(&self, server: usize, each_way: Duration) -> io::Result<LinkDelay> {
         let power = self.power(server);
         if power.machine.is_none() {
             return Err(self.is_off(server));
         }
-        let mut far = FarAway(Vec::new());
+        let mut far = LinkDelay(Vec::new());
         for network in Network::ALL {
             let (port, switch) = (port(server, network, power.boots), network.interface());
             self.hub.ip(&format!(
@@ -82,3 +82,7 @@ fn in_network(machine: &Machine, program: &str) -> Command {
     command.args(["--net", "--target", &machine.init().to_string(), "--", program]);
     command
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::LinkDelay as FarAway;

@@ -11,7 +11,7 @@ use super::{Lab, Machine, Network, port};
 
 /// Frames from the first server do not reach the second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Unheard {
+pub struct DropRule {
     pub from: usize,
     pub to: usize,
     pub frames: Frames,
@@ -64,7 +64,7 @@ impl Lab {
     }
 
     /// Atomically blocks exactly these pairs. An empty list heals all partitions.
-    pub fn part(&self, unheard: &[Unheard]) -> io::Result<()> {
+    pub fn part(&self, unheard: &[DropRule]) -> io::Result<()> {
         let mut lines = AFRESH.to_owned();
         for network in Network::ALL {
             for to in 0..self.size() {
@@ -123,3 +123,7 @@ fn nft(machine: &Machine, lines: &str) -> io::Result<()> {
         false => Err(io::Error::other(format!("nft: {}", String::from_utf8_lossy(&done.stderr).trim()))),
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::DropRule as Unheard;

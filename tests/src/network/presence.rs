@@ -22,7 +22,7 @@ use super::{
 
 /// A group to track.
 #[derive(Clone, Debug)]
-pub struct Sought {
+pub struct TrackedGroup {
     pub group: String,
     pub address: IpAddr,
     /// The name of its process resource.
@@ -76,7 +76,7 @@ pub struct PresenceProbe {
 impl PresenceProbe {
     /// Starts polling all servers for these groups at the interval `every` (a few milliseconds).
     #[must_use]
-    pub fn start(lab: &Arc<Lab>, sought: Vec<Sought>, every: Duration) -> Self {
+    pub fn start(lab: &Arc<Lab>, sought: Vec<TrackedGroup>, every: Duration) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let (lab, until) = (Arc::clone(lab), Arc::clone(&stop));
         let thread = std::thread::spawn(move || {
@@ -111,7 +111,7 @@ impl Drop for PresenceProbe {
     }
 }
 
-fn look(presence: &mut Presence, lab: &Lab, server: usize, sought: &[Sought]) {
+fn look(presence: &mut Presence, lab: &Lab, server: usize, sought: &[TrackedGroup]) {
     let before = Instant::now();
     // Discard a failed sample.
     let found = init_of(lab, server).map_or(Some(Vec::new()), |init| addresses_of(init).ok());
@@ -130,7 +130,7 @@ fn look(presence: &mut Presence, lab: &Lab, server: usize, sought: &[Sought]) {
 }
 
 /// Whether the resource's cgroup is populated.
-fn has_process(lab: &Lab, server: usize, sought: &Sought) -> bool {
+fn has_process(lab: &Lab, server: usize, sought: &TrackedGroup) -> bool {
     let Some(group) = control_group(lab, server) else { return false };
     let events = group.join(format!("{}.{}", sought.group, sought.resource)).join("cgroup.events");
     fs::read_to_string(events).is_ok_and(|text| text.lines().any(|line| line == "populated 1"))
@@ -144,3 +144,7 @@ pub fn control_group(lab: &Lab, server: usize) -> Option<PathBuf> {
     let roots = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"].map(PathBuf::from);
     roots.into_iter().map(|root| root.join(&name)).find(|path| path.join("cgroup.procs").exists())
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::TrackedGroup as Sought;

@@ -15,7 +15,7 @@ use super::{Kit, Machine, watch::LIMIT};
 
 /// A machine that can be booted repeatedly on the same disks.
 #[derive(Debug)]
-pub struct Packed {
+pub struct VmImage {
     kit: Kit,
     _folder: TempDir,
     first: PathBuf,
@@ -25,7 +25,7 @@ pub struct Packed {
 
 /// A running machine.
 #[derive(Debug)]
-pub struct Live {
+pub struct RunningVm {
     name: String,
     child: Child,
     orders: ChildStdin,
@@ -47,19 +47,19 @@ impl Console {
 
 impl Kit {
     /// Packs one of two linked machines, whose sockets are in `plugs`. Its file `me` contains its number.
-    pub fn packed(&self, machine: &Machine, number: usize, plugs: &Path) -> Result<Packed, String> {
+    pub fn packed(&self, machine: &Machine, number: usize, plugs: &Path) -> Result<VmImage, String> {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
         let mut machine = machine.clone();
         machine.files.push(("me".to_owned(), format!("{number}\n")));
         let first = self.pack(&machine, folder.path())?;
         let more = super::pair::cable(plugs, number);
-        Ok(Packed { kit: self.clone(), _folder: folder, first, disks: machine.disks, more })
+        Ok(VmImage { kit: self.clone(), _folder: folder, first, disks: machine.disks, more })
     }
 }
 
-impl Packed {
+impl VmImage {
     /// Boots the machine; `name` is used in messages.
-    pub fn boot(&self, name: &str) -> Result<Live, String> {
+    pub fn boot(&self, name: &str) -> Result<RunningVm, String> {
         let mut qemu = self.kit.command(&self.first, &self.disks, &self.more);
         let mut child = qemu.stdin(Stdio::piped()).spawn().map_err(|error| error.to_string())?;
         let (Some(orders), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
@@ -76,11 +76,11 @@ impl Packed {
             told.lines().1 = true;
             told.more.notify_all();
         });
-        Ok(Live { name: name.to_owned(), child, orders, console, reader: Some(reader) })
+        Ok(RunningVm { name: name.to_owned(), child, orders, console, reader: Some(reader) })
     }
 }
 
-impl Live {
+impl RunningVm {
     /// Waits for `count` console lines with the prefix `begin`, starting at line `from`. Returns the last
     /// one's number and the text after the prefix. Fails if the machine ends or times out.
     pub fn until(&self, from: usize, begin: &str, count: usize) -> Result<(usize, String), String> {
@@ -123,7 +123,7 @@ impl Live {
     }
 }
 
-impl Drop for Live {
+impl Drop for RunningVm {
     fn drop(&mut self) {
         self.end();
     }

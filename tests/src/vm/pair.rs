@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    Kit, Machine, Seen,
+    Kit, Machine, VmRecording,
     watch::{LIMIT, watch},
 };
 
@@ -29,7 +29,7 @@ impl Kit {
         scenario: &str,
         programs: &[PathBuf],
         disks: &[PathBuf],
-    ) -> Result<[Seen; 2], String> {
+    ) -> Result<[VmRecording; 2], String> {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
         let began = Instant::now();
         let over = AtomicBool::new(false);

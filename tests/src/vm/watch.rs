@@ -18,7 +18,7 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// How a machine ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum VmExit {
     /// It was reset.
     Reset,
     /// Its scenario finished.
@@ -31,15 +31,15 @@ pub enum Ended {
 
 /// The recording of one run.
 #[derive(Debug)]
-pub struct Seen {
-    pub ended: Ended,
+pub struct VmRecording {
+    pub ended: VmExit,
     /// The time from start to end.
     pub at: Duration,
     /// The console lines, with their times.
     pub lines: Vec<(Duration, String)>,
 }
 
-impl Seen {
+impl VmRecording {
     /// The time of the first line with this prefix, and the text after the prefix.
     #[must_use]
     pub fn mark(&self, begin: &str) -> Option<(Duration, &str)> {
@@ -62,7 +62,7 @@ pub(super) fn watch(
     cut: Option<&(String, usize)>,
     over: &AtomicBool,
     tell: &mut dyn FnMut(Duration, &str),
-) -> Result<Seen, String> {
+) -> Result<VmRecording, String> {
     let console = machine.stdout.take().ok_or("QEMU has no console")?;
     let (sender, console_lines) = mpsc::channel();
     let reader = thread::spawn(move || {
@@ -88,22 +88,22 @@ pub(super) fn watch(
                 tell(at, &line);
                 lines.push((at, line));
                 if until_cut == Some(0) {
-                    break Some(Ended::Cut);
+                    break Some(VmExit::Cut);
                 }
                 if end {
-                    break Some(Ended::InOrder);
+                    break Some(VmExit::InOrder);
                 }
             }
             // QEMU closed the console by exiting, which it does only on a reset.
-            Err(mpsc::RecvTimeoutError::Disconnected) => break Some(Ended::Reset),
+            Err(mpsc::RecvTimeoutError::Disconnected) => break Some(VmExit::Reset),
             Err(mpsc::RecvTimeoutError::Timeout) if over.load(Ordering::Relaxed) => {
-                break Some(Ended::Running);
+                break Some(VmExit::Running);
             }
             Err(mpsc::RecvTimeoutError::Timeout) => {}
         }
     };
     let at = began.elapsed();
-    let still_runs = ended != Some(Ended::Reset);
+    let still_runs = ended != Some(VmExit::Reset);
     if still_runs {
         machine.kill().map_err(|error| error.to_string())?;
     }
@@ -112,10 +112,10 @@ pub(super) fn watch(
     // Collect its output from before the kill.
     lines.extend(console_lines.try_iter());
     let Some(ended) = ended else {
-        let seen = Seen { ended: Ended::InOrder, at, lines };
+        let seen = VmRecording { ended: VmExit::InOrder, at, lines };
         return Err(format!("nothing happened within {limit:?}:\n{}", seen.console()));
     };
-    let seen = Seen { ended, at, lines };
+    let seen = VmRecording { ended, at, lines };
     if !still_runs && !status.success() {
         return Err(format!("QEMU failed with {status}:\n{}", seen.console()));
     }

@@ -33,7 +33,7 @@ pub enum Action {
 
 /// The delivery state of one notification channel, on the leader.
 #[derive(Clone, Debug, Default)]
-pub struct Courier {
+pub struct DeliveryQueue {
     /// When the next delivery is due.
     due: Option<Timestamp>,
     is_sending: bool,
@@ -42,7 +42,7 @@ pub struct Courier {
     has_said: bool,
 }
 
-impl Courier {
+impl DeliveryQueue {
     /// Handles one event. `gather` is this channel's batching window.
     pub fn on(&mut self, event: Event, gather: Duration, now: Timestamp) -> Option<Action> {
         match event {
@@ -72,3 +72,7 @@ impl Courier {
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::DeliveryQueue as Courier;

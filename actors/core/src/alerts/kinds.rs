@@ -27,13 +27,13 @@ pub enum Source {
     Server {
         /// The event that resolves it; `None` for a one-off alert.
         ends: Option<&'static str>,
-        by: Finder,
+        by: AlertReporter,
     },
 }
 
 /// Which servers raise an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Finder {
+pub enum AlertReporter {
     /// Each server, about itself.
     Each,
     /// Each server, about its path to a peer. Suppressed while that peer is down.
@@ -51,13 +51,13 @@ const fn state(word: &'static str, severity: Severity, code: &'static str, is_to
 }
 
 const fn once(word: &'static str, severity: Severity, code: &'static str, is_told: bool) -> Kind {
-    Kind { word, severity, code, is_told, source: Source::Server { ends: None, by: Finder::Each } }
+    Kind { word, severity, code, is_told, source: Source::Server { ends: None, by: AlertReporter::Each } }
 }
 
 const fn until(
     word: &'static str,
     end: &'static str,
-    by: Finder,
+    by: AlertReporter,
     severity: Severity,
     code: &'static str,
 ) -> Kind {
@@ -65,7 +65,7 @@ const fn until(
 }
 
 const fn path(word: &'static str, end: &'static str, code: &'static str) -> Kind {
-    let source = Source::Server { ends: Some(end), by: Finder::EachOfAnother };
+    let source = Source::Server { ends: Some(end), by: AlertReporter::EachOfAnother };
     Kind { word, severity: Warning, code, is_told: false, source }
 }
 
@@ -82,10 +82,10 @@ pub const KINDS: &[Kind] = &[
     path("path-one-way", "path-both-ways", "TSK-1791"),
     path("path-far", "path-near", "TSK-1792"),
     path("detect-too-tight", "detect-fits", "TSK-1790"),
-    until("tie-break-trouble", "tie-break-fine", Finder::Leader, Error, "TSK-1781"),
-    until("fence-try-failed", "fence-confirmed", Finder::Leader, Warning, "TSK-1736"),
-    until("backup-failed", "backup-made", Finder::Each, Warning, "TSK-1787"),
-    until("not-told", "told-again", Finder::Leader, Warning, "TSK-1908"),
+    until("tie-break-trouble", "tie-break-fine", AlertReporter::Leader, Error, "TSK-1781"),
+    until("fence-try-failed", "fence-confirmed", AlertReporter::Leader, Warning, "TSK-1736"),
+    until("backup-failed", "backup-made", AlertReporter::Each, Warning, "TSK-1787"),
+    until("not-told", "told-again", AlertReporter::Leader, Warning, "TSK-1908"),
     once("not-moving", Error, "TSK-1509", true),
     once("program-too-old", Error, "TSK-1841", true),
     once("clone-refused", Error, "TSK-1793", true),
@@ -113,3 +113,7 @@ pub fn of_event(event: &str) -> Option<(&'static Kind, bool)> {
         Source::Server { .. } | Source::Registry { .. } => None,
     })
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::AlertReporter as Finder;

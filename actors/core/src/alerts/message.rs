@@ -7,11 +7,11 @@ use serde::Serialize;
 use super::kinds;
 use crate::{
     config::{
-        ClusterSettings, MailNotice, MailTls, Outlet, ProgramNotice, TypedConfig, Value, Wanted,
+        ClusterSettings, MailNotice, MailTls, NotifyChannel, NotifyFilter, ProgramNotice, TypedConfig, Value,
         WebhookNotice,
     },
     ids::ServerName,
-    monitor::{LookOrder, Program},
+    monitor::{ProbeRequest, Program},
     registry::{
         State,
         alerts::{Alert, Severity},
@@ -22,10 +22,10 @@ use crate::{
 /// The most alerts in one message.
 const MOST: usize = 50;
 /// The delivery timeout of each channel.
-const PATIENCE: [(Outlet, Duration); 3] = [
-    (Outlet::Mail, Duration::from_secs(60)),
-    (Outlet::Webhook, Duration::from_secs(30)),
-    (Outlet::Programs, Duration::from_secs(30)),
+const PATIENCE: [(NotifyChannel, Duration); 3] = [
+    (NotifyChannel::Mail, Duration::from_secs(60)),
+    (NotifyChannel::Webhook, Duration::from_secs(30)),
+    (NotifyChannel::Programs, Duration::from_secs(30)),
 ];
 
 /// One notification.
@@ -38,7 +38,7 @@ pub struct Message {
     pub alerts: Vec<Arc<Alert>>,
 }
 
-impl Wanted {
+impl NotifyFilter {
     /// Whether the alert passes this filter.
     #[must_use]
     pub fn has(&self, alert: &Alert) -> bool {
@@ -51,11 +51,11 @@ impl Wanted {
 
 /// The alerts that a channel has not delivered yet. Programs get one alert at a time.
 #[must_use]
-pub fn next(state: &State, outlet: Outlet) -> Option<Message> {
+pub fn next(state: &State, outlet: NotifyChannel) -> Option<Message> {
     let settings = &state.settings.as_ref()?.value;
     let (wanted, told) = (settings.notify.wanted(outlet)?, *state.alerts.told.get(&outlet)?);
     let new = state.alerts.kept.iter().filter(|alert| alert.id > told && wanted.has(alert));
-    let most = if outlet == Outlet::Programs { 1 } else { MOST };
+    let most = if outlet == NotifyChannel::Programs { 1 } else { MOST };
     let alerts: Vec<Arc<Alert>> = new.take(most).cloned().collect();
     (!alerts.is_empty()).then(|| Message::of(&settings.name, alerts))
 }
@@ -98,16 +98,18 @@ impl Message {
 
     /// The requests that deliver it; none if the channel is not configured. `json` is the webhook's body.
     #[must_use]
-    pub fn orders(&self, settings: &ClusterSettings, outlet: Outlet, json: &str) -> Vec<LookOrder> {
+    pub fn orders(&self, settings: &ClusterSettings, outlet: NotifyChannel, json: &str) -> Vec<ProbeRequest> {
         let notify = &settings.notify;
         match outlet {
-            Outlet::Mail => notify.mail.iter().map(|mail| self.mail(mail)).collect(),
-            Outlet::Webhook => notify.webhook.iter().map(|webhook| request(webhook, json)).collect(),
-            Outlet::Programs => notify.programs.iter().flat_map(|programs| self.programs(programs)).collect(),
+            NotifyChannel::Mail => notify.mail.iter().map(|mail| self.mail(mail)).collect(),
+            NotifyChannel::Webhook => notify.webhook.iter().map(|webhook| request(webhook, json)).collect(),
+            NotifyChannel::Programs => {
+                notify.programs.iter().flat_map(|programs| self.programs(programs)).collect()
+            }
         }
     }
 
-    fn mail(&self, mail: &MailNotice) -> LookOrder {
+    fn mail(&self, mail: &MailNotice) -> ProbeRequest {
         let first = self.alerts.first();
         let mut values = vec![
             text("address", &mail.server),
@@ -130,10 +132,10 @@ impl Message {
         values.extend(mail.ca.as_deref().filter(|_| mail.tls != MailTls::Never).map(|ca| place("ca", ca)));
         values.extend(mail.user.as_deref().map(|user| text("user", user)));
         values.extend(mail.password_file.as_deref().map(|file| place("password_file", file)));
-        order(Outlet::Mail, "mail", values, None)
+        order(NotifyChannel::Mail, "mail", values, None)
     }
 
-    fn programs(&self, programs: &ProgramNotice) -> Vec<LookOrder> {
+    fn programs(&self, programs: &ProgramNotice) -> Vec<ProbeRequest> {
         let nobody = [String::new()];
         let recipients = if programs.recipients.is_empty() { &nobody[..] } else { &programs.recipients };
         let mut orders = Vec::new();
@@ -146,7 +148,7 @@ impl Message {
                         environment: environment(&self.cluster, alert, recipient),
                         ..Program::default()
                     };
-                    order(Outlet::Programs, "exec", Vec::new(), Some(program))
+                    order(NotifyChannel::Programs, "exec", Vec::new(), Some(program))
                 }));
             }
         }
@@ -172,13 +174,13 @@ impl Message {
     }
 }
 
-fn request(webhook: &WebhookNotice, json: &str) -> LookOrder {
+fn request(webhook: &WebhookNotice, json: &str) -> ProbeRequest {
     let mut values = vec![text("body", json), text("status", "200-299")];
     values.extend(webhook.url.as_deref().map(|url| text("url", url)));
     // Read like a password file: only the node needs access to it.
     values.extend(webhook.url_file.as_deref().map(|file| place("password_file", file)));
     values.extend(webhook.ca.as_deref().map(|ca| place("ca", ca)));
-    order(Outlet::Webhook, "post", values, None)
+    order(NotifyChannel::Webhook, "post", values, None)
 }
 
 fn text(name: &'static str, value: &str) -> (&'static str, Value) {
@@ -193,11 +195,16 @@ fn flag(name: &'static str, value: bool) -> (&'static str, Value) {
     (name, Value::Boolean(value))
 }
 
-fn order(outlet: Outlet, name: &str, values: Vec<(&str, Value)>, program: Option<Program>) -> LookOrder {
+fn order(
+    outlet: NotifyChannel,
+    name: &str,
+    values: Vec<(&str, Value)>,
+    program: Option<Program>,
+) -> ProbeRequest {
     let values = values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     let what = TypedConfig { name: name.into(), values, per_server: BTreeMap::new() };
     let limit = PATIENCE.iter().find(|(of, _)| *of == outlet).map_or(Duration::ZERO, |(_, limit)| *limit);
-    LookOrder { what, program, limit, for_lease: false }
+    ProbeRequest { what, program, limit, for_lease: false }
 }
 
 /// The environment of an alert program: Tasuki's variables, and those of Pacemaker's alert agents.

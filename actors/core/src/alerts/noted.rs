@@ -3,13 +3,13 @@
 //! Every server derives the first sort itself when it applies the change, and ids and texts must be the same
 //! everywhere. A new kind, case or wording therefore needs a new feature level.
 
-use super::kinds::{self, Finder, Kind, Source};
+use super::kinds::{self, AlertReporter, Kind, Source};
 use crate::{
     ids::{Revision, ServerName},
     reason::Reason,
     registry::{
         Author, Change, Key, State,
-        alerts::{Alert, Lasting, Severity},
+        alerts::{ActiveCondition, Alert, Severity},
         fencing::FencingState,
         leftovers,
         state::{GroupState, MonitorState, StartEvent},
@@ -43,7 +43,8 @@ pub fn noted(state: &State, change: &Change) -> Vec<Alert> {
     let alert = |finding: Finding| {
         let kind = kinds::kind(finding.kind)?;
         let over = finding.text.is_err();
-        let lasting = Lasting { kind: kind.word.to_owned(), object: finding.object.clone(), found_by: None };
+        let lasting =
+            ActiveCondition { kind: kind.word.to_owned(), object: finding.object.clone(), found_by: None };
         if over && !state.alerts.lasting.contains(&lasting) {
             return None;
         }
@@ -176,7 +177,9 @@ pub fn of_event(
 ) -> Option<(Alert, Option<ServerName>)> {
     let (kind, over) = kinds::of_event(event)?;
     let other = match kind.source {
-        Source::Server { by: Finder::EachOfAnother, .. } => object.split('/').nth(1).map(ServerName::from),
+        Source::Server { by: AlertReporter::EachOfAnother, .. } => {
+            object.split('/').nth(1).map(ServerName::from)
+        }
         Source::Server { .. } | Source::Registry { .. } => None,
     };
     Some((made(kind, at, me.clone(), object.to_owned(), text, over), other))
@@ -208,14 +211,14 @@ fn coded(text: &str) -> Option<(&str, &str)> {
 impl Alert {
     /// The condition that it raises or resolves; `None` for a one-off alert.
     #[must_use]
-    pub fn lasting(&self) -> Option<Lasting> {
+    pub fn lasting(&self) -> Option<ActiveCondition> {
         let found_by = match kinds::kind(&self.kind)?.source {
-            Source::Server { ends: Some(_), by: Finder::Leader } => None,
+            Source::Server { ends: Some(_), by: AlertReporter::Leader } => None,
             Source::Server { ends: Some(_), .. } => Some(self.server.clone()),
             Source::Server { ends: None, .. } | Source::Registry { lasts: false } => return None,
             Source::Registry { lasts: true } => None,
         };
-        Some(Lasting { kind: self.kind.clone(), object: self.object.clone(), found_by })
+        Some(ActiveCondition { kind: self.kind.clone(), object: self.object.clone(), found_by })
     }
 
     /// Whether both report the same occurrence.

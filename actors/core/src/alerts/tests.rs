@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::{
-    courier::{Action, Courier, Event, GATHER},
+    courier::{Action, DeliveryQueue, Event, GATHER},
     kinds::{KINDS, Source, of_event},
     message::Message,
 };
@@ -29,8 +29,8 @@ fn every_kind_and_every_end_has_a_word_of_its_own() {
 }
 
 #[test]
-fn what_happens_together_is_sent_together() {
-    let mut courier = Courier::default();
+fn simultaneous_alerts_are_batched() {
+    let mut courier = DeliveryQueue::default();
     let mut look = |waits, at| courier.on(Event::Looked { waits }, GATHER, after(at));
     assert_eq!(look(false, 0), None);
     assert_eq!((look(true, 1), look(true, 10), look(true, 11)), (None, None, Some(Action::Send)));
@@ -40,8 +40,8 @@ fn what_happens_together_is_sent_together() {
 }
 
 #[test]
-fn what_does_not_get_through_is_tried_ever_more_rarely_and_said_once() {
-    let (mut courier, mut tries, mut said) = (Courier::default(), Vec::new(), Vec::new());
+fn failed_delivery_backs_off_and_is_reported_once() {
+    let (mut courier, mut tries, mut said) = (DeliveryQueue::default(), Vec::new(), Vec::new());
     for at in 0..2000 {
         if courier.on(Event::Looked { waits: true }, Duration::ZERO, after(at)) == Some(Action::Send) {
             tries.push(at);
@@ -53,7 +53,7 @@ fn what_does_not_get_through_is_tried_ever_more_rarely_and_said_once() {
 }
 
 #[test]
-fn a_message_says_the_worst_first() {
+fn a_message_lists_the_most_severe_alert_first() {
     let alert = |id, severity, over, text: &str| Alert {
         id,
         at: WallTime(id),

@@ -4,16 +4,16 @@
 use super::{HIDDEN, is_secret};
 
 /// The password options of common programs. A trailing `*` matches any suffix of the program's name.
-const SHORT: &[(&str, &str, Follows)] = &[
-    ("mysql*", "-p", Follows::Attached),
-    ("mariadb*", "-p", Follows::Attached),
-    ("sshpass", "-p", Follows::Either),
-    ("redis-cli", "-a", Follows::Next),
-    ("valkey-cli", "-a", Follows::Next),
-    ("ipmitool", "-P", Follows::Next),
-    ("ldap*", "-w", Follows::Next),
-    ("curl", "-u", Follows::AfterName),
-    ("curl", "--user", Follows::AfterName),
+const SHORT: &[(&str, &str, PasswordPosition)] = &[
+    ("mysql*", "-p", PasswordPosition::Attached),
+    ("mariadb*", "-p", PasswordPosition::Attached),
+    ("sshpass", "-p", PasswordPosition::Either),
+    ("redis-cli", "-a", PasswordPosition::Next),
+    ("valkey-cli", "-a", PasswordPosition::Next),
+    ("ipmitool", "-P", PasswordPosition::Next),
+    ("ldap*", "-w", PasswordPosition::Next),
+    ("curl", "-u", PasswordPosition::AfterName),
+    ("curl", "--user", PasswordPosition::AfterName),
 ];
 
 /// Programs that take `user/password@host`.
@@ -21,7 +21,7 @@ const WITH_SLASH: &[&str] = &["sqlplus", "rman", "expdp", "impdp"];
 
 /// Where the password is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Follows {
+enum PasswordPosition {
     /// In the same word.
     Attached,
     /// It is the next word.
@@ -52,7 +52,7 @@ pub fn lacks_passwords(command: &[String]) -> bool {
 
 fn shown<'a>(words: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut reader = Reader::default();
-    words.into_iter().map(|word| reader.word(word)).collect()
+    words.into_iter().map(|word| reader.mask_argument(word)).collect()
 }
 
 /// Scans a command word by word.
@@ -61,7 +61,7 @@ struct Reader<'a> {
     /// The program that the options belong to.
     program: &'a str,
     /// Set if the previous word announced a password.
-    next: Option<Follows>,
+    next: Option<PasswordPosition>,
     /// The quote that ends the password being skipped in a script.
     quoted: Option<char>,
     /// The previous word was a shell's `-c`.
@@ -69,7 +69,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn word(&mut self, word: &'a str) -> String {
+    fn mask_argument(&mut self, word: &'a str) -> String {
         let begins_script = word.starts_with('-') && word.ends_with('c');
         let told = std::mem::replace(&mut self.begins_script, begins_script);
         let is_secret = self.next.is_some() || assigned(word).is_some() && !told;
@@ -106,14 +106,14 @@ impl<'a> Reader<'a> {
             return String::new();
         }
         match self.next.take() {
-            Some(Follows::AfterName) => {
+            Some(PasswordPosition::AfterName) => {
                 return match token.split_once(':') {
                     Some((name, _)) => format!("{name}:{HIDDEN}"),
                     None => token.to_owned(),
                 };
             }
             Some(follows) if !token.starts_with('-') => {
-                self.over(follows);
+                self.end_options_after(follows);
                 return HIDDEN.to_owned();
             }
             _ => {}
@@ -132,8 +132,8 @@ impl<'a> Reader<'a> {
     }
 
     /// After the password of `sshpass`, further options belong to the command that it runs.
-    fn over(&mut self, follows: Follows) {
-        if follows == Follows::Either {
+    fn end_options_after(&mut self, follows: PasswordPosition) {
+        if follows == PasswordPosition::Either {
             self.program = "";
         }
     }
@@ -141,12 +141,12 @@ impl<'a> Reader<'a> {
     fn option(&mut self, token: &'a str) -> String {
         let mut of_program = SHORT.iter().filter(|(program, ..)| is_called(self.program, program));
         if let Some((_, option, follows)) = of_program.find(|(_, option, _)| token.starts_with(option)) {
-            let attached = matches!(follows, Follows::Attached | Follows::Either);
+            let attached = matches!(follows, PasswordPosition::Attached | PasswordPosition::Either);
             match &token[option.len()..] {
-                "" if *follows != Follows::Attached => self.next = Some(*follows),
+                "" if *follows != PasswordPosition::Attached => self.next = Some(*follows),
                 "" => {}
                 _ if attached => {
-                    self.over(*follows);
+                    self.end_options_after(*follows);
                     return format!("{option}{HIDDEN}");
                 }
                 _ => {}
@@ -154,7 +154,7 @@ impl<'a> Reader<'a> {
         }
         let name = token.trim_start_matches('-');
         if !token.contains('=') && name.len() > 3 && names_secret(name) {
-            self.next = Some(Follows::Next);
+            self.next = Some(PasswordPosition::Next);
         }
         in_address(token, false)
     }

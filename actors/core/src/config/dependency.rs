@@ -10,7 +10,8 @@ use crate::ids::{ResourceName, TypeName};
 /// The target of a dependency.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Named {
+#[serde(rename = "Named")]
+pub enum DependencyTarget {
     Resource(ResourceName),
     /// Every resource of a type, or of one that inherits from it.
     Type(TypeName),
@@ -19,7 +20,7 @@ pub enum Named {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StartDependency {
     /// R2.
-    pub on: Named,
+    pub on: DependencyTarget,
     pub kind: StartKind,
 }
 
@@ -69,7 +70,7 @@ pub enum StartKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StopDependency {
     /// R2.
-    pub on: Named,
+    pub on: DependencyTarget,
     /// R1 stays up while R2 is ONLINE or INTERMEDIATE; otherwise R2 must be ONLINE.
     pub intermediate: bool,
     /// R1 stays up while R2 runs on any server; otherwise it stops when R2 stops on its server.

@@ -11,7 +11,7 @@
 use std::{fmt, ops::Range};
 
 use super::{
-    Named, StartDependency, StartKind, StopDependency,
+    DependencyTarget, StartDependency, StartKind, StopDependency,
     spelling::{nearest, one_of},
 };
 use crate::ids::{ResourceName, TypeName};
@@ -32,7 +32,7 @@ const MODIFIERS: [&str; 7] =
 
 /// A dependency with its byte range in the text, including its modifiers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Written<T> {
+pub struct SpannedDependency<T> {
     pub value: T,
     pub span: Range<usize>,
 }
@@ -175,7 +175,7 @@ impl Fault {
 ///
 /// # Errors
 /// The first syntax error.
-pub fn parse_start(text: &str) -> Result<Vec<Written<StartDependency>>, SyntaxError> {
+pub fn parse_start(text: &str) -> Result<Vec<SpannedDependency<StartDependency>>, SyntaxError> {
     let mut found = Vec::new();
     for item in Reader::new(text, Side::Start).items()? {
         let has = |word| item.modifiers.contains(&word);
@@ -187,7 +187,7 @@ pub fn parse_start(text: &str) -> Result<Vec<Written<StartDependency>>, SyntaxEr
             Kind::Pullup => StartKind::Pullup { always: item.marked, intermediate, global },
             Kind::Dispersion => StartKind::Dispersion { active: item.marked, intermediate },
         };
-        found.push(Written { value: StartDependency { on: item.on, kind }, span: item.span });
+        found.push(SpannedDependency { value: StartDependency { on: item.on, kind }, span: item.span });
     }
     Ok(found)
 }
@@ -196,7 +196,7 @@ pub fn parse_start(text: &str) -> Result<Vec<Written<StartDependency>>, SyntaxEr
 ///
 /// # Errors
 /// The first syntax error.
-pub fn parse_stop(text: &str) -> Result<Vec<Written<StopDependency>>, SyntaxError> {
+pub fn parse_stop(text: &str) -> Result<Vec<SpannedDependency<StopDependency>>, SyntaxError> {
     let mut found = Vec::new();
     for item in Reader::new(text, Side::Stop).items()? {
         let has = |word| item.modifiers.contains(&word);
@@ -206,7 +206,7 @@ pub fn parse_stop(text: &str) -> Result<Vec<Written<StopDependency>>, SyntaxErro
             shutdown: has("shutdown"),
             on: item.on,
         };
-        found.push(Written { value, span: item.span });
+        found.push(SpannedDependency { value, span: item.span });
     }
     Ok(found)
 }
@@ -246,7 +246,7 @@ pub fn stop_line(dependencies: &[StopDependency]) -> String {
     format!("hard({})", sorted.iter().map(StopDependency::inner).collect::<Vec<_>>().join(","))
 }
 
-impl fmt::Display for Named {
+impl fmt::Display for DependencyTarget {
     /// `db` or `type:database`
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -303,7 +303,7 @@ impl StopDependency {
     }
 }
 
-fn with_modifiers(words: &[(bool, &str)], on: &Named) -> String {
+fn with_modifiers(words: &[(bool, &str)], on: &DependencyTarget) -> String {
     let mut text: String = words.iter().filter(|(is, _)| *is).map(|(_, word)| format!("{word}:")).collect();
     text.push_str(&on.to_string());
     text
@@ -391,7 +391,7 @@ struct Item {
     kind: Kind,
     marked: bool,
     modifiers: Vec<&'static str>,
-    on: Named,
+    on: DependencyTarget,
     span: Range<usize>,
 }
 
@@ -511,9 +511,9 @@ impl<'a> Reader<'a> {
             return Err(self.wrong(name_span, Fault::BadName { word: name.to_owned(), bad }));
         }
         let on = if of_type {
-            Named::Type(TypeName::from(name))
+            DependencyTarget::Type(TypeName::from(name))
         } else {
-            Named::Resource(ResourceName::from(name))
+            DependencyTarget::Resource(ResourceName::from(name))
         };
         Ok(Item { kind, marked, modifiers, on, span: start..name_span.end })
     }
@@ -562,6 +562,10 @@ impl<'a> Reader<'a> {
         SyntaxError { span, fault }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::SpannedDependency as Written;
 
 #[cfg(test)]
 mod tests;

@@ -9,8 +9,8 @@ use std::{
 };
 
 use super::{
-    Cardinality, ClusterConfig, Exclusive, Named, PlacementPolicy, ResourceConfig, StartDependency,
-    StartKind, StopDependency,
+    Cardinality, ClusterConfig, DependencyTarget, Exclusive, PlacementPolicy, ResourceConfig,
+    StartDependency, StartKind, StopDependency,
     dependency_syntax::Side,
     pool::{FREE, GENERIC},
     spelling::nearest,
@@ -47,7 +47,7 @@ impl fmt::Display for Owner {
 
 /// The location of one dependency in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct DependencyLocation {
     pub owner: Owner,
     pub side: Side,
     /// Its index in that list.
@@ -57,7 +57,7 @@ pub struct Place {
 /// A problem with one dependency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GraphProblem {
-    pub place: Place,
+    pub place: DependencyLocation,
     pub fault: GraphFault,
 }
 
@@ -182,16 +182,16 @@ impl<'a> Graph<'a> {
 
     /// The nodes that can satisfy a dependency of `from`. That includes `from` only if it has several
     /// instances.
-    fn targets(&self, from: usize, on: &Named) -> impl Iterator<Item = usize> {
+    fn targets(&self, from: usize, on: &DependencyTarget) -> impl Iterator<Item = usize> {
         let alone = self.nodes[from].instances == Instances::One;
         self.members_of(on).iter().copied().filter(move |at| *at != from || !alone)
     }
 
     /// The nodes that have a resource of this name or type, in order.
-    fn members_of(&self, on: &Named) -> &[usize] {
+    fn members_of(&self, on: &DependencyTarget) -> &[usize] {
         let members = match on {
-            Named::Resource(name) => self.by_name.get(name),
-            Named::Type(name) => self.by_type.get(name),
+            DependencyTarget::Resource(name) => self.by_name.get(name),
+            DependencyTarget::Type(name) => self.by_type.get(name),
         };
         members.map_or(&[], Vec::as_slice)
     }
@@ -201,7 +201,7 @@ impl<'a> Graph<'a> {
     fn check_names(&self, node: &Node<'_>, types_known: bool, problems: &mut Vec<GraphProblem>) {
         // A resource dispersed from its own type may be the only one of that type so far.
         let first = |d: &StartDependency| {
-            let apart = matches!((&d.on, d.kind), (Named::Type(_), StartKind::Dispersion { .. }));
+            let apart = matches!((&d.on, d.kind), (DependencyTarget::Type(_), StartKind::Dispersion { .. }));
             apart && self.members_of(&d.on) == [node.at]
         };
         let starts = node.start.iter().enumerate().filter(|(_, d)| !first(d));
@@ -209,8 +209,8 @@ impl<'a> Graph<'a> {
         let stops = node.stop.iter().enumerate().map(|(index, d)| (Side::Stop, index, &d.on, false));
         for (side, index, on, waits) in starts.chain(stops) {
             let fault = match on {
-                Named::Resource(name) => self.name_fault(node, name, waits),
-                Named::Type(name) => self.type_fault(node, name, types_known, waits),
+                DependencyTarget::Resource(name) => self.name_fault(node, name, waits),
+                DependencyTarget::Type(name) => self.type_fault(node, name, types_known, waits),
             };
             problems.extend(fault.map(|fault| node.problem(side, index, fault)));
         }
@@ -229,7 +229,8 @@ impl<'a> Graph<'a> {
             return Some(GraphFault::Itself { name: name.clone() });
         }
         let off = owners.iter().all(|owner| !self.nodes[*owner].enabled);
-        (waits && off && node.enabled).then(|| GraphFault::Disabled { on: Named::Resource(name.clone()) })
+        (waits && off && node.enabled)
+            .then(|| GraphFault::Disabled { on: DependencyTarget::Resource(name.clone()) })
     }
 
     fn type_fault(
@@ -243,7 +244,7 @@ impl<'a> Graph<'a> {
             let near = self.tree.nearest(name.as_str());
             return types_known.then(|| GraphFault::NoType { name: name.clone(), near });
         }
-        let on = Named::Type(name.clone());
+        let on = DependencyTarget::Type(name.clone());
         if self.targets(node.at, &on).next().is_none() {
             return Some(GraphFault::NoneOfType { name: name.clone() });
         }
@@ -303,7 +304,7 @@ impl<'a> Graph<'a> {
     }
 
     /// Whether `on` matches every node that `other` does.
-    fn covers(&self, at: usize, on: &Named, other: &Named) -> bool {
+    fn covers(&self, at: usize, on: &DependencyTarget, other: &DependencyTarget) -> bool {
         let members = self.members_of(on);
         self.targets(at, other).all(|target| members.binary_search(&target).is_ok())
     }
@@ -408,7 +409,7 @@ impl<'a> Graph<'a> {
 
 impl Node<'_> {
     fn problem(&self, side: Side, index: usize, fault: GraphFault) -> GraphProblem {
-        GraphProblem { place: Place { owner: self.owner.clone(), side, index }, fault }
+        GraphProblem { place: DependencyLocation { owner: self.owner.clone(), side, index }, fault }
     }
 }
 
@@ -445,6 +446,10 @@ fn words<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
     if names.is_empty() { "no server".to_owned() } else { names.join(", ") }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::DependencyLocation as Place;
 
 #[cfg(test)]
 mod tests;

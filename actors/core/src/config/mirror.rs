@@ -182,7 +182,7 @@ impl MirrorDiskConfig {
 }
 
 /// The interval of a mirrored disk's automatic monitors.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const MONITOR_INTERVAL: Duration = Duration::from_secs(10);
 
 impl MonitorConfig {
     /// An automatic monitor of a mirrored disk. It only reports, and triggers no recovery.
@@ -191,7 +191,7 @@ impl MonitorConfig {
         Self {
             comment: String::new(),
             kind,
-            interval: LOOK_EVERY,
+            interval: MONITOR_INTERVAL,
             timeout: Duration::from_secs(60),
             retries: 0,
             start_delay: Duration::ZERO,
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn every_mirrored_disk_has_two_monitors_that_mend_nothing() {
+    fn every_mirrored_disk_has_two_monitors_without_recovery_targets() {
         let monitors = mirror_monitors(&groups(), &BTreeMap::new());
         let names: Vec<&str> = monitors.keys().map(MonitorName::as_str).collect();
         assert_eq!(names, ["mdnw1", "mdnw2", "mdw1", "mdw2"]);

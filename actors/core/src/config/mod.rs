@@ -35,7 +35,7 @@ mod web;
 
 pub use command_line::{hide_passwords, lacks_passwords, without_secrets};
 pub use definition::{Cardinality, InstanceOf, PlacementPolicy, ResourceDefinition};
-pub use dependency::{Named, StartDependency, StartKind, StopDependency};
+pub use dependency::{DependencyTarget, StartDependency, StartKind, StopDependency};
 pub use fencing::{FenceConfig, FenceKind, HIDDEN, is_secret};
 pub use mirror::{
     Compression, DeviceBackend, InitialCopy, MIRROR_PORT, MirrorAreas, MirrorDiskConfig, MountUsers,
@@ -43,7 +43,7 @@ pub use mirror::{
 };
 pub use monitor::{MonitorConfig, MonitorKind, MonitorTiming, RecoveryConfig, RecoveryTarget};
 pub use network::AddressExtras;
-pub use notify::{MailNotice, MailTls, Notify, Outlet, ProgramNotice, Wanted, WebhookNotice};
+pub use notify::{MailNotice, MailTls, Notify, NotifyChannel, NotifyFilter, ProgramNotice, WebhookNotice};
 pub use pool::PoolConfig;
 pub use resource_type::{AttributeConfig, TypeConfig, Value, ValueKind};
 pub use typed::TypedConfig;
@@ -602,3 +602,7 @@ impl ClusterConfig {
         servers
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{DependencyTarget as Named, NotifyChannel as Outlet, NotifyFilter as Wanted};

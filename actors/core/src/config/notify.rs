@@ -9,14 +9,15 @@ use crate::registry::alerts::Severity;
 /// A notification channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Outlet {
+#[serde(rename = "Outlet")]
+pub enum NotifyChannel {
     Mail,
     Webhook,
     /// Programs run on the leader.
     Programs,
 }
 
-impl Outlet {
+impl NotifyChannel {
     pub const ALL: [Self; 3] = [Self::Mail, Self::Webhook, Self::Programs];
 
     /// As in the configuration.
@@ -30,7 +31,7 @@ impl Outlet {
     }
 }
 
-impl fmt::Display for Outlet {
+impl fmt::Display for NotifyChannel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.word())
     }
@@ -38,7 +39,8 @@ impl fmt::Display for Outlet {
 
 /// Selects the alerts to send. If empty, the default kinds are sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wanted {
+#[serde(rename = "Wanted")]
+pub struct NotifyFilter {
     /// All alerts of at least this severity.
     pub level: Option<Severity>,
     /// All of these kinds.
@@ -88,7 +90,7 @@ pub struct MailNotice {
     pub user: Option<String>,
     /// The file with the password, on every server.
     pub password_file: Option<PathBuf>,
-    pub wanted: Wanted,
+    pub wanted: NotifyFilter,
 }
 
 /// Notification by HTTP request.
@@ -99,7 +101,7 @@ pub struct WebhookNotice {
     pub url_file: Option<PathBuf>,
     /// CA certificates to use in place of the system's.
     pub ca: Option<PathBuf>,
-    pub wanted: Wanted,
+    pub wanted: NotifyFilter,
 }
 
 /// Notification by running programs.
@@ -111,7 +113,7 @@ pub struct ProgramNotice {
     pub recipients: Vec<String>,
     /// By default Tasuki's own user.
     pub user: Option<String>,
-    pub wanted: Wanted,
+    pub wanted: NotifyFilter,
 }
 
 impl Notify {
@@ -122,11 +124,11 @@ impl Notify {
 
     /// A channel's alert filter; `None` if the channel is not configured.
     #[must_use]
-    pub fn wanted(&self, outlet: Outlet) -> Option<&Wanted> {
+    pub fn wanted(&self, outlet: NotifyChannel) -> Option<&NotifyFilter> {
         match outlet {
-            Outlet::Mail => self.mail.as_ref().map(|mail| &mail.wanted),
-            Outlet::Webhook => self.webhook.as_ref().map(|webhook| &webhook.wanted),
-            Outlet::Programs => self.programs.as_ref().map(|programs| &programs.wanted),
+            NotifyChannel::Mail => self.mail.as_ref().map(|mail| &mail.wanted),
+            NotifyChannel::Webhook => self.webhook.as_ref().map(|webhook| &webhook.wanted),
+            NotifyChannel::Programs => self.programs.as_ref().map(|programs| &programs.wanted),
         }
     }
 }

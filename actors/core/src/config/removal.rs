@@ -7,7 +7,7 @@ use crate::ids::{GroupName, MonitorName, PoolName, ResourceName, ServerName};
 
 /// A reason why a server cannot be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Needs {
+pub enum RemovalBlocker {
     /// There is no other server.
     Cluster,
     /// A group that may run nowhere else.
@@ -24,7 +24,7 @@ pub enum Needs {
     TieBreak,
 }
 
-impl fmt::Display for Needs {
+impl fmt::Display for RemovalBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cluster => write!(f, "the cluster has no other server"),
@@ -44,15 +44,15 @@ impl ClusterConfig {
     ///
     /// # Errors
     /// Everything that needs the server.
-    pub fn without_server(&self, gone: &ServerName) -> Result<Self, Vec<Needs>> {
+    pub fn without_server(&self, gone: &ServerName) -> Result<Self, Vec<RemovalBlocker>> {
         let mut needs = Vec::new();
         let mut config = self.clone();
         config.servers.remove(gone);
         if !config.servers.values().any(|server| server.role.runs_groups()) {
-            needs.push(Needs::Cluster);
+            needs.push(RemovalBlocker::Cluster);
         }
         if matches!(&config.settings.votes.tie_break, TieBreak::Witness { witness } if witness == gone) {
-            needs.push(Needs::TieBreak);
+            needs.push(RemovalBlocker::TieBreak);
         }
         for fence in config.settings.fences.values_mut() {
             fence.ports.remove(gone);
@@ -65,7 +65,7 @@ impl ClusterConfig {
         };
         for (name, group) in &mut config.groups {
             if last(&mut group.servers) {
-                needs.push(Needs::Group(name.clone()));
+                needs.push(RemovalBlocker::Group(name.clone()));
             }
             for resource in group.resources.values_mut() {
                 resource.kind.forget(gone);
@@ -73,21 +73,21 @@ impl ClusterConfig {
         }
         for (name, definition) in &mut config.resources {
             if definition.resource.kind.extras().is_some_and(|extras| extras.home.as_ref() == Some(gone)) {
-                needs.push(Needs::Address(name.clone()));
+                needs.push(RemovalBlocker::Address(name.clone()));
             }
             if last(&mut definition.hosting_members) && definition.placement == PlacementPolicy::Restricted {
-                needs.push(Needs::Resource(name.clone()));
+                needs.push(RemovalBlocker::Resource(name.clone()));
             }
             definition.resource.kind.forget(gone);
         }
         for (name, pool) in &mut config.pools {
             if last(&mut pool.servers) {
-                needs.push(Needs::Pool(name.clone()));
+                needs.push(RemovalBlocker::Pool(name.clone()));
             }
         }
         for (name, monitor) in &mut config.monitors {
             if last(&mut monitor.servers) {
-                needs.push(Needs::Monitor(name.clone()));
+                needs.push(RemovalBlocker::Monitor(name.clone()));
             }
         }
         if needs.is_empty() { Ok(config) } else { Err(needs) }
@@ -100,3 +100,7 @@ impl ClusterConfig {
         servers.map(|server| server.number).max().unwrap_or(0) + 1
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::RemovalBlocker as Needs;

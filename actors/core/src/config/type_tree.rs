@@ -145,7 +145,7 @@ impl TypeTree {
                 let others = tree.types.keys().filter(|other| *other != name).map(TypeName::as_str);
                 let near = nearest(base.as_str(), others).map(TypeName::from);
                 wrong(name, TypeFault::NoBase { base: base.clone(), near });
-            } else if let Some(path) = tree.circle(name) {
+            } else if let Some(path) = tree.inheritance_cycle(name) {
                 wrong(name, TypeFault::Circle { path });
             }
         }
@@ -157,7 +157,7 @@ impl TypeTree {
     }
 
     /// The inheritance cycle through a type. Reported once, for its first name in sort order.
-    fn circle(&self, name: &TypeName) -> Option<Vec<TypeName>> {
+    fn inheritance_cycle(&self, name: &TypeName) -> Option<Vec<TypeName>> {
         let mut path = vec![name.clone()];
         loop {
             let base = self.types.get(path.last()?)?.base.clone()?;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{end_points::learning, order::Order};
+use super::{end_points::learning, order::GroupOrder};
 use crate::{
     config::{GroupConfig, ResourceKind},
     ids::{ResourceName, ServerName},
@@ -40,7 +40,7 @@ pub fn changes(
     new: &GroupConfig,
     server: &ServerName,
 ) -> BTreeMap<ResourceName, ResourceChange> {
-    let order = Order::of(runs);
+    let order = GroupOrder::of(runs);
     let learning = learning(runs, new);
     let mut changes: BTreeMap<ResourceName, ResourceChange> = new
         .resources

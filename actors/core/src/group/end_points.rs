@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_means_nothing_is_told_with_its_line_and_what_there_is() {
+    fn invalid_end_points_are_reported_with_line_and_alternatives() {
         let fault = |template: &str| fill(template, &told(&[])).unwrap_err().to_string();
         assert_eq!(
             fault("fine\nlisten {{adress}}\n"),

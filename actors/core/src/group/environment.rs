@@ -19,7 +19,7 @@ pub const ADDRESSES: &str = "TASUKI_ADDRESSES";
 
 /// The context of one call of a resource's programs.
 #[derive(Clone, Debug)]
-pub struct Situation<'a> {
+pub struct CallContext<'a> {
     pub group: &'a GroupName,
     pub config: &'a GroupConfig,
     pub resource: &'a ResourceName,
@@ -45,7 +45,7 @@ pub struct Situation<'a> {
 }
 
 #[must_use]
-pub fn variables(situation: &Situation<'_>) -> BTreeMap<String, String> {
+pub fn variables(situation: &CallContext<'_>) -> BTreeMap<String, String> {
     let place = situation.config.servers.iter().position(|s| s == situation.server);
     let event = match situation.event {
         _ if situation.returned => "RECOVER",
@@ -86,7 +86,7 @@ pub fn variables(situation: &Situation<'_>) -> BTreeMap<String, String> {
     set("TASUKI_SERVER", situation.server.to_string());
     set("TASUKI_EPOCH", situation.epoch.to_string());
     if !situation.addresses.is_empty() {
-        set(ADDRESSES, in_words(&situation.addresses));
+        set(ADDRESSES, address_list(&situation.addresses));
     }
     let points = end_points(situation);
     if !points.is_empty() {
@@ -111,13 +111,13 @@ pub fn variables(situation: &Situation<'_>) -> BTreeMap<String, String> {
 
 /// Space-separated addresses.
 #[must_use]
-pub fn in_words(addresses: &[IpAddr]) -> String {
+pub fn address_list(addresses: &[IpAddr]) -> String {
     addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
 /// A listener's end points. The local socket comes first, so that clients do not wait for a network that is
 /// down.
-fn end_points(situation: &Situation<'_>) -> Vec<String> {
+fn end_points(situation: &CallContext<'_>) -> Vec<String> {
     let attributes = situation.config.resources.get(situation.resource).map(|resource| &resource.attributes);
     let told = |name: &str| attributes.and_then(|attributes| attributes.get(name));
     let Some(port) = told("PORT").and_then(|port| port.parse::<u16>().ok()) else { return Vec::new() };
@@ -170,6 +170,10 @@ fn factor(why: &Reason) -> &'static str {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{CallContext as Situation, address_list as in_words};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -185,7 +189,7 @@ mod tests {
             resources: BTreeMap::new(),
             ..GroupConfig::default()
         };
-        variables(&Situation {
+        variables(&CallContext {
             group: &"web".into(),
             config: &config,
             resource: &"db".into(),
@@ -214,7 +218,7 @@ mod tests {
             instance: Some(InstanceOf { resource: "svc".into(), number: 2, bound: None, local: false }),
             ..GroupConfig::default()
         };
-        variables(&Situation {
+        variables(&CallContext {
             group: &"svc#2".into(),
             config: &config,
             resource: &"svc".into(),
@@ -241,22 +245,22 @@ mod tests {
     }
 
     #[test]
-    fn no_attribute_hides_what_tasuki_tells() {
+    fn no_attribute_overrides_tasuki_variables() {
         let told = instance(&[("name", "other"), ("type", "other"), ("cardinality_id", "9")], false);
         assert_eq!((told["_CRS_NAME"].as_str(), told["_CRS_CARDINALITY_ID"].as_str()), ("svc", "2"));
         assert_eq!(told["_CRS_TYPE"], "oracle.service");
     }
 
     #[test]
-    fn a_restart_for_a_monitor_is_told_to_the_stop_script() {
+    fn the_stop_script_is_informed_of_a_monitor_restart() {
         assert_eq!(instance(&[], true)["CLP_FACTOR"], "RESOURCERESTART");
     }
 
     /// What `db` is told on lala, in this situation but for the rest.
-    fn told_at(change: impl FnOnce(&mut Situation<'_>)) -> BTreeMap<String, String> {
+    fn told_at(change: impl FnOnce(&mut CallContext<'_>)) -> BTreeMap<String, String> {
         let config = GroupConfig { servers: vec!["kiki".into(), "lala".into()], ..GroupConfig::default() };
         let (group, resource, server) = ("web".into(), "db".into(), "lala".into());
-        let mut situation = Situation {
+        let mut situation = CallContext {
             group: &group,
             config: &config,
             resource: &resource,
@@ -296,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_is_told_where_to_listen_its_local_socket_first() {
+    fn a_listener_gets_its_addresses_with_the_local_socket_first() {
         let kind = ResourceKind::Exec(ExecConfig::of(Vec::new()));
         let mut listener = ResourceConfig::of(kind);
         let own = [("PORT", "1521"), ("SOCKET", "/run/lsnr.sock")];
@@ -307,7 +311,7 @@ mod tests {
         assert_eq!(told["TASUKI_ADDRESSES"], "10.1.0.91 fd00::85");
         assert!(!told.contains_key("TASUKI_END_POINTS"), "it has no port");
         let (group, resource, server) = ("lsnr#1".into(), "db".into(), "lala".into());
-        let told = variables(&Situation {
+        let told = variables(&CallContext {
             group: &group,
             config: &config,
             resource: &resource,

@@ -25,7 +25,7 @@ use std::{
 };
 
 use self::resource::Resource;
-use super::order::Order;
+use super::order::GroupOrder;
 use crate::{
     config::GroupConfig,
     ids::{MonitorName, ResourceName, ServerName},
@@ -51,7 +51,7 @@ enum Phase {
 
 /// The local state of a monitor whose recovery target is in the group.
 #[derive(Clone, Debug, Default)]
-struct Findings {
+struct MonitorRecovery {
     /// Restarts used here.
     restarts: u32,
     /// The registry has counters to reset once the targets are stable.
@@ -75,10 +75,10 @@ pub struct Lifecycle {
     /// The configuration in the registry.
     wanted: GroupConfig,
     server: ServerName,
-    order: Order,
+    order: GroupOrder,
     phase: Phase,
     resources: BTreeMap<ResourceName, Resource>,
-    monitors: BTreeMap<MonitorName, Findings>,
+    monitors: BTreeMap<MonitorName, MonitorRecovery>,
     /// The resources being stopped for a monitor, a lost disk or a configuration change. Cleared once all
     /// have stopped.
     restart: BTreeSet<ResourceName>,
@@ -100,13 +100,17 @@ impl Lifecycle {
         });
         let monitors = failures.monitors.iter().filter_map(|(name, by)| {
             let count = by.get(server)?;
-            let findings =
-                Findings { restarts: count.retries, counted: true, last: now, ..Findings::default() };
+            let findings = MonitorRecovery {
+                restarts: count.retries,
+                counted: true,
+                last: now,
+                ..MonitorRecovery::default()
+            };
             Some((name.clone(), findings))
         });
         let (resources, monitors) = (resources.collect(), monitors.collect());
         Self {
-            order: Order::of(&config),
+            order: GroupOrder::of(&config),
             wanted: config.clone(),
             server: server.clone(),
             config,
@@ -194,7 +198,7 @@ impl Lifecycle {
     /// Whether a monitor is restarting the whole group.
     #[must_use]
     pub fn restarts_whole_group(&self) -> bool {
-        let whole = |found: &Findings| found.bad && found.targets.len() == self.resources.len();
+        let whole = |found: &MonitorRecovery| found.bad && found.targets.len() == self.resources.len();
         self.resources.len() > 1 && !self.restart.is_empty() && self.monitors.values().any(whole)
     }
 
@@ -212,7 +216,7 @@ impl Lifecycle {
 
     /// The dependencies between the resources of [`config`](Self::config).
     #[must_use]
-    pub fn order(&self) -> &Order {
+    pub fn order(&self) -> &GroupOrder {
         &self.order
     }
 
@@ -303,14 +307,14 @@ impl Lifecycle {
             }
             Event::Found { monitor, resources, why, restarts, stands } if self.phase == Phase::Up => {
                 let new = !self.monitors.get(&monitor).is_some_and(|findings| findings.bad);
-                if !self.found(&monitor, &resources, &why, restarts, now, &mut actions) {
+                if !self.on_monitor_failed(&monitor, &resources, &why, restarts, now, &mut actions) {
                     let findings = self.monitors.get_mut(&monitor).filter(|_| stands && new);
                     findings.into_iter().for_each(|findings| findings.waits = Some((why.clone(), restarts)));
                     return Vec::new();
                 }
             }
             Event::Mended { monitor } if self.phase == Phase::Up => {
-                if !self.mended(&monitor, now) {
+                if !self.on_monitor_recovered(&monitor, now) {
                     return Vec::new();
                 }
             }
@@ -345,7 +349,7 @@ impl Lifecycle {
         }
         self.as_configured(&actions);
         actions.push(Action::Report);
-        self.tell_lack(&mut actions);
+        self.report_missing_prerequisite(&mut actions);
         if self.phase == Phase::Down && self.resources.values().all(|r| r.state == ResourceState::Offline) {
             self.phase = Phase::Released;
             actions.push(Action::Released);

@@ -168,7 +168,7 @@ impl State {
             promoted.insert(from);
         }
         let when = if is_over { "post" } else { "pre" };
-        self.told(resource, (when, change.operation), &plan, &up, &promoted)
+        self.notify_variables(resource, (when, change.operation), &plan, &up, &promoted)
     }
 
     /// Whether the instance on a server is promoted, with no role change in progress.
@@ -200,11 +200,11 @@ impl State {
             plan.extend([(Operation::Demote, server), (Operation::Promote, server)]);
         }
         let first = if has_role { Operation::Demote } else { Operation::Stop };
-        self.told(resource, ("pre", first), &plan, &up, &promoted)
+        self.notify_variables(resource, ("pre", first), &plan, &up, &promoted)
     }
 
     /// Builds the `OCF_RESKEY_CRM_meta_notify_*` variables.
-    fn told(
+    fn notify_variables(
         &self,
         resource: &str,
         (when, operation): (&str, Operation),
@@ -271,7 +271,7 @@ pub enum Notice {
 
 /// The notifications that one instance's agent has received.
 #[derive(Clone, Debug, Default)]
-pub struct Heard {
+pub struct NotificationState {
     before: BTreeSet<RoleChange>,
     /// The promoted server that it was last notified of.
     follows: Option<ServerName>,
@@ -281,7 +281,7 @@ pub struct Heard {
     refused: BTreeSet<ServerName>,
 }
 
-impl Heard {
+impl NotificationState {
     /// The next notification for the instance on `server`.
     #[must_use]
     pub fn next(&self, state: &State, resource: &str, server: &ServerName) -> Option<Notice> {
@@ -341,6 +341,10 @@ impl Heard {
         (!all.is_empty()).then(|| all.join(", "))
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::NotificationState as Heard;
 
 #[cfg(test)]
 mod tests;

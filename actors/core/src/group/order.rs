@@ -11,11 +11,11 @@ use crate::{
 /// The dependency graph of a group. A resource without `depends_on` is ordered by the
 /// [rank](crate::types::Rank) of its type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Order {
+pub struct GroupOrder {
     needs: BTreeMap<ResourceName, BTreeSet<ResourceName>>,
 }
 
-impl Order {
+impl GroupOrder {
     #[must_use]
     pub fn of(group: &GroupConfig) -> Self {
         let needs = group.resources.iter().map(|(name, resource)| {
@@ -134,18 +134,22 @@ impl Order {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::GroupOrder as Order;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn order(needs: &[(&str, &[&str])]) -> Order {
+    fn order(needs: &[(&str, &[&str])]) -> GroupOrder {
         let needs =
             needs.iter().map(|(name, list)| ((*name).into(), list.iter().map(|n| (*n).into()).collect()));
-        Order { needs: needs.collect() }
+        GroupOrder { needs: needs.collect() }
     }
 
     #[test]
-    fn a_circle_is_shown_with_its_path() {
+    fn a_cycle_is_shown_with_its_path() {
         let circle = order(&[("a", &["b"]), ("b", &["c"]), ("c", &["b"])]).circle();
         let names: Vec<String> = circle.into_iter().flatten().map(|n| n.to_string()).collect();
         assert_eq!(names, ["b", "c", "b"]);
@@ -164,7 +168,8 @@ mod tests {
                 ("ip".into(), resource("IPaddr2", address_needs)),
                 ("source".into(), resource("IPsrcaddr", None)),
             ];
-            let order = Order::of(&GroupConfig { resources: resources.into(), ..GroupConfig::default() });
+            let order =
+                GroupOrder::of(&GroupConfig { resources: resources.into(), ..GroupConfig::default() });
             assert_eq!(order.circle(), None);
             order.all_needs(&"source".into()).len()
         };
@@ -172,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_diamond_is_no_circle() {
+    fn a_diamond_is_no_cycle() {
         assert_eq!(order(&[("a", &["b", "c"]), ("b", &["d"]), ("c", &["d"]), ("d", &[])]).circle(), None);
     }
 }

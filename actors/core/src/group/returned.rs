@@ -9,7 +9,7 @@ use crate::{
 
 /// Whether a group's `recover` commands are due on a server that has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum RecoverStatus {
     /// Undecided: the group has no owner, and may come back here.
     Open,
     /// Another server runs it: its `recover` commands are due here.
@@ -20,15 +20,15 @@ pub enum Turn {
 
 /// Of a resource's instances, only the one that last ran on this server counts.
 #[must_use]
-pub fn turn(entry: &GroupEntry, server: &ServerName) -> Turn {
-    let Some(config) = entry.config.as_ref().map(|config| &config.value) else { return Turn::None };
+pub fn turn(entry: &GroupEntry, server: &ServerName) -> RecoverStatus {
+    let Some(config) = entry.config.as_ref().map(|config| &config.value) else { return RecoverStatus::None };
     let ownership = &entry.ownership.value;
     let was_here = config.instance.is_none() || ownership.previous.as_ref() == Some(server);
     match &ownership.owner {
-        _ if !config.servers.contains(server) || !was_here => Turn::None,
-        None => Turn::Open,
-        Some(owner) if owner == server => Turn::None,
-        Some(_) => Turn::Elsewhere,
+        _ if !config.servers.contains(server) || !was_here => RecoverStatus::None,
+        None => RecoverStatus::Open,
+        Some(owner) if owner == server => RecoverStatus::None,
+        Some(_) => RecoverStatus::Elsewhere,
     }
 }
 
@@ -44,6 +44,10 @@ pub fn recovering<'a>(
         _ => None,
     })
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::RecoverStatus as Turn;
 
 #[cfg(test)]
 mod tests {
@@ -63,7 +67,7 @@ mod tests {
     }
 
     /// Whose turn it is on kiki, with this owner and this one before.
-    fn on_kiki(owner: Option<&str>, previous: &str, instance: bool) -> Turn {
+    fn on_kiki(owner: Option<&str>, previous: &str, instance: bool) -> RecoverStatus {
         let of = InstanceOf { resource: "db".into(), number: 1, bound: None, local: false };
         let instance = instance.then_some(of);
         let servers = vec!["kiki".into(), "lala".into()];
@@ -85,16 +89,16 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_elsewhere_has_its_turn_and_what_may_still_come_back_waits() {
-        assert_eq!(on_kiki(None, "kiki", false), Turn::Open);
-        assert_eq!(on_kiki(Some("kiki"), "kiki", false), Turn::None);
-        assert_eq!(on_kiki(Some("lala"), "kiki", false), Turn::Elsewhere);
-        assert_eq!(on_kiki(Some("lala"), "momo", false), Turn::Elsewhere, "it went on since");
+    fn groups_running_elsewhere_take_turns_and_possible_returns_wait() {
+        assert_eq!(on_kiki(None, "kiki", false), RecoverStatus::Open);
+        assert_eq!(on_kiki(Some("kiki"), "kiki", false), RecoverStatus::None);
+        assert_eq!(on_kiki(Some("lala"), "kiki", false), RecoverStatus::Elsewhere);
+        assert_eq!(on_kiki(Some("lala"), "momo", false), RecoverStatus::Elsewhere, "it went on since");
     }
 
     #[test]
     fn an_instance_beside_the_one_that_was_here_has_none() {
-        assert_eq!(on_kiki(Some("lala"), "kiki", true), Turn::Elsewhere);
-        assert_eq!(on_kiki(Some("lala"), "lala", true), Turn::None);
+        assert_eq!(on_kiki(Some("lala"), "kiki", true), RecoverStatus::Elsewhere);
+        assert_eq!(on_kiki(Some("lala"), "lala", true), RecoverStatus::None);
     }
 }

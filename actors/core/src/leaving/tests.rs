@@ -127,8 +127,8 @@ impl Story {
     }
 }
 
-const AWAY: Farewell = Farewell::Away(AfterStop::Nothing);
-const OFF: Farewell = Farewell::Away(AfterStop::PowerOff);
+const AWAY: ExitAction = ExitAction::Away(AfterStop::Nothing);
+const OFF: ExitAction = ExitAction::Away(AfterStop::PowerOff);
 
 #[test]
 fn all_servers_of_a_cluster_wait_for_the_last_group_and_leave_together() {
@@ -152,7 +152,7 @@ fn a_shutdown_can_be_called_off_until_the_last_group_has_stopped() {
 }
 
 #[test]
-fn a_server_that_is_lost_in_the_middle_holds_nobody_up_once_it_is_judged() {
+fn a_server_lost_midway_blocks_nothing_once_declared_dead() {
     let mut story = Story::begin();
     story.shut_down(AfterStop::Nothing);
     story.released("mail", "lala");
@@ -192,10 +192,10 @@ fn one_that_leaves_waits_for_its_own_groups_and_for_those_of_others_that_leave_t
 #[test]
 fn a_server_that_left_over_a_failure_comes_back_and_one_that_was_shut_down_does_not() {
     for (action, becomes) in [
-        (FinalAction::Stop, Farewell::Back),
-        (FinalAction::StopAndReboot, Farewell::Away(AfterStop::Reboot)),
+        (FinalAction::Stop, ExitAction::Back),
+        (FinalAction::StopAndReboot, ExitAction::Away(AfterStop::Reboot)),
         (FinalAction::StopAndPowerOff, OFF),
-        (FinalAction::Reset, Farewell::Reset),
+        (FinalAction::Reset, ExitAction::Reset),
     ] {
         let mut story = Story::begin();
         story.web_does_not_stop();

@@ -37,7 +37,7 @@ pub fn patience(timing: &Timing, silent: bool) -> Duration {
 
 /// How the node started, which determines how long it waits for the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Beginning {
+pub enum NodeStartKind {
     /// The servers have communicated since the start: no wait.
     Over,
     /// The record names this server as sole voter: it had claimed before it went down (R16). The peer can do
@@ -53,12 +53,12 @@ pub enum Beginning {
 
 /// How long a starting node waits for the peer before it counts the peer as lost.
 #[must_use]
-pub fn time_to_come_up(beginning: Beginning, startup_wait: Duration, timing: &Timing) -> Duration {
+pub fn time_to_come_up(beginning: NodeStartKind, startup_wait: Duration, timing: &Timing) -> Duration {
     match beginning {
-        Beginning::Over | Beginning::Named => Duration::ZERO,
+        NodeStartKind::Over | NodeStartKind::Named => Duration::ZERO,
         // Long enough for a live peer's heartbeats to arrive.
-        Beginning::OfTheNode => startup_wait.min(timing.detect),
-        Beginning::OfTheMachine => startup_wait,
+        NodeStartKind::OfTheNode => startup_wait.min(timing.detect),
+        NodeStartKind::OfTheMachine => startup_wait,
     }
 }
 
@@ -70,7 +70,7 @@ pub fn may_claim_at_once(record: Option<&Record>, own: &OwnLog) -> bool {
 
 /// The inputs that rank one of the two servers for the tie-break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Side {
+pub struct TieBreakRank {
     /// The number of groups that it runs.
     pub weight: usize,
     /// Its number in the configuration.
@@ -80,10 +80,14 @@ pub struct Side {
 /// This side's delay before it claims. The server with more groups goes first, or the lower number if they
 /// are equal (R20). This is only a preference: the record or fencing decides.
 #[must_use]
-pub fn claim_delay(mine: Side, other: Side, timing: &Timing) -> Duration {
-    let rank = |side: Side| (side.weight, Reverse(side.number));
+pub fn claim_delay(mine: TieBreakRank, other: TieBreakRank, timing: &Timing) -> Duration {
+    let rank = |side: TieBreakRank| (side.weight, Reverse(side.number));
     if rank(mine) > rank(other) { Duration::ZERO } else { timing.beat * 2 }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{NodeStartKind as Beginning, TieBreakRank as Side};
 
 #[cfg(test)]
 mod tests {
@@ -112,15 +116,15 @@ mod tests {
     }
 
     #[test]
-    fn r16_one_that_has_claimed_waits_for_nobody_and_a_restarted_node_only_a_moment() {
+    fn r16_a_claimant_does_not_wait_and_a_restarted_node_waits_briefly() {
         let timing = Timing::from_detect(Duration::from_secs(2));
         let waits =
             |beginning, startup| time_to_come_up(beginning, Duration::from_secs(startup), &timing).as_secs();
-        assert_eq!(waits(Beginning::Over, 30), 0);
-        assert_eq!(waits(Beginning::Named, 30), 0);
-        assert_eq!(waits(Beginning::OfTheNode, 30), 2);
-        assert_eq!(waits(Beginning::OfTheNode, 1), 1, "never longer than after a boot");
-        assert_eq!(waits(Beginning::OfTheMachine, 30), 30);
+        assert_eq!(waits(NodeStartKind::Over, 30), 0);
+        assert_eq!(waits(NodeStartKind::Named, 30), 0);
+        assert_eq!(waits(NodeStartKind::OfTheNode, 30), 2);
+        assert_eq!(waits(NodeStartKind::OfTheNode, 1), 1, "never longer than after a boot");
+        assert_eq!(waits(NodeStartKind::OfTheMachine, 30), 30);
     }
 
     #[test]
@@ -138,7 +142,7 @@ mod tests {
     #[test]
     fn r20_the_heavier_side_goes_first_then_the_lower_number() {
         let timing = Timing::from_detect(Duration::from_secs(1));
-        let side = |weight, number| Side { weight, number };
+        let side = |weight, number| TieBreakRank { weight, number };
         assert_eq!(claim_delay(side(2, 2), side(1, 1), &timing), Duration::ZERO);
         assert!(claim_delay(side(1, 1), side(2, 2), &timing) > Duration::ZERO);
         assert_eq!(claim_delay(side(1, 1), side(1, 2), &timing), Duration::ZERO);
@@ -150,8 +154,12 @@ mod tests {
         for detect in [500, 1000, 10_000] {
             let timing = Timing::from_detect(Duration::from_millis(detect));
             let heavy = patience(&timing, true);
-            let light =
-                heavy + claim_delay(Side { weight: 0, number: 2 }, Side { weight: 1, number: 1 }, &timing);
+            let light = heavy
+                + claim_delay(
+                    TieBreakRank { weight: 0, number: 2 },
+                    TieBreakRank { weight: 1, number: 1 },
+                    &timing,
+                );
             // From the last exchange: the timeout, one heartbeat to notice it, and one election.
             assert!(light + timing.beat + timing.election_max < timing.lease, "{detect}");
         }

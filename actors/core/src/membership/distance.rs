@@ -19,7 +19,7 @@ const KEPT: usize = 9;
 
 /// A voter's RTT is too long for `detect`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TooFar {
+pub struct RttWarning {
     /// The median RTT.
     #[serde(with = "millis")]
     pub round_trip: Duration,
@@ -31,7 +31,7 @@ pub struct TooFar {
     pub fits: Duration,
 }
 
-impl TooFar {
+impl RttWarning {
     /// The warning for operators.
     #[must_use]
     pub fn sentence(&self, server: &ServerName, path: &NetworkName, detect: Duration) -> String {
@@ -55,13 +55,13 @@ impl TooFar {
 ///        RTT < 2/5 of it
 /// ```
 #[derive(Clone, Debug, Default)]
-pub struct Distance {
+pub struct RttWindow {
     /// Arrival time and RTT of each sample.
     last: VecDeque<(Timestamp, Duration)>,
     far: bool,
 }
 
-impl Distance {
+impl RttWindow {
     /// Records an acknowledged heartbeat. Packets delayed by a link outage arrive in a burst, and count as
     /// one sample.
     pub fn heard(&mut self, round_trip: Duration, timing: &Timing, now: Timestamp) {
@@ -74,15 +74,19 @@ impl Distance {
     }
 
     /// Checks the median RTT against `timing`.
-    pub fn judge(&mut self, timing: &Timing) -> Option<TooFar> {
+    pub fn judge(&mut self, timing: &Timing) -> Option<RttWarning> {
         let mut all: Vec<Duration> = self.last.iter().map(|(_, round_trip)| *round_trip).collect();
         all.sort_by(|one, other| other.cmp(one));
         let (round_trip, patience) = (*all.get(KEPT / 2)?, timing.vote_patience());
         self.far = if self.far { round_trip * 5 / 2 >= patience } else { round_trip * 2 >= patience };
         let needed = timing.detect.as_nanos() * round_trip.as_nanos() * 3 / patience.as_nanos().max(1);
-        self.far.then(|| TooFar { round_trip, patience, fits: advised(needed).unwrap_or(timing.detect) })
+        self.far.then(|| RttWarning { round_trip, patience, fits: advised(needed).unwrap_or(timing.detect) })
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{RttWarning as TooFar, RttWindow as Distance};
 
 #[cfg(test)]
 mod tests {
@@ -92,18 +96,18 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    fn judged(distance: &mut Distance, detect: u64) -> Option<TooFar> {
+    fn judged(distance: &mut RttWindow, detect: u64) -> Option<RttWarning> {
         distance.judge(&Timing::from_detect(ms(detect)))
     }
 
-    fn at(round_trip: u64) -> Distance {
-        let mut distance = Distance::default();
+    fn at(round_trip: u64) -> RttWindow {
+        let mut distance = RttWindow::default();
         hears(&mut distance, 100, round_trip, 50);
         distance
     }
 
     /// Feeds `count` samples, `apart` milliseconds apart.
-    fn hears(distance: &mut Distance, count: u32, round_trip: u64, apart: u64) {
+    fn hears(distance: &mut RttWindow, count: u32, round_trip: u64, apart: u64) {
         for _ in 0..count {
             let now = distance.last.back().map_or(Timestamp(0), |(at, _)| *at) + ms(apart);
             distance.heard(ms(round_trip), &Timing::from_detect(ms(1000)), now);
@@ -111,8 +115,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_cut_cable_has_held_back_says_nothing_of_the_way() {
-        for mut distance in [Distance::default(), at(1)] {
+    fn packets_delayed_by_a_link_outage_do_not_affect_the_round_trip() {
+        for mut distance in [RttWindow::default(), at(1)] {
             hears(&mut distance, 1, 1000, 3000);
             hears(&mut distance, 40, 900, 1);
             for _ in 0..KEPT {
@@ -124,17 +128,17 @@ mod tests {
 
     #[test]
     fn a_server_in_the_same_town_is_near_and_one_slow_answer_changes_nothing() {
-        assert_eq!(judged(&mut Distance::default(), 1000), None, "nothing was heard yet");
+        assert_eq!(judged(&mut RttWindow::default(), 1000), None, "nothing was heard yet");
         let mut near = at(10);
         hears(&mut near, 1, 400, 50);
         assert_eq!(judged(&mut near, 1000), None);
     }
 
     #[test]
-    fn a_round_trip_of_half_the_patience_is_too_long() {
+    fn a_round_trip_of_half_the_timeout_is_too_long() {
         assert_eq!(judged(&mut at(59), 1000), None);
         let far = judged(&mut at(100), 1000);
-        assert_eq!(far, Some(TooFar { round_trip: ms(100), patience: ms(120), fits: ms(3300) }));
+        assert_eq!(far, Some(RttWarning { round_trip: ms(100), patience: ms(120), fits: ms(3300) }));
     }
 
     #[test]
@@ -147,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_at_the_border_does_not_come_and_go() {
+    fn a_borderline_round_trip_does_not_flap() {
         let mut distance = at(61);
         assert!(judged(&mut distance, 1000).is_some());
         hears(&mut distance, 100, 55, 50);

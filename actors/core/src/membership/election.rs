@@ -15,7 +15,7 @@ use crate::{ids::RaftId, time::Timestamp, timing::Timing};
 
 /// When this server last heard a leader, voted and stood for election, since its start.
 #[derive(Clone, Copy, Debug)]
-pub struct Heard {
+pub struct ElectionTimer {
     started: Timestamp,
     led: Option<Timestamp>,
     voted: Option<Timestamp>,
@@ -50,27 +50,27 @@ impl Electorate {
         self.configs.iter().all(heard)
     }
 
-    fn all(&self) -> BTreeSet<RaftId> {
+    fn all_voters(&self) -> BTreeSet<RaftId> {
         self.configs.iter().flatten().copied().collect()
     }
 
     /// The number of steps before this server stands again. It differs for every voter, regardless of
     /// reachability.
     fn again(&self) -> u32 {
-        let all = self.all();
+        let all = self.all_voters();
         u32::try_from(all.len() + all.range(..self.me).count()).unwrap_or(u32::MAX)
     }
 
     /// The number of steps before this server's turn.
     fn before_me(&self) -> u32 {
-        let all = self.all();
+        let all = self.all_voters();
         let lower = all.range(..self.me).filter(|id| !self.silent.contains(id) && !self.others.contains(id));
         let place = lower.count() + if self.hears_a_quorum() { 0 } else { all.len() };
         u32::try_from(place).unwrap_or(u32::MAX)
     }
 }
 
-impl Heard {
+impl ElectionTimer {
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self { started: now, led: None, voted: None, stood: None }
@@ -122,6 +122,10 @@ impl Heard {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::ElectionTimer as Heard;
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -149,7 +153,7 @@ mod tests {
 
     #[test]
     fn the_lowest_of_those_that_are_left_stands_first_and_the_others_a_step_later_each() {
-        let mut heard = Heard::new(at(0));
+        let mut heard = ElectionTimer::new(at(0));
         heard.led(at(1000));
         let turn = |me| heard.turn(&after_the_first(me, &[1, 2, 3, 4, 5]), &timing());
         assert_eq!([2, 3, 4, 5].map(turn), [1320, 1400, 1480, 1560].map(|ms| Some(at(ms))));
@@ -157,8 +161,8 @@ mod tests {
     }
 
     #[test]
-    fn who_hears_no_quorum_comes_last() {
-        let mut heard = Heard::new(at(0));
+    fn a_voter_that_hears_no_quorum_stands_last() {
+        let mut heard = ElectionTimer::new(at(0));
         heard.led(at(1000));
         let cut = Electorate { silent: ids(&[1, 3]), ..after_the_first(2, &[1, 2, 3]) };
         assert_eq!(heard.turn(&cut, &timing()), Some(at(1320 + 3 * 80)));
@@ -167,8 +171,8 @@ mod tests {
     }
 
     #[test]
-    fn who_gave_its_vote_or_stood_in_vain_leaves_the_others_a_round() {
-        let mut heard = Heard::new(at(0));
+    fn a_voter_that_voted_or_lost_an_election_skips_a_round() {
+        let mut heard = ElectionTimer::new(at(0));
         heard.led(at(1000));
         heard.voted(at(1325));
         let third = after_the_first(3, &[1, 2, 3]);
@@ -181,7 +185,7 @@ mod tests {
 
     #[test]
     fn two_that_stood_at_the_same_moment_do_not_meet_again() {
-        let mut heard = Heard::new(at(0));
+        let mut heard = ElectionTimer::new(at(0));
         heard.stands(at(1000));
         let turn = |me| heard.turn(&after_the_first(me, &[1, 2, 3]), &timing());
         assert!(turn(3) >= turn(2).map(|turn| turn + timing().election_step()));
@@ -191,8 +195,8 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_is_given_when_the_first_candidate_asks_and_not_while_somebody_leads() {
-        let mut heard = Heard::new(at(0));
+    fn a_vote_goes_to_the_first_candidate_unless_there_is_a_leader() {
+        let mut heard = ElectionTimer::new(at(0));
         assert!(!heard.is_led(&timing(), at(0)), "nobody has led since the start");
         heard.led(at(1000));
         heard.led(at(900)); // reported out of order
@@ -204,8 +208,8 @@ mod tests {
     }
 
     #[test]
-    fn after_a_start_nobody_waits_for_a_leader_that_was_before() {
-        let heard = Heard::new(at(500));
+    fn after_a_start_no_voter_waits_for_the_previous_leader() {
+        let heard = ElectionTimer::new(at(500));
         let alone = Electorate { me: RaftId(1), configs: vec![ids(&[1])], ..Electorate::default() };
         assert_eq!(heard.turn(&alone, &timing()), Some(at(500)));
         let second = Electorate { me: RaftId(2), configs: vec![ids(&[1, 2, 3])], ..Electorate::default() };

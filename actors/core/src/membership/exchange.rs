@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use super::{lease::BEATS_A_ROUND, pace::Pace};
+use super::{lease::BEATS_A_ROUND, pace::HeartbeatRate};
 use crate::{ids::NetworkName, registry::Level, time::Timestamp, timing::Timing};
 
 /// A path that carries no lease requests sends every nth heartbeat.
@@ -27,14 +27,14 @@ pub fn counts(timing: &Timing, voters: usize, level: Level) -> bool {
 
 /// The last grant between two servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Exchange {
+pub struct LastGrant {
     /// When it was sent or received.
     pub at: Timestamp,
     /// Its path, which the next request uses too.
     pub over: NetworkName,
 }
 
-impl Exchange {
+impl LastGrant {
     /// Records a grant. Of the replies to a request sent over all paths, the first counts.
     pub fn renew(&mut self, next: Self, timing: &Timing) {
         if next.at.since(self.at) >= timing.beat / 2 {
@@ -51,26 +51,32 @@ impl Exchange {
     /// Whether it is too old to affect any path's rate.
     #[must_use]
     pub fn is_forgotten(&self, timing: &Timing, now: Timestamp) -> bool {
-        now.since(self.at) >= Pace::one_in(SPARE, timing).lost
+        now.since(self.at) >= HeartbeatRate::one_in(SPARE, timing).lost
     }
 
     /// A path's heartbeat rate while grants arrive on time.
     #[must_use]
-    pub fn steady(&self, path: &NetworkName, timing: &Timing) -> Pace {
-        let spare = Pace::one_in(SPARE, timing);
-        if *path == self.over { Pace { every: BEATS_A_ROUND.into(), ..spare } } else { spare }
+    pub fn steady(&self, path: &NetworkName, timing: &Timing) -> HeartbeatRate {
+        let spare = HeartbeatRate::one_in(SPARE, timing);
+        if *path == self.over { HeartbeatRate { every: BEATS_A_ROUND.into(), ..spare } } else { spare }
     }
 
     /// The current rate of a path whose normal rate is `quick` and whose last heartbeat arrived at `heard`.
     /// Heartbeats that were not due do not count as missed.
     #[must_use]
-    pub fn pace(&self, quick: Pace, heard: Timestamp, timing: &Timing, now: Timestamp) -> Pace {
-        let spare = Pace::one_in(SPARE, timing);
+    pub fn pace(
+        &self,
+        quick: HeartbeatRate,
+        heard: Timestamp,
+        timing: &Timing,
+        now: Timestamp,
+    ) -> HeartbeatRate {
+        let spare = HeartbeatRate::one_in(SPARE, timing);
         if self.stands(timing, now) {
             return spare;
         }
         let excused = (self.at + (overdue(timing) - timing.beat)).since(heard);
-        Pace {
+        HeartbeatRate {
             late: spare.late.min(quick.late + excused),
             lost: spare.lost.min(quick.lost + excused),
             ..quick
@@ -96,6 +102,10 @@ pub fn until_next_beat(ends: Timestamp, timing: &Timing, now: Timestamp) -> Dura
     wait.clamp(beat - little, beat + little)
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::LastGrant as Exchange;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,8 +115,8 @@ mod tests {
         Timestamp(ms * 1_000_000)
     }
 
-    fn over(path: &str, ms: u64) -> Exchange {
-        Exchange { at: at(ms), over: path.into() }
+    fn over(path: &str, ms: u64) -> LastGrant {
+        LastGrant { at: at(ms), over: path.into() }
     }
 
     /// Heartbeats every 50 ms; a full-rate path is late after 100 ms and lost after 200 ms.
@@ -115,8 +125,8 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_server_is_lost_on_all_paths_at_once_and_a_single_cable_later() {
-        let quick = Pace::of(&HeartbeatPath::Lan { network: "public".into() }, &timing());
+    fn a_silent_server_is_lost_on_all_paths_at_once_and_a_single_link_later() {
+        let quick = HeartbeatRate::of(&HeartbeatPath::Lan { network: "public".into() }, &timing());
         let lost_at = |heard, now| {
             let pace = over("inter", 5000).pace(quick, at(heard), &timing(), at(now));
             (pace.every, at(heard) + pace.lost)

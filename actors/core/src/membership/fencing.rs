@@ -53,7 +53,7 @@ pub enum FencingStep {
 /// Exhausted
 /// ```
 #[derive(Clone, Debug)]
-pub struct Attempt {
+pub struct FencingAttempt {
     levels: Vec<Vec<Tries>>,
     level: usize,
     confirmed: Vec<FenceName>,
@@ -66,7 +66,7 @@ struct Tries {
     left: u32,
 }
 
-impl Attempt {
+impl FencingAttempt {
     /// Starts an attempt over a server's levels. A level that names an undefined device cannot confirm, and
     /// is skipped. `lighter`: this server applies the fencing delay of a two-node cluster.
     #[must_use]
@@ -120,7 +120,7 @@ pub fn pause(failures: u32, detect: Duration) -> Duration {
 
 /// A fencing task that follows from the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Duty {
+pub enum FencingTask {
     Fence {
         server: ServerName,
         incarnation: Incarnation,
@@ -141,7 +141,7 @@ pub enum Duty {
 /// The tasks of `me`; `Fence` and `AskAgain` only if it `leads`. A server never runs a fencing device against
 /// itself, because that could confirm nothing.
 #[must_use]
-pub fn duties(state: &State, me: &ServerName, leads: bool) -> Vec<Duty> {
+pub fn duties(state: &State, me: &ServerName, leads: bool) -> Vec<FencingTask> {
     let mut duties = Vec::new();
     for (name, entry) in &state.servers {
         let Some(fencing) = entry.fencing.as_ref().map(|item| &item.value) else { continue };
@@ -150,14 +150,14 @@ pub fn duties(state: &State, me: &ServerName, leads: bool) -> Vec<Duty> {
         let current = presence.incarnation == incarnation;
         match fencing.state {
             FencingState::Requested if leads && current && name != me => {
-                duties.push(Duty::Fence { server, incarnation });
+                duties.push(FencingTask::Fence { server, incarnation });
             }
             FencingState::Failed if leads && current && presence.up && name != me => {
                 let because = fencing.because.clone();
-                duties.push(Duty::AskAgain { server, incarnation, because });
+                duties.push(FencingTask::AskAgain { server, incarnation, because });
             }
             FencingState::Confirmed { .. } if name == me && presence.up && !current => {
-                duties.push(Duty::Return { devices: registered_with(state, me) });
+                duties.push(FencingTask::Return { devices: registered_with(state, me) });
             }
             _ => {}
         }
@@ -246,7 +246,7 @@ pub fn gives_way(state: &State, me: &ServerName, other: &ServerName) -> bool {
 
 /// Why a confirmed power-off does not make the survivor of two the sole owner (R19).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unfit {
+pub enum FenceTieBreakError {
     /// R15: the voters are changing, or are not exactly this server and the peer.
     #[error("the last voters in this server's log are not these two servers")]
     NotThePair,
@@ -265,11 +265,19 @@ pub enum Unfit {
 ///
 /// # Errors
 /// The condition that is not met.
-pub fn may_break_tie(own: &OwnLog, peer: RaftId, replicated_in_this_boot: bool) -> Result<(), Unfit> {
+pub fn may_break_tie(
+    own: &OwnLog,
+    peer: RaftId,
+    replicated_in_this_boot: bool,
+) -> Result<(), FenceTieBreakError> {
     if own.configs != [BTreeSet::from([own.me, peer])] {
-        return Err(Unfit::NotThePair);
+        return Err(FenceTieBreakError::NotThePair);
     }
-    if replicated_in_this_boot || planted::is(Planted::ColdTie) { Ok(()) } else { Err(Unfit::NotInThisBoot) }
+    if replicated_in_this_boot || planted::is(Planted::ColdTie) {
+        Ok(())
+    } else {
+        Err(FenceTieBreakError::NotInThisBoot)
+    }
 }
 
 /// The levels that may break a two-node tie: those with a device that proves the server is off. A reservation
@@ -284,6 +292,10 @@ pub fn proving_levels(settings: &ClusterSettings, levels: &[Vec<FenceName>]) -> 
     let proving = levels.iter().filter(|level| level.iter().any(proves));
     proving.map(|level| level.iter().filter(|device| !waits(device)).cloned().collect()).collect()
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{FenceTieBreakError as Unfit, FencingAttempt as Attempt, FencingTask as Duty};
 
 #[cfg(test)]
 mod tests;

@@ -21,7 +21,7 @@ use crate::ids::RaftId;
 
 /// A server's position in the sequence of membership changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct MembershipPosition {
     pub me: RaftId,
     /// The number of its last membership entry, committed or not; zero before the first.
     pub number: u64,
@@ -31,7 +31,7 @@ pub struct Standing {
 
 /// The kinds of Raft call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
+pub enum RaftCallKind {
     /// Entries, a heartbeat or a snapshot, from a leader.
     Append,
     /// A vote, a pre-vote or a leadership transfer.
@@ -41,7 +41,7 @@ pub enum Call {
 /// Why a Raft call is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
-pub enum Refused {
+pub enum RaftCallRejection {
     /// The caller lacks a committed membership change, so it cannot lead.
     #[error("the caller's log is older than membership {committed}, which is committed")]
     Stale {
@@ -58,8 +58,8 @@ pub enum Refused {
 
 /// One server's admission state.
 #[derive(Clone, Debug)]
-pub struct Gate {
-    own: Standing,
+pub struct RaftAdmission {
+    own: MembershipPosition,
     voters: BTreeSet<RaftId>,
     /// The membership number at which the hold began.
     hold: Option<u64>,
@@ -69,16 +69,16 @@ pub struct Gate {
     told: bool,
 }
 
-impl Gate {
+impl RaftAdmission {
     /// For a server whose log has not been read yet.
     #[must_use]
     pub fn new(me: RaftId) -> Self {
-        let own = Standing { me, ..Standing::default() };
+        let own = MembershipPosition { me, ..MembershipPosition::default() };
         Self { own, voters: BTreeSet::new(), hold: None, heard: BTreeSet::new(), told: false }
     }
 
     #[must_use]
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> MembershipPosition {
         self.own
     }
 
@@ -105,7 +105,7 @@ impl Gate {
         if number != self.own.number {
             self.heard.clear();
         }
-        self.own = Standing { number, committed, ..self.own };
+        self.own = MembershipPosition { number, committed, ..self.own };
         self.voters = voters;
         if self.hold.is_some_and(|since| number > since) && self.voters.contains(&self.own.me) {
             self.hold = None;
@@ -113,7 +113,7 @@ impl Gate {
     }
 
     /// Records a peer's position.
-    pub fn heard(&mut self, other: Standing) {
+    pub fn heard(&mut self, other: MembershipPosition) {
         if other.me == self.own.me || self.own.number == 0 {
             return; // a server that never was a member cannot be stale
         }
@@ -132,25 +132,31 @@ impl Gate {
     ///
     /// # Errors
     /// The reason for rejecting it.
-    pub fn admit(&mut self, call: Call, from: Standing) -> Result<(), Refused> {
+    pub fn admit(&mut self, call: RaftCallKind, from: MembershipPosition) -> Result<(), RaftCallRejection> {
         let alone = self.voters.len() == 1 && self.voters.contains(&self.own.me);
-        if alone && call == Call::Append {
-            return Err(Refused::Split);
+        if alone && call == RaftCallKind::Append {
+            return Err(RaftCallRejection::Split);
         }
         if from.number < self.own.committed {
-            return Err(Refused::Stale { committed: self.own.committed });
+            return Err(RaftCallRejection::Stale { committed: self.own.committed });
         }
         self.heard(from);
         match call {
-            Call::Append => self.told = true,
-            Call::Vote if self.hold.is_some() && !self.told && from.number <= self.own.number => {
-                return Err(Refused::OnHold);
+            RaftCallKind::Append => self.told = true,
+            RaftCallKind::Vote if self.hold.is_some() && !self.told && from.number <= self.own.number => {
+                return Err(RaftCallRejection::OnHold);
             }
-            Call::Vote => {}
+            RaftCallKind::Vote => {}
         }
         Ok(())
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    MembershipPosition as Standing, RaftAdmission as Gate, RaftCallKind as Call, RaftCallRejection as Refused,
+};
 
 #[cfg(test)]
 mod tests {
@@ -160,30 +166,36 @@ mod tests {
     const B: RaftId = RaftId(2);
     const C: RaftId = RaftId(3);
 
-    fn says(me: RaftId, number: u64, committed: u64) -> Standing {
-        Standing { me, number, committed }
+    fn says(me: RaftId, number: u64, committed: u64) -> MembershipPosition {
+        MembershipPosition { me, number, committed }
     }
 
-    fn gate(me: RaftId, number: u64, voters: &[RaftId]) -> Gate {
-        let mut gate = Gate::new(me);
+    fn gate(me: RaftId, number: u64, voters: &[RaftId]) -> RaftAdmission {
+        let mut gate = RaftAdmission::new(me);
         gate.log(number, number, voters.iter().copied().collect());
         gate
     }
 
     #[test]
-    fn r24_one_that_lacks_a_committed_change_leads_nobody() {
+    fn r24_a_server_that_lacks_a_committed_change_cannot_lead() {
         let mut a = gate(A, 4, &[A, C]);
-        assert_eq!(a.admit(Call::Vote, says(B, 3, 3)), Err(Refused::Stale { committed: 4 }));
-        assert_eq!(a.admit(Call::Append, says(B, 3, 3)), Err(Refused::Stale { committed: 4 }));
-        assert_eq!(a.admit(Call::Append, says(C, 4, 4)), Ok(()));
+        assert_eq!(
+            a.admit(RaftCallKind::Vote, says(B, 3, 3)),
+            Err(RaftCallRejection::Stale { committed: 4 })
+        );
+        assert_eq!(
+            a.admit(RaftCallKind::Append, says(B, 3, 3)),
+            Err(RaftCallRejection::Stale { committed: 4 })
+        );
+        assert_eq!(a.admit(RaftCallKind::Append, says(C, 4, 4)), Ok(()));
     }
 
     #[test]
-    fn an_uncommitted_change_refuses_nobody() {
+    fn an_uncommitted_change_refuses_no_server() {
         // The leader that wrote it is gone, and the others held an election without it.
-        let mut a = Gate::new(A);
+        let mut a = RaftAdmission::new(A);
         a.log(4, 3, BTreeSet::from([A, B, C]));
-        assert_eq!(a.admit(Call::Append, says(B, 3, 3)), Ok(()));
+        assert_eq!(a.admit(RaftCallKind::Append, says(B, 3, 3)), Ok(()));
         assert!(!a.on_hold());
     }
 
@@ -194,9 +206,9 @@ mod tests {
         assert!(!b.on_hold(), "what is not committed says nothing");
         b.heard(says(A, 4, 4));
         assert!(b.on_hold());
-        assert_eq!(b.admit(Call::Vote, says(C, 3, 3)), Err(Refused::OnHold));
-        assert_eq!(b.admit(Call::Append, says(A, 4, 4)), Ok(()));
-        assert_eq!(b.admit(Call::Vote, says(A, 4, 4)), Ok(()), "it votes again once it is led");
+        assert_eq!(b.admit(RaftCallKind::Vote, says(C, 3, 3)), Err(RaftCallRejection::OnHold));
+        assert_eq!(b.admit(RaftCallKind::Append, says(A, 4, 4)), Ok(()));
+        assert_eq!(b.admit(RaftCallKind::Vote, says(A, 4, 4)), Ok(()), "it votes again once it is led");
         b.log(4, 4, BTreeSet::from([A]));
         assert!(b.on_hold(), "a learner is still not asked");
         b.log(5, 4, BTreeSet::from([A, B]));
@@ -226,16 +238,16 @@ mod tests {
     }
 
     #[test]
-    fn the_only_voter_takes_nothing_from_anybody() {
+    fn the_only_voter_accepts_nothing_from_other_servers() {
         let mut a = gate(A, 4, &[A]);
-        assert_eq!(a.admit(Call::Append, says(B, 4, 4)), Err(Refused::Split));
-        assert_eq!(a.admit(Call::Append, says(B, 9, 9)), Err(Refused::Split));
+        assert_eq!(a.admit(RaftCallKind::Append, says(B, 4, 4)), Err(RaftCallRejection::Split));
+        assert_eq!(a.admit(RaftCallKind::Append, says(B, 9, 9)), Err(RaftCallRejection::Split));
     }
 
     #[test]
     fn a_new_store_is_never_behind() {
-        let mut c = Gate::new(C);
-        assert_eq!(c.admit(Call::Append, says(A, 7, 7)), Ok(()));
+        let mut c = RaftAdmission::new(C);
+        assert_eq!(c.admit(RaftCallKind::Append, says(A, 7, 7)), Ok(()));
         assert!(!c.on_hold());
     }
 }

@@ -15,7 +15,7 @@ pub const LOOKS_A_LEASE: u32 = 4;
 /// A watched component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Watched {
+pub enum WatchedComponent {
     /// The synchronisation service: heartbeats and lease.
     Sync,
     /// Its first watcher, a thread of its own.
@@ -24,11 +24,11 @@ pub enum Watched {
     Monitor,
 }
 
-impl Watched {
+impl WatchedComponent {
     pub const ALL: [Self; 3] = [Self::Sync, Self::Agent, Self::Monitor];
 }
 
-impl fmt::Display for Watched {
+impl fmt::Display for WatchedComponent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Sync => "the synchronisation service",
@@ -41,7 +41,7 @@ impl fmt::Display for Watched {
 /// A component that is or was hung.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hang {
-    pub part: Watched,
+    pub part: WatchedComponent,
     /// How long it was silent.
     pub silent: Duration,
 }
@@ -55,13 +55,13 @@ impl fmt::Display for Hang {
 /// The hang timeout across timing changes. A shorter timeout takes effect only after the components have had
 /// time to adopt the faster heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Patience {
+pub struct HangTimeout {
     present: Duration,
     /// The previous, longer timeout, and until when it applies.
     before: Option<(Duration, Timestamp)>,
 }
 
-impl Patience {
+impl HangTimeout {
     #[must_use]
     pub fn new(present: Duration) -> Self {
         Self { present, before: None }
@@ -89,13 +89,13 @@ impl Patience {
 
 /// The last heartbeat of each component. A component is watched from its first heartbeat on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SignsOfLife {
-    last: BTreeMap<Watched, Timestamp>,
+pub struct HangDetector {
+    last: BTreeMap<WatchedComponent, Timestamp>,
 }
 
-impl SignsOfLife {
+impl HangDetector {
     /// Records a heartbeat. Returns the hang that it ends, if any.
-    pub fn heard(&mut self, part: Watched, at: Timestamp, patience: Duration) -> Option<Hang> {
+    pub fn heard(&mut self, part: WatchedComponent, at: Timestamp, patience: Duration) -> Option<Hang> {
         let last = self.last.entry(part).or_insert(at);
         let silent = at.since(*last);
         *last = at.max(*last);
@@ -127,6 +127,10 @@ impl SignsOfLife {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{HangDetector as SignsOfLife, HangTimeout as Patience, WatchedComponent as Watched};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -138,9 +142,9 @@ mod tests {
     }
 
     #[test]
-    fn a_shorter_patience_counts_once_everybody_can_keep_it_and_a_longer_one_at_once() {
+    fn a_shorter_timeout_applies_once_all_can_meet_it_and_a_longer_one_at_once() {
         let (long, short) = (Duration::from_secs(8), PATIENCE);
-        let mut patience = Patience::new(long);
+        let mut patience = HangTimeout::new(long);
         patience.set(short, at(1000));
         patience.set(short, at(9000)); // the same value again changes nothing
         assert_eq!((patience.at(at(1000)), patience.at(at(16_999))), (long, long));
@@ -155,20 +159,20 @@ mod tests {
     }
 
     #[test]
-    fn who_was_never_heard_does_not_hang() {
-        let signs = SignsOfLife::default();
+    fn a_part_that_never_reported_does_not_hang() {
+        let signs = HangDetector::default();
         assert_eq!(signs.overdue(at(10_000), PATIENCE), None);
         assert_eq!(signs.next_overdue(PATIENCE), None);
     }
 
     #[test]
-    fn each_part_hangs_after_the_patience_by_itself() {
-        for part in Watched::ALL {
-            let mut signs = SignsOfLife::default();
-            for other in Watched::ALL {
+    fn each_part_times_out_independently() {
+        for part in WatchedComponent::ALL {
+            let mut signs = HangDetector::default();
+            for other in WatchedComponent::ALL {
                 signs.heard(other, at(0), PATIENCE);
             }
-            for other in Watched::ALL.into_iter().filter(|other| *other != part) {
+            for other in WatchedComponent::ALL.into_iter().filter(|other| *other != part) {
                 assert_eq!(signs.heard(other, at(500), PATIENCE), None);
             }
             assert_eq!(signs.next_overdue(PATIENCE), Some(at(800)));
@@ -178,20 +182,20 @@ mod tests {
     }
 
     #[test]
-    fn a_hang_that_nobody_saw_is_noticed_when_it_ends() {
-        let mut signs = SignsOfLife::default();
-        signs.heard(Watched::Agent, at(100), PATIENCE);
-        assert_eq!(signs.heard(Watched::Agent, at(899), PATIENCE), None);
-        let ended = signs.heard(Watched::Agent, at(1699), PATIENCE);
+    fn an_unobserved_hang_is_noticed_when_it_ends() {
+        let mut signs = HangDetector::default();
+        signs.heard(WatchedComponent::Agent, at(100), PATIENCE);
+        assert_eq!(signs.heard(WatchedComponent::Agent, at(899), PATIENCE), None);
+        let ended = signs.heard(WatchedComponent::Agent, at(1699), PATIENCE);
         assert_eq!(ended.map(|hang| hang.silent), Some(PATIENCE));
-        assert_eq!(signs.heard(Watched::Agent, at(1700), PATIENCE), None, "it is said once");
+        assert_eq!(signs.heard(WatchedComponent::Agent, at(1700), PATIENCE), None, "it is said once");
     }
 
     #[test]
-    fn what_was_said_out_of_order_takes_nothing_back() {
-        let mut signs = SignsOfLife::default();
-        signs.heard(Watched::Sync, at(500), PATIENCE);
-        assert_eq!(signs.heard(Watched::Sync, at(400), PATIENCE), None);
+    fn out_of_order_reports_revert_nothing() {
+        let mut signs = HangDetector::default();
+        signs.heard(WatchedComponent::Sync, at(500), PATIENCE);
+        assert_eq!(signs.heard(WatchedComponent::Sync, at(400), PATIENCE), None);
         assert_eq!(signs.next_overdue(PATIENCE), Some(at(1300)));
     }
 }

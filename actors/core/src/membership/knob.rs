@@ -35,7 +35,8 @@ const SETTLES: Duration = Duration::from_secs(3);
 
 /// The current value, as stored in the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Setting {
+#[serde(rename = "Setting")]
+pub struct DetectSetting {
     #[serde(with = "millis")]
     pub detect: Duration,
     /// The time without a late renewal before it is lowered.
@@ -43,10 +44,10 @@ pub struct Setting {
     pub calm: Duration,
     /// Why it was raised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub late: Option<Late>,
+    pub late: Option<LateRenewal>,
 }
 
-impl Setting {
+impl DetectSetting {
     /// The initial setting, from the configured value.
     #[must_use]
     pub fn first(detect: Duration) -> Self {
@@ -54,7 +55,7 @@ impl Setting {
     }
 }
 
-impl fmt::Display for Setting {
+impl fmt::Display for DetectSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let detect = self.detect.as_millis();
         match &self.late {
@@ -66,13 +67,14 @@ impl fmt::Display for Setting {
 
 /// A late lease renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Late {
+#[serde(rename = "Late")]
+pub struct LateRenewal {
     pub server: ServerName,
     #[serde(with = "millis")]
     pub by: Duration,
 }
 
-impl fmt::Display for Late {
+impl fmt::Display for LateRenewal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} was {} ms late with its lease", self.server, self.by.as_millis())
     }
@@ -141,12 +143,12 @@ pub fn values() -> impl DoubleEndedIterator<Item = Duration> {
 ///    ▲ └── quiet, and a lower value has margin ──► lower by one step
 /// ```
 #[derive(Clone, Debug)]
-pub struct Knob {
+pub struct DetectController {
     since: Timestamp,
-    worst: Option<Late>,
+    worst: Option<LateRenewal>,
 }
 
-impl Knob {
+impl DetectController {
     /// Starts observing, after an election or a change of the value.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
@@ -154,7 +156,7 @@ impl Knob {
     }
 
     /// Records a late renewal.
-    pub fn late(&mut self, late: Late, now: Timestamp) {
+    pub fn late(&mut self, late: LateRenewal, now: Timestamp) {
         let worse = self.worst.as_ref().is_none_or(|worst| late.by > worst.by);
         if worse && now.since(self.since) >= SETTLES {
             self.worst = Some(late);
@@ -162,10 +164,15 @@ impl Knob {
     }
 
     /// The setting that should replace `present`, if any.
-    pub fn decide(&mut self, present: &Setting, least: Duration, now: Timestamp) -> Option<Setting> {
+    pub fn decide(
+        &mut self,
+        present: &DetectSetting,
+        least: Duration,
+        now: Timestamp,
+    ) -> Option<DetectSetting> {
         if present.detect < least {
             *self = Self::new(now);
-            return Some(Setting { detect: least, calm: present.calm, late: None });
+            return Some(DetectSetting { detect: least, calm: present.calm, late: None });
         }
         let by = self.worst.as_ref().map_or(Duration::ZERO, |late| late.by);
         if by >= room(present.detect) / 2 {
@@ -173,7 +180,7 @@ impl Knob {
             let fits = values().find(|value| *value > present.detect && by <= room(*value) * 2 / 5);
             let calm = (present.calm * 2).clamp(CALM_AGAIN, CALM_MOST);
             self.since = now;
-            return Some(Setting { detect: fits.or(values().next_back())?, calm, late })
+            return Some(DetectSetting { detect: fits.or(values().next_back())?, calm, late })
                 .filter(|set| set.detect > present.detect);
         }
         if now.since(self.since) < present.calm {
@@ -182,9 +189,13 @@ impl Knob {
         self.worst = None;
         self.since = now;
         let lower = values().rev().find(|value| (least..present.detect).contains(value))?;
-        (by <= room(lower) / 5).then_some(Setting { detect: lower, calm: present.calm, late: None })
+        (by <= room(lower) / 5).then_some(DetectSetting { detect: lower, calm: present.calm, late: None })
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{DetectController as Knob, DetectSetting as Setting, LateRenewal as Late};
 
 #[cfg(test)]
 mod tests {
@@ -198,13 +209,13 @@ mod tests {
         Timestamp(ms * 1_000_000)
     }
 
-    fn late(by: u64) -> Late {
-        Late { server: "lala".into(), by: ms(by) }
+    fn late(by: u64) -> LateRenewal {
+        LateRenewal { server: "lala".into(), by: ms(by) }
     }
 
     #[test]
     fn a_calm_cluster_gets_to_the_least_value_step_by_step_and_stays_there() {
-        let (mut knob, mut set) = (Knob::new(at(0)), Setting::first(ms(1000)));
+        let (mut knob, mut set) = (DetectController::new(at(0)), DetectSetting::first(ms(1000)));
         let mut values = Vec::new();
         for second in 0..300 {
             knob.late(late(12), at(second * 1000));
@@ -220,14 +231,18 @@ mod tests {
     #[test]
     fn it_is_not_lowered_below_what_a_tie_break_needs() {
         assert_eq!(
-            Knob::new(at(0)).decide(&Setting::first(ms(1000)), LEAST_WITH_TIE_BREAK, at(60_000)),
+            DetectController::new(at(0)).decide(
+                &DetectSetting::first(ms(1000)),
+                LEAST_WITH_TIE_BREAK,
+                at(60_000)
+            ),
             None
         );
     }
 
     #[test]
     fn it_goes_as_far_down_as_it_is_allowed_and_up_at_once_when_that_is_more() {
-        let (mut knob, mut set) = (Knob::new(at(0)), Setting::first(ms(500)));
+        let (mut knob, mut set) = (DetectController::new(at(0)), DetectSetting::first(ms(500)));
         let mut values = Vec::new();
         for second in 0..300 {
             let least = if second < 200 { ms(200) } else { ms(3000) };
@@ -241,7 +256,10 @@ mod tests {
 
     #[test]
     fn it_is_raised_at_once_and_lowered_after_a_longer_time_each_time() {
-        let (mut knob, set) = (Knob::new(at(0)), Setting { detect: ms(500), ..Setting::first(ms(500)) });
+        let (mut knob, set) = (
+            DetectController::new(at(0)),
+            DetectSetting { detect: ms(500), ..DetectSetting::first(ms(500)) },
+        );
         knob.late(late(124), at(10_000));
         assert_eq!(knob.decide(&set, LEAST, at(10_000)), None, "the lease has 250 ms of room");
         knob.late(late(130), at(10_100));
@@ -258,7 +276,7 @@ mod tests {
 
     #[test]
     fn one_that_would_be_tight_again_at_once_is_not_taken() {
-        let (mut knob, set) = (Knob::new(at(0)), Setting::first(ms(1000)));
+        let (mut knob, set) = (DetectController::new(at(0)), DetectSetting::first(ms(1000)));
         for second in 0..200 {
             knob.late(late(80), at(second * 1000));
             assert_eq!(knob.decide(&set, LEAST, at(second * 1000)), None, "{second}");
@@ -267,7 +285,10 @@ mod tests {
 
     #[test]
     fn right_after_a_change_nothing_is_late_yet_and_there_is_a_highest_value() {
-        let (mut knob, set) = (Knob::new(at(0)), Setting { detect: ms(10_000), ..Setting::first(ms(500)) });
+        let (mut knob, set) = (
+            DetectController::new(at(0)),
+            DetectSetting { detect: ms(10_000), ..DetectSetting::first(ms(500)) },
+        );
         knob.late(late(9000), at(2999));
         assert_eq!(knob.decide(&set, LEAST, at(3000)), None);
         knob.late(late(9000), at(3000));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    pace::Pace,
+    pace::HeartbeatRate,
     view::{PathState, PathView},
 };
 use crate::time::Timestamp;
@@ -85,7 +85,7 @@ impl Link {
     }
 
     /// Handles one event, and returns the state change, if any.
-    pub fn on(&mut self, event: LinkEvent, pace: &Pace, now: Timestamp) -> Option<LinkChange> {
+    pub fn on(&mut self, event: LinkEvent, pace: &HeartbeatRate, now: Timestamp) -> Option<LinkChange> {
         if let LinkEvent::Beat { seq, round_trip, heard_us } = event {
             if !self.is_heard() {
                 self.heard_since = now;
@@ -121,13 +121,13 @@ impl Link {
     /// Whether the path works in one direction only: heartbeats arrive, but the peer reports none of ours for
     /// the path's timeout.
     #[must_use]
-    pub fn is_one_way(&self, pace: &Pace) -> bool {
+    pub fn is_one_way(&self, pace: &HeartbeatRate) -> bool {
         let heard_us = self.hears_us.map_or(self.heard_since, |at| at.max(self.heard_since));
         self.is_heard() && self.silent_since().since(heard_us) >= pace.lost
     }
 
     /// Rate-limits the reports of a path that is occasionally late.
-    fn is_news(&mut self, from: PathState, to: PathState, pace: &Pace, now: Timestamp) -> bool {
+    fn is_news(&mut self, from: PathState, to: PathState, pace: &HeartbeatRate, now: Timestamp) -> bool {
         match to {
             PathState::Caution => {
                 let again = self.warned.is_some_and(|warned| now.since(warned) < pace.lost * QUIET);
@@ -197,7 +197,8 @@ impl Link {
 mod tests {
     use super::*;
 
-    const LAN: Pace = Pace { every: 1, late: Duration::from_millis(150), lost: Duration::from_millis(300) };
+    const LAN: HeartbeatRate =
+        HeartbeatRate { every: 1, late: Duration::from_millis(150), lost: Duration::from_millis(300) };
 
     fn ms(n: u64) -> Timestamp {
         Timestamp(n * 1_000_000)
@@ -243,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_path_is_told_once_and_its_return_only_after_that() {
+    fn a_late_path_is_reported_once_and_its_recovery_only_afterwards() {
         let mut link = Link::new(ms(0));
         link.on(beat(1), &LAN, ms(10));
         let mut told = Vec::new();

@@ -18,7 +18,7 @@ const FOLLOWERS: u64 = 4;
 
 /// A path's heartbeat rate and timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct HeartbeatRate {
     /// The path carries every nth heartbeat of the synchronisation service.
     pub every: u64,
     /// The silence after which it is late: half of `lost`.
@@ -27,7 +27,7 @@ pub struct Pace {
     pub lost: Duration,
 }
 
-impl Pace {
+impl HeartbeatRate {
     #[must_use]
     pub fn of(path: &HeartbeatPath, timing: &Timing) -> Self {
         let slow = |interval: Duration| {
@@ -64,7 +64,7 @@ impl Pace {
 ///    \_ keeps the long timeout until the peer must know of the change _/
 /// ```
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Turn {
+pub struct RateSwitch {
     /// When the rate last switched.
     turned: Option<Timestamp>,
     slow: bool,
@@ -72,7 +72,7 @@ pub struct Turn {
     others: u64,
 }
 
-impl Turn {
+impl RateSwitch {
     /// Whether both ends are followers.
     #[must_use]
     pub fn is_slow(&self) -> bool {
@@ -81,7 +81,13 @@ impl Turn {
 
     /// The current rate. `quick` applies if either end leads. If both follow, `follow` is the number of other
     /// followers.
-    pub fn pace(&mut self, quick: Pace, timing: &Timing, follow: Option<u64>, now: Timestamp) -> Pace {
+    pub fn pace(
+        &mut self,
+        quick: HeartbeatRate,
+        timing: &Timing,
+        follow: Option<u64>,
+        now: Timestamp,
+    ) -> HeartbeatRate {
         // With `detect = "auto"`, followers contact the leader only once per round.
         let seldom = |others: u64| others.max(FOLLOWERS) * u64::from(BEATS_A_ROUND);
         self.others =
@@ -93,13 +99,17 @@ impl Turn {
         let among_few = quick.between_followers(timing, 0);
         let turns = self.turned.is_some_and(|at| now.since(at) < among_few.lost);
         match (self.slow, turns) {
-            (true, true) => Pace { every: among_few.every, ..slow },
+            (true, true) => HeartbeatRate { every: among_few.every, ..slow },
             (true, false) => slow,
-            (false, true) => Pace { every: quick.every, ..slow },
+            (false, true) => HeartbeatRate { every: quick.every, ..slow },
             (false, false) => quick,
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{HeartbeatRate as Pace, RateSwitch as Turn};
 
 #[cfg(test)]
 mod tests {
@@ -108,26 +118,26 @@ mod tests {
     #[test]
     fn two_that_follow_beat_slowly_and_are_patient_for_a_while_when_one_of_them_leads() {
         let timing = Timing::from_detect(Duration::from_secs(1));
-        let quick = Pace::of(&HeartbeatPath::Lan { network: "public".into() }, &timing);
-        let (mut turn, at) = (Turn::default(), |ms: u64| Timestamp(ms * 1_000_000));
+        let quick = HeartbeatRate::of(&HeartbeatPath::Lan { network: "public".into() }, &timing);
+        let (mut turn, at) = (RateSwitch::default(), |ms: u64| Timestamp(ms * 1_000_000));
         assert_eq!(turn.pace(quick, &timing, None, at(0)), quick);
         let slow = turn.pace(quick, &timing, Some(1), at(10));
         assert_eq!((slow.every, slow.late, slow.lost), (4, timing.beat * 8, timing.beat * 16));
         assert!(timing.beat * 4 < quick.lost, "whoever has not heard of the leader yet misses nobody");
-        let patient = Pace { every: 1, ..slow };
+        let patient = HeartbeatRate { every: 1, ..slow };
         assert_eq!(turn.pace(quick, &timing, None, at(20)), patient);
         assert_eq!(turn.pace(quick, &timing, None, at(819)), patient);
         assert_eq!(turn.pace(quick, &timing, None, at(820)), quick);
-        let disk = Pace::of(&HeartbeatPath::Disk { device: "/dev/sdb1".into() }, &timing);
+        let disk = HeartbeatRate::of(&HeartbeatPath::Disk { device: "/dev/sdb1".into() }, &timing);
         assert_eq!(turn.pace(disk, &timing, Some(1), at(900)), disk, "slow enough as it is");
     }
 
     #[test]
     fn to_all_that_follow_a_server_sends_no_more_than_to_the_leader() {
         let timing = Timing::from_detect(Duration::from_secs(1));
-        let quick = Pace::of(&HeartbeatPath::Lan { network: "public".into() }, &timing);
+        let quick = HeartbeatRate::of(&HeartbeatPath::Lan { network: "public".into() }, &timing);
         for others in [1, 4, 14, 30, 126] {
-            let (mut turn, at) = (Turn::default(), |beats: u32| Timestamp(0) + timing.beat * beats);
+            let (mut turn, at) = (RateSwitch::default(), |beats: u32| Timestamp(0) + timing.beat * beats);
             assert_eq!(
                 turn.pace(quick, &timing, Some(others), at(0)).every,
                 4,
@@ -138,15 +148,15 @@ mod tests {
             assert_eq!((slow.late, slow.lost), (timing.beat * slow.every as u32 * 2, slow.late * 2));
             // Once one of them leads, heartbeats that were not due are not missed, and a dead peer is still
             // detected soon.
-            assert_eq!(turn.pace(quick, &timing, None, at(1000)), Pace { every: 1, ..slow });
+            assert_eq!(turn.pace(quick, &timing, None, at(1000)), HeartbeatRate { every: 1, ..slow });
             assert_eq!(turn.pace(quick, &timing, None, at(1016)), quick);
         }
     }
 
     #[test]
-    fn slow_paths_beat_less_often_and_have_more_patience() {
+    fn slow_paths_have_longer_intervals_and_timeouts() {
         let timing = Timing::from_detect(Duration::from_secs(1));
-        let pace = |path: &HeartbeatPath| Pace::of(path, &timing);
+        let pace = |path: &HeartbeatPath| HeartbeatRate::of(path, &timing);
         let lan = pace(&HeartbeatPath::Lan { network: "public".into() });
         let com = pace(&HeartbeatPath::Com { device: "/dev/ttyS0".into() });
         let disk = pace(&HeartbeatPath::Disk { device: "/dev/sdb1".into() });

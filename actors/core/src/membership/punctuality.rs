@@ -9,7 +9,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::pace::Pace;
+use super::pace::HeartbeatRate;
 use crate::{
     ids::{NetworkName, ServerName},
     time::{Timestamp, millis},
@@ -29,7 +29,7 @@ const WEIGHT: u32 = 16;
 
 /// Heartbeats are too often late for the path's timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TooTight {
+pub struct JitterWarning {
     /// The longest recent gap between two heartbeats.
     #[serde(with = "millis")]
     pub worst: Duration,
@@ -41,7 +41,7 @@ pub struct TooTight {
     pub fits: Duration,
 }
 
-impl TooTight {
+impl JitterWarning {
     /// The warning for operators.
     #[must_use]
     pub fn sentence(&self, server: &ServerName, path: &NetworkName, detect: Duration) -> String {
@@ -65,7 +65,7 @@ impl TooTight {
 ///            none within the window
 /// ```
 #[derive(Clone, Debug, Default)]
-pub struct Punctuality {
+pub struct JitterTracker {
     last: Option<Timestamp>,
     jitter: Duration,
     /// The arrival time and gap of each late heartbeat.
@@ -73,7 +73,7 @@ pub struct Punctuality {
     tight: bool,
 }
 
-impl Punctuality {
+impl JitterTracker {
     /// The mean deviation of the gaps from the heartbeat interval.
     #[must_use]
     pub fn jitter(&self) -> Duration {
@@ -81,7 +81,7 @@ impl Punctuality {
     }
 
     /// Records a heartbeat.
-    pub fn heard(&mut self, timing: &Timing, pace: &Pace, now: Timestamp) {
+    pub fn heard(&mut self, timing: &Timing, pace: &HeartbeatRate, now: Timestamp) {
         let Some(last) = self.last.replace(now) else { return };
         let gap = now.since(last);
         if gap >= pace.lost * AWAY {
@@ -98,19 +98,19 @@ impl Punctuality {
     }
 
     /// Checks whether `detect` is too low for this path.
-    pub fn judge(&mut self, timing: &Timing, pace: &Pace, now: Timestamp) -> Option<TooTight> {
+    pub fn judge(&mut self, timing: &Timing, pace: &HeartbeatRate, now: Timestamp) -> Option<JitterWarning> {
         // After a change of `detect`, keep only the gaps that are late by the new value.
         self.late.retain(|(at, gap)| now.since(*at) < pace.lost * WINDOW && *gap >= pace.late);
         let enough = if self.tight { 1 } else { TOO_MANY };
         self.tight = self.late.len() >= enough;
         let worst = self.late.iter().map(|(_, gap)| *gap).max()?;
-        self.tight.then(|| TooTight { worst, patience: pace.lost, fits: fitting(timing, pace, worst) })
+        self.tight.then(|| JitterWarning { worst, patience: pace.lost, fits: fitting(timing, pace, worst) })
     }
 }
 
 /// The `detect` at which 1.5 times this gap is not late. It is rounded up to a few values, so that small
 /// differences between days and paths give the same advice.
-fn fitting(timing: &Timing, pace: &Pace, worst: Duration) -> Duration {
+fn fitting(timing: &Timing, pace: &HeartbeatRate, worst: Duration) -> Duration {
     let needed = timing.detect.as_nanos() * worst.as_nanos() * 3 / 2 / pace.late.as_nanos().max(1);
     advised(needed).unwrap_or(timing.detect)
 }
@@ -122,6 +122,10 @@ pub(super) fn advised(needed: u128) -> Option<Duration> {
     values.find(|value| value.as_nanos() >= needed)
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{JitterTracker as Punctuality, JitterWarning as TooTight};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,20 +133,20 @@ mod tests {
 
     struct Path {
         timing: Timing,
-        pace: Pace,
+        pace: HeartbeatRate,
         now: u64,
-        it: Punctuality,
+        it: JitterTracker,
     }
 
     impl Path {
         fn new() -> Self {
             let timing = Timing::from_detect(Duration::from_secs(1));
-            let pace = Pace::of(&HeartbeatPath::Lan { network: "public".into() }, &timing);
-            Self { timing, pace, now: 0, it: Punctuality::default() }
+            let pace = HeartbeatRate::of(&HeartbeatPath::Lan { network: "public".into() }, &timing);
+            Self { timing, pace, now: 0, it: JitterTracker::default() }
         }
 
         /// Beats with these gaps, in milliseconds.
-        fn beats(&mut self, gaps: &[u64]) -> Option<TooTight> {
+        fn beats(&mut self, gaps: &[u64]) -> Option<JitterWarning> {
             for gap in gaps {
                 self.now += gap;
                 self.it.heard(&self.timing, &self.pace, Timestamp(self.now * 1_000_000));
@@ -164,7 +168,7 @@ mod tests {
         let mut path = Path::new();
         let tight = path.beats(&[50, 160, 50, 210, 50, 170]);
         let ms = Duration::from_millis;
-        assert_eq!(tight, Some(TooTight { worst: ms(210), patience: ms(300), fits: ms(2200) }));
+        assert_eq!(tight, Some(JitterWarning { worst: ms(210), patience: ms(300), fits: ms(2200) }));
         // The warning stays until the window has no late heartbeat, so that it does not flap.
         assert!(path.beats(&[50; 1000]).is_some());
         assert_eq!(path.beats(&[50; 300]), None);
@@ -194,7 +198,7 @@ mod tests {
         let tight = path.beats(&[50, 299, 299, 299]);
         let fits = tight.map_or(Duration::ZERO, |tight| tight.fits);
         let timing = Timing::from_detect(fits);
-        let pace = Pace::of(&HeartbeatPath::Lan { network: "public".into() }, &timing);
+        let pace = HeartbeatRate::of(&HeartbeatPath::Lan { network: "public".into() }, &timing);
         assert!(pace.late >= Duration::from_millis(299), "{fits:?}");
         assert!(fits <= Duration::from_millis(3300), "{fits:?}");
     }
@@ -204,7 +208,7 @@ mod tests {
         let mut path = Path::new();
         let fits = path.beats(&[50, 160, 50, 210, 50, 170]).map_or(Duration::ZERO, |tight| tight.fits);
         path.timing = Timing::from_detect(fits);
-        path.pace = Pace::of(&HeartbeatPath::Lan { network: "public".into() }, &path.timing);
+        path.pace = HeartbeatRate::of(&HeartbeatPath::Lan { network: "public".into() }, &path.timing);
         assert_eq!(path.beats(&[110]), None, "right after the push");
         assert_eq!(path.beats(&[110, 250, 300, 260, 240, 310]), None, "and on a worse day");
     }

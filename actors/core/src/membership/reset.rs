@@ -15,7 +15,7 @@ use crate::{ids::ServerName, registry::State, time::Timestamp, timing::Timing};
 
 /// Why a watchdog cannot confirm the fencing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoReset {
+pub enum WatchdogFenceError {
     /// There are no settings yet, or no such server.
     #[error("{0} is not known")]
     NotKnown(ServerName),
@@ -42,13 +42,21 @@ pub fn with_watchdog(timing: &Timing, timeout: Duration) -> Timing {
 ///
 /// # Errors
 /// Why no such time can be given.
-pub fn reset_by(state: &State, server: &ServerName, until: Option<Timestamp>) -> Result<Timestamp, NoReset> {
-    let bound = state.lease_bound(server).ok_or_else(|| NoReset::NotKnown(server.clone()))?;
-    let presence = state.presence(server).ok_or_else(|| NoReset::NotKnown(server.clone()))?;
-    presence.watchdog.ok_or_else(|| NoReset::NoWatchdog(server.clone()))?;
-    let until = until.ok_or_else(|| NoReset::StillGranted(server.clone()))?;
+pub fn reset_by(
+    state: &State,
+    server: &ServerName,
+    until: Option<Timestamp>,
+) -> Result<Timestamp, WatchdogFenceError> {
+    let bound = state.lease_bound(server).ok_or_else(|| WatchdogFenceError::NotKnown(server.clone()))?;
+    let presence = state.presence(server).ok_or_else(|| WatchdogFenceError::NotKnown(server.clone()))?;
+    presence.watchdog.ok_or_else(|| WatchdogFenceError::NoWatchdog(server.clone()))?;
+    let until = until.ok_or_else(|| WatchdogFenceError::StillGranted(server.clone()))?;
     Ok(until + bound.grace())
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::WatchdogFenceError as NoReset;
 
 #[cfg(test)]
 mod tests {

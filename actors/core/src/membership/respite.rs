@@ -35,12 +35,12 @@ pub fn pause(ends: u32) -> Duration {
 
 /// The lease expiries of each server that this node has seen in the registry since it started.
 #[derive(Clone, Debug, Default)]
-pub struct Respites {
-    servers: BTreeMap<ServerName, Seen>,
+pub struct FlapDamping {
+    servers: BTreeMap<ServerName, FlapHistory>,
 }
 
 #[derive(Clone, Debug)]
-struct Seen {
+struct FlapHistory {
     incarnation: Incarnation,
     boot: Option<BootId>,
     /// It stopped cleanly, so its next incarnation does not count as a flap.
@@ -48,10 +48,10 @@ struct Seen {
     ends: VecDeque<Timestamp>,
 }
 
-impl Respites {
+impl FlapDamping {
     /// Observes a server's current presence. Returns the penalty, if one begins.
     pub fn look(&mut self, server: &ServerName, presence: &Presence, now: Timestamp) -> Option<Duration> {
-        let fresh = Seen::first(presence);
+        let fresh = FlapHistory::first(presence);
         let Some(seen) = self.servers.get_mut(server) else {
             self.servers.insert(server.clone(), fresh);
             return None;
@@ -65,19 +65,20 @@ impl Respites {
             ends.push_back(now);
             ends.retain(|at| now.since(*at) < LATELY);
         }
-        *seen = Seen { ends, ..fresh };
+        *seen = FlapHistory { ends, ..fresh };
         Some(pause(seen.count())).filter(|pause| relapsed && !pause.is_zero())
     }
 
     /// The servers that are currently avoided.
     #[must_use]
     pub fn resting(&self, now: Timestamp) -> BTreeSet<ServerName> {
-        let rests = |seen: &Seen| seen.ends.back().is_some_and(|last| now < *last + pause(seen.count()));
+        let rests =
+            |seen: &FlapHistory| seen.ends.back().is_some_and(|last| now < *last + pause(seen.count()));
         self.servers.iter().filter(|(_, seen)| rests(seen)).map(|(server, _)| server.clone()).collect()
     }
 }
 
-impl Seen {
+impl FlapHistory {
     fn first(presence: &Presence) -> Self {
         Self {
             incarnation: presence.incarnation,
@@ -95,6 +96,10 @@ impl Seen {
 mod compat;
 #[doc(hidden)]
 pub use compat::{Wanted, workers};
+
+// Former names.
+#[doc(hidden)]
+pub use self::FlapDamping as Respites;
 
 #[cfg(test)]
 mod tests;

@@ -20,7 +20,7 @@ use crate::{
 
 /// The result of reading the record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum RecordReading {
     /// Not read since this server became the leader.
     NotRead,
     /// Unreachable or unusable, with the reason.
@@ -44,7 +44,7 @@ pub struct Input<'a> {
     pub wanted: &'a BTreeSet<RaftId>,
     /// Where the record is stored; `None` if the tie-break keeps no record.
     pub place: Option<&'a str>,
-    pub found: &'a Found,
+    pub found: &'a RecordReading,
     /// The last committed note about the record.
     pub note: Option<&'a TieBreakNote>,
 }
@@ -75,7 +75,7 @@ pub enum Step {
 
 /// A problem that an operator must fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Trouble {
+pub enum TieBreakProblem {
     /// R17: the record once existed. It is not recreated automatically.
     #[error("the tie-break record is missing from its store ({0}); it is not recreated automatically")]
     Lost(String),
@@ -94,7 +94,7 @@ pub enum Trouble {
 ///
 /// # Errors
 /// The problem that blocks the step.
-pub fn next_step(input: &Input<'_>) -> Result<Option<Step>, Trouble> {
+pub fn next_step(input: &Input<'_>) -> Result<Option<Step>, TieBreakProblem> {
     let Some(last) = input.configs.last() else { return Ok(None) };
     // A leader that the change removes first transfers leadership, as a leaving one does.
     if !input.committed || !last.contains(&input.me) {
@@ -143,28 +143,28 @@ fn with_record(
     last: &BTreeSet<RaftId>,
     due: bool,
     changing: bool,
-) -> Result<Option<Step>, Trouble> {
+) -> Result<Option<Step>, TieBreakProblem> {
     let here = input.note.filter(|note| note.place == place);
     let record = match input.found {
-        Found::NotRead => return Ok(Some(Step::Read)),
-        Found::Unknown(why) => return Err(Trouble::Unknown(why.clone())),
-        Found::Read(record) => record.as_ref(),
+        RecordReading::NotRead => return Ok(Some(Step::Read)),
+        RecordReading::Unknown(why) => return Err(TieBreakProblem::Unknown(why.clone())),
+        RecordReading::Read(record) => record.as_ref(),
     };
     let Some(record) = record else {
         if here.is_some_and(|note| note.made) {
-            return Err(Trouble::Lost(place.to_owned()));
+            return Err(TieBreakProblem::Lost(place.to_owned()));
         }
         return Ok(Some(found(input, last, here.is_none(), due, changing)));
     };
     if record.lineage != *input.lineage {
-        return Err(Trouble::Foreign(place.to_owned()));
+        return Err(TieBreakProblem::Foreign(place.to_owned()));
     }
     if let Mode::Sole(other) = record.mode
         && other != input.me
     {
         // R15: the sole owner may continue alone at any moment, so no other server may change its record.
         let votes = input.configs.iter().all(|config| config.contains(&other));
-        return if votes { Ok(Some(Step::HandOver(other))) } else { Err(Trouble::Taken(other)) };
+        return if votes { Ok(Some(Step::HandOver(other))) } else { Err(TieBreakProblem::Taken(other)) };
     }
     if here.is_none() && claimable_elsewhere(input) {
         return Ok(Some(vote(input, last, Some(record))));
@@ -240,6 +240,10 @@ fn fits(record: &Record, voters: &BTreeSet<RaftId>, number: u64) -> bool {
         (mode, wanted) => mode == wanted,
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{RecordReading as Found, TieBreakProblem as Trouble};
 
 #[cfg(test)]
 #[path = "roster/tests.rs"]

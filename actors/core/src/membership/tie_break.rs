@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn r15_nobody_claims_while_the_voters_change() {
+    fn r15_no_server_claims_while_the_voters_change() {
         let refused = claim(Some(&record(3, PAIR)), &own(1, 3, &[&[1, 2], &[1, 2, 3]]));
         assert_eq!(refused, Err(Refusal::ChangeUnderWay));
         assert_eq!(

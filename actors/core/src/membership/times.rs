@@ -27,7 +27,7 @@ use crate::{
 };
 
 #[derive(Clone, Debug)]
-pub struct Times {
+pub struct TimingTransition {
     configured: Timing,
     /// Earlier timings that peers may still use, and when each was replaced.
     before: Vec<(Timing, Timestamp)>,
@@ -35,7 +35,7 @@ pub struct Times {
 
 /// The effective timing. It equals the configured one, except shortly after a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Present {
+pub struct EffectiveTiming {
     /// For heartbeats, paths and elections.
     pub timing: Timing,
     /// The length of a lease that is granted now.
@@ -44,7 +44,7 @@ pub struct Present {
     pub waited: Timing,
 }
 
-impl Present {
+impl EffectiveTiming {
     /// With no change in progress.
     #[must_use]
     pub fn settled(timing: Timing) -> Self {
@@ -52,7 +52,7 @@ impl Present {
     }
 }
 
-impl Times {
+impl TimingTransition {
     #[must_use]
     pub fn new(configured: Timing) -> Self {
         Self { configured, before: Vec::new() }
@@ -83,12 +83,12 @@ impl Times {
     /// The effective timing. Unless every node can use the new timing (`followed`), the earlier ones still
     /// apply.
     #[must_use]
-    pub fn present(&mut self, followed: bool, now: Timestamp) -> Present {
+    pub fn present(&mut self, followed: bool, now: Timestamp) -> EffectiveTiming {
         if !followed {
             self.before.iter_mut().for_each(|(_, since)| *since = now);
         }
         self.before.retain(|(before, since)| now.since(*since) < heard_by_all(before));
-        let mut present = Present::settled(self.configured.clone());
+        let mut present = EffectiveTiming::settled(self.configured.clone());
         for (before, since) in &self.before {
             present.waited = present.waited.beside(before);
             // Elections use the short timeouts again before the long leases have expired.
@@ -160,6 +160,10 @@ fn configured_before(registry: &State) -> Option<(&Timing, Revision)> {
     None
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{EffectiveTiming as Present, TimingTransition as Times};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -189,9 +193,9 @@ mod tests {
     }
 
     #[test]
-    fn r9_a_lower_limit_counts_only_after_everybody_keeps_it() {
-        let mut times = Times::new(detect(10));
-        assert_eq!(times.present(true, at(0)), Present::settled(detect(10)));
+    fn r9_a_lower_limit_applies_only_after_all_servers_keep_it() {
+        let mut times = TimingTransition::new(detect(10));
+        assert_eq!(times.present(true, at(0)), EffectiveTiming::settled(detect(10)));
         times.set(&detect(1), at(1000));
         let changing = times.present(false, at(1001)).timing;
         assert_eq!(changing.beat, detect(1).beat, "beats come faster at once");
@@ -199,16 +203,16 @@ mod tests {
         assert!(changing.takeover_wait() >= detect(10).takeover_wait());
         assert_eq!(
             times.present(false, at(3_600_000)),
-            Present::settled(changing.clone()),
+            EffectiveTiming::settled(changing.clone()),
             "Raft has old timers"
         );
         let followed = times.present(true, at(3_604_000));
-        assert_eq!(followed, Present { waited: changing, ..Present::settled(detect(1)) });
+        assert_eq!(followed, EffectiveTiming { waited: changing, ..EffectiveTiming::settled(detect(1)) });
     }
 
     #[test]
     fn r2_leases_from_before_a_change_are_waited_for_though_all_have_followed() {
-        let mut times = Times::new(detect(10));
+        let mut times = TimingTransition::new(detect(10));
         times.set(&detect(1), at(0));
         assert_eq!(times.present(true, at(0)).granted, detect(1).lease, "no long one is granted any more");
         assert_eq!(
@@ -216,21 +220,21 @@ mod tests {
             detect(10).lease,
             "two takeover waits of 10.637 s"
         );
-        assert_eq!(times.present(true, at(21_274)), Present::settled(detect(1)));
+        assert_eq!(times.present(true, at(21_274)), EffectiveTiming::settled(detect(1)));
 
-        let mut started = Times::new(detect(1));
+        let mut started = TimingTransition::new(detect(1));
         started.wait_for(detect(10), at(50_000));
         assert_eq!(started.present(true, at(50_000)).timing, detect(1));
         assert_eq!(started.present(true, at(60_637)).waited.lease, detect(10).lease);
     }
 
     #[test]
-    fn r9_a_higher_limit_counts_at_once_and_beats_go_on_as_fast_until_everybody_has_it() {
-        let mut times = Times::new(detect(1));
+    fn r9_a_higher_limit_applies_at_once_and_heartbeats_stay_fast_until_all_have_it() {
+        let mut times = TimingTransition::new(detect(1));
         times.set(&detect(10), at(0));
         let changing = times.present(false, at(1)).timing;
         assert_eq!((changing.lease, changing.beat), (detect(10).lease, detect(1).beat));
         times.set(&detect(10), at(2)); // the same value again changes nothing
-        assert_eq!(times.present(true, at(60_000)), Present::settled(detect(10)));
+        assert_eq!(times.present(true, at(60_000)), EffectiveTiming::settled(detect(10)));
     }
 }

@@ -35,16 +35,16 @@ pub enum Verdict {
     Wait {
         /// The lease's expiry.
         until: Timestamp,
-        because: Doubt,
+        because: VerdictCause,
     },
     /// Self-fence: nothing may run here.
-    StandDown { because: Doubt },
+    StandDown { because: VerdictCause },
 }
 
 /// Why the verdict is not `Stay`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Doubt {
+pub enum VerdictCause {
     /// Too few voters are reachable.
     NoQuorum {
         /// Reachable voters, including this server.
@@ -57,7 +57,7 @@ pub enum Doubt {
     TieBreak(String),
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for VerdictCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoQuorum { heard, needed } => {
@@ -110,9 +110,9 @@ pub fn decide(input: &Input<'_>) -> Verdict {
     let (heard, needed) = (heard(input), needed(input));
     let quorum = heard >= needed || input.renewed;
     let because = match input.tie_break {
-        Some(what) => Doubt::TieBreak(what.to_owned()),
-        None if quorum => Doubt::NoLease,
-        None => Doubt::NoQuorum { heard, needed },
+        Some(what) => VerdictCause::TieBreak(what.to_owned()),
+        None if quorum => VerdictCause::NoLease,
+        None => VerdictCause::NoQuorum { heard, needed },
     };
     match input.lease_end {
         Some(until) if input.now < until && quorum => Verdict::Stay,
@@ -120,6 +120,10 @@ pub fn decide(input: &Input<'_>) -> Verdict {
         _ => Verdict::StandDown { because },
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::VerdictCause as Doubt;
 
 #[cfg(test)]
 mod tests {
@@ -197,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_renewed_has_a_quorum_whether_beats_come_in_or_not() {
+    fn a_renewed_lease_means_quorum_with_or_without_heartbeats() {
         let timing = Timing::from_detect(Duration::from_secs(1)); // lease 800, late 150 ms
         let ms = |n: u64| Timestamp(n * 1_000_000);
         assert!(renewed_lately(Some(ms(1800)), ms(1150), &timing));
@@ -237,18 +241,18 @@ mod tests {
     }
 
     #[test]
-    fn one_of_two_says_that_it_waits_for_the_tie_break() {
+    fn one_of_two_reports_waiting_for_the_tie_break() {
         let (me, view) = (ServerName::from("A"), View::default());
         let voters = BTreeSet::from([me.clone(), "B".into()]);
         let (lease_end, now) = (Some(Timestamp(10)), Timestamp(5));
         let (tie_break, renewed) = (Some("the witness"), false);
         let input = Input { me: &me, voters: &voters, view: &view, lease_end, renewed, now, tie_break };
-        let because = Doubt::TieBreak("the witness".into());
+        let because = VerdictCause::TieBreak("the witness".into());
         assert_eq!(decide(&input), Verdict::Wait { until: Timestamp(10), because });
     }
 
     #[test]
-    fn r21_a_lost_lease_stands_down_even_when_everybody_is_heard() {
+    fn r21_a_lost_lease_stands_down_even_when_all_peers_are_heard() {
         let me = ServerName::from("A");
         let voters = BTreeSet::from([me.clone(), "B".into()]);
         let view = View { peers: BTreeMap::from([("B".into(), peer(true))]) };
@@ -262,6 +266,6 @@ mod tests {
             now,
             tie_break: None,
         };
-        assert_eq!(decide(&input), Verdict::StandDown { because: Doubt::NoLease });
+        assert_eq!(decide(&input), Verdict::StandDown { because: VerdictCause::NoLease });
     }
 }

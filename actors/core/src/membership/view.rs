@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{distance::TooFar, punctuality::TooTight};
+use super::{distance::RttWarning, punctuality::JitterWarning};
 use crate::{
     config::HeartbeatPath,
     ids::{NetworkName, ServerName},
@@ -38,7 +38,7 @@ impl PeerView {
 
     /// The working network with the lowest RTT, if even that RTT is too long for a vote.
     #[must_use]
-    pub fn far(&self) -> Option<(&NetworkName, TooFar)> {
+    pub fn far(&self) -> Option<(&NetworkName, RttWarning)> {
         let networks = self.paths.iter().filter(|(name, _)| !HeartbeatPath::is_evidence_only(name));
         let heard = networks.filter(|(_, path)| path.is_heard());
         let ways: Option<Vec<_>> = heard.map(|(name, path)| Some((name, path.far?))).collect();
@@ -75,13 +75,13 @@ pub struct PathView {
     pub jitter: Duration,
     /// Set if heartbeats are so often late that `detect` is too low.
     #[serde(default)]
-    pub tight: Option<TooTight>,
+    pub tight: Option<JitterWarning>,
     /// The peer's heartbeats arrive, but it receives none from this server.
     #[serde(default)]
     pub one_way: bool,
     /// Set if the RTT is too long for the vote timeout.
     #[serde(default)]
-    pub far: Option<TooFar>,
+    pub far: Option<RttWarning>,
 }
 
 impl Default for PathView {
@@ -188,7 +188,7 @@ mod tests {
     fn a_server_is_far_when_the_nearest_network_is() {
         let far = |millis| {
             let ms = Duration::from_millis;
-            Some(TooFar { round_trip: ms(millis), patience: ms(120), fits: ms(3300) })
+            Some(RttWarning { round_trip: ms(millis), patience: ms(120), fits: ms(3300) })
         };
         let path = |far, state| PathView { state, far, ..PathView::default() };
         let peer = |paths: [(&str, PathView); 3]| PeerView {

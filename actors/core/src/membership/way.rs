@@ -22,7 +22,7 @@ pub fn between_calls(lease: Duration, entries_wait: bool) -> Duration {
 
 /// The outcome of one heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WayEvent {
+pub enum HeartbeatOutcome {
     /// A datagram was acknowledged.
     Answered,
     /// A datagram timed out: it was lost or blocked, or the follower runs an older version.
@@ -40,7 +40,7 @@ pub enum WayEvent {
 ///  ^------ three lost in a row, for long ---/
 /// ```
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Way {
+pub struct HeartbeatTransport {
     /// When an RPC last succeeded, unless one has failed since.
     called: Option<Timestamp>,
     /// Consecutive unacknowledged datagrams.
@@ -49,27 +49,31 @@ pub struct Way {
     not_before: Timestamp,
 }
 
-impl Way {
+impl HeartbeatTransport {
     /// Whether the next heartbeat may be a datagram.
     #[must_use]
     pub fn takes_datagrams(&self, patience: Duration, now: Timestamp) -> bool {
         now >= self.not_before && self.called.is_some_and(|at| now.since(at) < patience)
     }
 
-    pub fn on(&mut self, event: WayEvent, patience: Duration, now: Timestamp) {
+    pub fn on(&mut self, event: HeartbeatOutcome, patience: Duration, now: Timestamp) {
         match event {
-            WayEvent::Answered => self.misses = 0,
-            WayEvent::Unanswered => {
+            HeartbeatOutcome::Answered => self.misses = 0,
+            HeartbeatOutcome::Unanswered => {
                 self.misses += 1;
                 if self.misses >= MISSES {
                     (self.misses, self.not_before) = (0, now + patience * AGAIN);
                 }
             }
-            WayEvent::Called => self.called = Some(now),
-            WayEvent::NotCalled => self.called = None,
+            HeartbeatOutcome::Called => self.called = Some(now),
+            HeartbeatOutcome::NotCalled => self.called = None,
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{HeartbeatOutcome as WayEvent, HeartbeatTransport as Way};
 
 #[cfg(test)]
 mod tests {
@@ -79,33 +83,38 @@ mod tests {
 
     #[test]
     fn datagrams_are_taken_while_calls_get_through() {
-        let (mut way, now) = (Way::default(), Timestamp(7_000_000_000));
+        let (mut way, now) = (HeartbeatTransport::default(), Timestamp(7_000_000_000));
         assert!(!way.takes_datagrams(PATIENCE, now), "nothing is known of it yet");
-        way.on(WayEvent::Called, PATIENCE, now);
+        way.on(HeartbeatOutcome::Called, PATIENCE, now);
         assert!(way.takes_datagrams(PATIENCE, now + PATIENCE / 2));
         assert!(!way.takes_datagrams(PATIENCE, now + PATIENCE), "time for a call");
-        way.on(WayEvent::NotCalled, PATIENCE, now + PATIENCE);
+        way.on(HeartbeatOutcome::NotCalled, PATIENCE, now + PATIENCE);
         assert!(!way.takes_datagrams(PATIENCE, now + PATIENCE));
-        way.on(WayEvent::Called, PATIENCE, now + PATIENCE);
+        way.on(HeartbeatOutcome::Called, PATIENCE, now + PATIENCE);
         assert!(way.takes_datagrams(PATIENCE, now + PATIENCE));
     }
 
     #[test]
     fn datagrams_that_are_not_answered_are_tried_again_much_later() {
-        let (mut way, start) = (Way::default(), Timestamp(7_000_000_000));
-        way.on(WayEvent::Called, PATIENCE, start);
-        for event in [WayEvent::Unanswered, WayEvent::Unanswered, WayEvent::Answered, WayEvent::Unanswered] {
+        let (mut way, start) = (HeartbeatTransport::default(), Timestamp(7_000_000_000));
+        way.on(HeartbeatOutcome::Called, PATIENCE, start);
+        for event in [
+            HeartbeatOutcome::Unanswered,
+            HeartbeatOutcome::Unanswered,
+            HeartbeatOutcome::Answered,
+            HeartbeatOutcome::Unanswered,
+        ] {
             way.on(event, PATIENCE, start);
             assert!(way.takes_datagrams(PATIENCE, start), "one now and then is lost");
         }
-        way.on(WayEvent::Unanswered, PATIENCE, start);
-        way.on(WayEvent::Unanswered, PATIENCE, start);
+        way.on(HeartbeatOutcome::Unanswered, PATIENCE, start);
+        way.on(HeartbeatOutcome::Unanswered, PATIENCE, start);
         for later in 0..AGAIN {
             let now = start + PATIENCE * later;
-            way.on(WayEvent::Called, PATIENCE, now);
+            way.on(HeartbeatOutcome::Called, PATIENCE, now);
             assert!(!way.takes_datagrams(PATIENCE, now));
         }
-        way.on(WayEvent::Called, PATIENCE, start + PATIENCE * AGAIN);
+        way.on(HeartbeatOutcome::Called, PATIENCE, start + PATIENCE * AGAIN);
         assert!(way.takes_datagrams(PATIENCE, start + PATIENCE * AGAIN));
     }
 }

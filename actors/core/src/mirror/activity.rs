@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn r29_what_is_used_or_not_settled_stays_and_the_longest_unused_goes() {
+    fn r29_used_or_unsettled_regions_stay_and_the_least_recently_used_goes() {
         let mut it = Activity::new(3);
         for region in 0..3 {
             it.enter(region, region + 1, |_, _| true);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_leaves_before_a_log_has_named_it() {
+    fn no_region_is_evicted_before_a_log_has_named_it() {
         let mut it = Activity::new(2);
         it.enter(0, 2, |_, _| true);
         assert_eq!(it.enter(5, 6, |_, _| true), Entry::Full);

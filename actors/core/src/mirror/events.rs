@@ -6,7 +6,7 @@ use crate::{
     ids::{Epoch, Generation, ServerName},
     mirror::{
         DiskState, LinkState, Role,
-        handshake::{Unwelcome, Welcome},
+        handshake::{HandshakeRefusal, Welcome},
         state::PeerMode,
     },
 };
@@ -22,7 +22,7 @@ pub enum VolumeEvent {
         differing: u64,
     },
     /// A peer has refused this primary.
-    PeerRefused { peer: ServerName, why: Unwelcome },
+    PeerRefused { peer: ServerName, why: HandshakeRefusal },
     /// A stream has ended, or could not be opened. Writes that the peer acknowledged but may not have flushed
     /// are in its dirty map by now (R29).
     PeerLost { peer: ServerName, why: String },

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     DiskState,
     geometry::Geometry,
-    history::{Compared, History},
-    wire::{self, Apart, Wires},
+    history::{History, HistoryRelation},
+    wire::{self, VersionMismatch, WireVersions},
 };
 use crate::ids::{Epoch, Lineage, ServerName, VolumeName};
 
@@ -38,7 +38,7 @@ pub struct Hello {
     /// Its data generations.
     pub history: History,
     /// The protocol versions that it supports.
-    pub wire: Wires,
+    pub wire: WireVersions,
 }
 
 /// The secondary's answer, sent after it has stored the epoch durably. Its layout is fixed: new fields are
@@ -57,7 +57,7 @@ pub struct Welcome {
 
 /// Why a secondary refuses a primary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Unwelcome {
+pub enum HandshakeRefusal {
     /// R24.
     #[error("it belongs to another registry: {0}")]
     OtherLineage(Lineage),
@@ -81,7 +81,7 @@ pub enum Unwelcome {
     },
     /// There is no common protocol version.
     #[error("{0}")]
-    OtherWire(Apart),
+    OtherWire(VersionMismatch),
     /// This server is primary itself, under a newer or the same epoch.
     #[error("it is primary itself, under epoch {0}")]
     PrimaryHere(Epoch),
@@ -92,7 +92,7 @@ pub enum Unwelcome {
 
 /// The outcome of a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Course {
+pub enum SyncDecision {
     /// The replicas are equal: writes go to both from now on.
     InStep,
     /// The peer needs a resync.
@@ -115,33 +115,33 @@ pub fn answer(
     own: &LocalCopy,
     lineage: &Lineage,
     primary: Option<Epoch>,
-    speaks: Wires,
+    speaks: WireVersions,
     hello: &Hello,
-) -> Result<u32, Unwelcome> {
+) -> Result<u32, HandshakeRefusal> {
     if hello.lineage != *lineage {
-        return Err(Unwelcome::OtherLineage(lineage.clone()));
+        return Err(HandshakeRefusal::OtherLineage(lineage.clone()));
     }
     let Some(wire) = speaks.common(hello.wire) else {
-        return Err(Unwelcome::OtherWire(Apart { own: speaks, theirs: hello.wire }));
+        return Err(HandshakeRefusal::OtherWire(VersionMismatch { own: speaks, theirs: hello.wire }));
     };
     if let Some(epoch) = primary.filter(|epoch| *epoch >= hello.epoch) {
-        return Err(Unwelcome::PrimaryHere(epoch));
+        return Err(HandshakeRefusal::PrimaryHere(epoch));
     }
     if own.epoch > hello.epoch {
-        return Err(Unwelcome::OlderEpoch { named: hello.epoch, known: own.epoch });
+        return Err(HandshakeRefusal::OlderEpoch { named: hello.epoch, known: own.epoch });
     }
     if own.geometry != hello.geometry {
-        return Err(Unwelcome::OtherSize { own: own.geometry.size, theirs: hello.geometry.size });
+        return Err(HandshakeRefusal::OtherSize { own: own.geometry.size, theirs: hello.geometry.size });
     }
     if matches!(own.disk, DiskState::Failed | DiskState::Diskless) {
-        return Err(Unwelcome::NoDisk(own.disk.to_string()));
+        return Err(HandshakeRefusal::NoDisk(own.disk.to_string()));
     }
     Ok(wire)
 }
 
 /// The primary's view of a completed handshake.
 #[derive(Clone, Copy, Debug)]
-pub struct Meeting<'a> {
+pub struct CompletedHandshake<'a> {
     /// The primary's replica.
     pub own: &'a LocalCopy,
     /// The number of extents in the primary's dirty map for this peer and in its activity log.
@@ -155,24 +155,28 @@ pub struct Meeting<'a> {
 
 /// Decides whether a peer that has accepted this primary needs a resync.
 #[must_use]
-pub fn course(meeting: &Meeting<'_>) -> Course {
-    let Meeting { own, differing, good, compare, welcome } = *meeting;
+pub fn course(meeting: &CompletedHandshake<'_>) -> SyncDecision {
+    let CompletedHandshake { own, differing, good, compare, welcome } = *meeting;
     let peer = &welcome.copy;
     match own.history.compare(&peer.history) {
-        Compared::Diverged => return Course::Diverged,
-        Compared::Behind => return Course::PeerIsNewer,
-        Compared::Same | Compared::Ahead => {}
+        HistoryRelation::Diverged => return SyncDecision::Diverged,
+        HistoryRelation::Behind => return SyncDecision::PeerIsNewer,
+        HistoryRelation::Same | HistoryRelation::Ahead => {}
     }
     // An in-sync replica stores each generation before the next begins. One that is further behind, although
     // listed as good, is not the replica that was in sync.
     let near = peer.history.generation().next() >= own.history.generation();
     let equal = good && near && !compare && peer.disk != DiskState::Inconsistent;
     if equal && differing == 0 && welcome.differing == 0 {
-        return Course::InStep;
+        return SyncDecision::InStep;
     }
     let full = compare || peer.history.0.is_empty() || good && !near;
-    Course::Resync { full }
+    SyncDecision::Resync { full }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{CompletedHandshake as Meeting, HandshakeRefusal as Unwelcome, SyncDecision as Course};
 
 #[cfg(test)]
 mod tests {
@@ -186,7 +190,7 @@ mod tests {
         LocalCopy { geometry, epoch, disk: DiskState::Consistent, history, crashed: false }
     }
 
-    fn hello(wire: Wires) -> Hello {
+    fn hello(wire: WireVersions) -> Hello {
         let LocalCopy { geometry, history, .. } = copy();
         Hello {
             lineage: Lineage::from("line"),
@@ -199,13 +203,14 @@ mod tests {
         }
     }
 
-    fn answered(speaks: Wires, theirs: Wires) -> Result<u32, Unwelcome> {
+    fn answered(speaks: WireVersions, theirs: WireVersions) -> Result<u32, HandshakeRefusal> {
         answer(&copy(), &Lineage::from("line"), None, speaks, &hello(theirs))
     }
 
     #[test]
     fn programs_of_two_versions_speak_the_newest_that_both_know() {
-        let (old, both, new) = (Wires::only(1), Wires { oldest: 1, newest: 2 }, Wires::only(2));
+        let (old, both, new) =
+            (WireVersions::only(1), WireVersions { oldest: 1, newest: 2 }, WireVersions::only(2));
         assert_eq!(answered(old, both), Ok(1));
         assert_eq!(answered(both, old), Ok(1));
         assert_eq!(answered(both, both), Ok(2));
@@ -213,12 +218,15 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_without_a_common_version_is_not_let_in_and_told_both() {
-        let (old, new) = (Wires::only(1), Wires { oldest: 2, newest: 3 });
+    fn a_primary_without_a_common_version_is_refused_with_both_versions() {
+        let (old, new) = (WireVersions::only(1), WireVersions { oldest: 2, newest: 3 });
         let refused = answered(old, new);
-        assert_eq!(refused, Err(Unwelcome::OtherWire(Apart { own: old, theirs: new })));
+        assert_eq!(refused, Err(HandshakeRefusal::OtherWire(VersionMismatch { own: old, theirs: new })));
         let text = refused.map_err(|why| why.to_string());
         assert!(text.is_err_and(|text| text.contains("versions 2 to 3") && text.ends_with("version 1")));
-        assert_eq!(answered(new, old), Err(Unwelcome::OtherWire(Apart { own: new, theirs: old })));
+        assert_eq!(
+            answered(new, old),
+            Err(HandshakeRefusal::OtherWire(VersionMismatch { own: new, theirs: old }))
+        );
     }
 }

@@ -21,7 +21,7 @@ pub struct History(pub Vec<HistoryStep>);
 
 /// The relation of one history to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Compared {
+pub enum HistoryRelation {
     Same,
     Ahead,
     Behind,
@@ -47,22 +47,26 @@ impl History {
     /// compared: they come from one registry, and two in-sync replicas may have recorded different servers
     /// for the last.
     #[must_use]
-    pub fn compare(&self, other: &Self) -> Compared {
+    pub fn compare(&self, other: &Self) -> HistoryRelation {
         let has = |history: &Self, generation: Generation| {
             history.0.iter().any(|step| step.generation == generation)
         };
         let last = |history: &Self| history.0.last().map(|step| step.generation);
         match (last(self), last(other)) {
-            (None, None) => Compared::Same,
-            (Some(_), None) => Compared::Ahead,
-            (None, Some(_)) => Compared::Behind,
-            (Some(own), Some(theirs)) if own == theirs => Compared::Same,
-            (Some(_), Some(theirs)) if has(self, theirs) => Compared::Ahead,
-            (Some(own), Some(_)) if has(other, own) => Compared::Behind,
-            _ => Compared::Diverged,
+            (None, None) => HistoryRelation::Same,
+            (Some(_), None) => HistoryRelation::Ahead,
+            (None, Some(_)) => HistoryRelation::Behind,
+            (Some(own), Some(theirs)) if own == theirs => HistoryRelation::Same,
+            (Some(_), Some(theirs)) if has(self, theirs) => HistoryRelation::Ahead,
+            (Some(own), Some(_)) if has(other, own) => HistoryRelation::Behind,
+            _ => HistoryRelation::Diverged,
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::HistoryRelation as Compared;
 
 #[cfg(test)]
 mod tests {
@@ -79,16 +83,16 @@ mod tests {
     #[test]
     fn the_one_with_the_steps_of_the_other_is_ahead() {
         let (old, new) = (history(&[(1, "kiki")]), history(&[(1, "kiki"), (2, "lala")]));
-        assert_eq!(old.compare(&new), Compared::Behind);
-        assert_eq!(new.compare(&old), Compared::Ahead);
-        assert_eq!(new.compare(&new.clone()), Compared::Same);
-        assert_eq!(history(&[]).compare(&old), Compared::Behind);
+        assert_eq!(old.compare(&new), HistoryRelation::Behind);
+        assert_eq!(new.compare(&old), HistoryRelation::Ahead);
+        assert_eq!(new.compare(&new.clone()), HistoryRelation::Same);
+        assert_eq!(history(&[]).compare(&old), HistoryRelation::Behind);
     }
 
     #[test]
     fn two_that_each_went_alone_are_diverged() {
         let (one, other) = (history(&[(1, "kiki"), (2, "kiki")]), history(&[(1, "kiki"), (3, "lala")]));
-        assert_eq!(one.compare(&other), Compared::Diverged);
-        assert_eq!(other.compare(&one), Compared::Diverged);
+        assert_eq!(one.compare(&other), HistoryRelation::Diverged);
+        assert_eq!(other.compare(&one), HistoryRelation::Diverged);
     }
 }

@@ -3,7 +3,7 @@
 
 /// A rule to disable. Each variant describes the resulting bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lapse {
+pub(crate) enum MirrorMutant {
     /// R25: a command may be based on stale state.
     OlderFacts,
     /// R25: "Outdated" may remove the last good replica.
@@ -30,7 +30,7 @@ pub(crate) enum Lapse {
 }
 
 #[cfg(test)]
-impl Lapse {
+impl MirrorMutant {
     pub(crate) const ALL: [Self; 11] = [
         Self::OlderFacts,
         Self::NoneGood,
@@ -48,23 +48,23 @@ impl Lapse {
 
 #[cfg(test)]
 std::thread_local! {
-    static TAKEN_OUT: std::cell::Cell<Option<Lapse>> = const { std::cell::Cell::new(None) };
+    static TAKEN_OUT: std::cell::Cell<Option<MirrorMutant>> = const { std::cell::Cell::new(None) };
 }
 
 /// Disables one rule on this thread.
 #[cfg(test)]
-pub(crate) fn take_out(lapse: Option<Lapse>) {
+pub(crate) fn take_out(lapse: Option<MirrorMutant>) {
     TAKEN_OUT.set(lapse);
 }
 
 /// Whether this rule is disabled.
 #[cfg(test)]
-pub(crate) fn is(lapse: Lapse) -> bool {
+pub(crate) fn is(lapse: MirrorMutant) -> bool {
     TAKEN_OUT.get() == Some(lapse)
 }
 
 /// Whether this rule is disabled.
 #[cfg(not(test))]
-pub(crate) const fn is(_: Lapse) -> bool {
+pub(crate) const fn is(_: MirrorMutant) -> bool {
     false
 }

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_remains_follows_the_rate() {
+    fn the_remaining_time_follows_the_rate() {
         let mut pace = Pace::new(MIB, 0, None);
         assert_eq!(pace.remaining(MIB), None);
         pace.on(&sample(10 * MIB, 0, 0));

@@ -38,12 +38,12 @@ mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::words::{Action, Event, NotPromoted, Note, Outcome, PeerMode, Rules, Wake, Wish};
+pub use self::words::{Action, Event, Note, Outcome, PeerMode, PromoteError, ResyncRequest, Rules, Wake};
 use self::{
     disk::OwnDisk,
     opening::Tenure,
     peers::Peer,
-    proposals::{Answer, Asked},
+    proposals::{Answer, PendingProposal},
 };
 use super::{DiskState, geometry::Geometry, handshake::LocalCopy};
 use crate::{
@@ -68,7 +68,7 @@ pub struct Mirror {
     tenure: Option<Tenure>,
     peers: BTreeMap<ServerName, Peer>,
     /// The proposal in flight. There is at most one (R26).
-    asked: Option<Asked>,
+    asked: Option<PendingProposal>,
     /// Replicas proposed as "UpToDate", with the revision that the proposal read. They count as good until a
     /// newer revision is seen (R26).
     claimed: BTreeMap<ServerName, Revision>,
@@ -113,7 +113,7 @@ impl Mirror {
 
     pub fn on(&mut self, event: Event) -> Vec<Action> {
         let mut todo = Vec::new();
-        self.note(event, &mut todo);
+        self.apply_event(event, &mut todo);
         self.settle();
         if self.tenure.is_some() {
             self.check_ownership(&mut todo);
@@ -136,7 +136,7 @@ impl Mirror {
     }
 
     /// Applies an event, before reconciliation.
-    fn note(&mut self, event: Event, todo: &mut Vec<Action>) {
+    fn apply_event(&mut self, event: Event, todo: &mut Vec<Action>) {
         match event {
             Event::Registry { volume, owner } => {
                 // Ignore a delayed event with an older revision.
@@ -171,7 +171,7 @@ impl Mirror {
                     own.geometry = Geometry::of(size);
                 }
             }
-            Event::Wish(wish) => self.wish(wish, todo),
+            Event::Wish(wish) => self.on_operator_request(wish, todo),
             Event::Woken(wake) => self.woken(wake, todo),
         }
     }
@@ -184,7 +184,7 @@ impl Mirror {
                 }
             }
             Wake::Again => {
-                let again = |asked: &mut Asked| asked.answer != Answer::None;
+                let again = |asked: &mut PendingProposal| asked.answer != Answer::None;
                 let _over = self.asked.take_if(again);
             }
             Wake::Patience => self.call_again(todo),
@@ -239,3 +239,7 @@ impl Mirror {
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{PromoteError as NotPromoted, ResyncRequest as Wish};

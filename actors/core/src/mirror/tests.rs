@@ -49,7 +49,7 @@ mod windows;
 mod world;
 
 use self::{rest::NO_REST, settings::Gap, walk::Walk, world::Counts};
-use super::lapse::{self, Lapse};
+use super::lapse::{self, MirrorMutant};
 
 /// A copy's number.
 pub type Side = usize;
@@ -79,12 +79,12 @@ fn walks(sides: usize, count: u64) {
 }
 
 #[test]
-fn with_two_copies_a_read_is_never_older_than_what_was_answered() {
+fn with_two_replicas_a_read_is_never_older_than_an_acked_write() {
     walks(2, 300);
 }
 
 #[test]
-fn with_three_copies_a_read_is_never_older_than_what_was_answered() {
+fn with_three_replicas_a_read_is_never_older_than_an_acked_write() {
     walks(3, 150);
 }
 
@@ -107,11 +107,11 @@ impl Counts {
 }
 
 /// The walks until one notices that a rule is out; `None` when none of so many does.
-fn noticed(lapse: Option<Lapse>, gap: Option<Gap>, sides: usize, count: u64) -> Option<(u64, String)> {
+fn noticed(lapse: Option<MirrorMutant>, gap: Option<Gap>, sides: usize, count: u64) -> Option<(u64, String)> {
     lapse::take_out(lapse);
     let found = (0..count).find_map(|seed| {
         let why = Walk::new(seed, sides, gap).walk().err()?;
-        let counts = !why.contains(NO_REST) || lapse == Some(Lapse::NoneGood);
+        let counts = !why.contains(NO_REST) || lapse == Some(MirrorMutant::NoneGood);
         counts.then_some((seed, why))
     });
     lapse::take_out(None);

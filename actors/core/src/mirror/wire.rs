@@ -11,15 +11,15 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 /// An inclusive range of protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Said")]
-pub struct Wires {
+#[serde(from = "RawVersions")]
+pub struct WireVersions {
     /// A program that knows only one version reads just this field, and answers if it matches.
     pub oldest: u32,
     /// At least `oldest`.
     pub newest: u32,
 }
 
-impl Wires {
+impl WireVersions {
     /// The versions that this program supports.
     pub const OURS: Self = Self::only(FIRST);
 
@@ -41,7 +41,7 @@ impl Wires {
     }
 }
 
-impl fmt::Display for Wires {
+impl fmt::Display for WireVersions {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.oldest, self.newest) {
             (oldest, newest) if oldest == newest => write!(out, "version {oldest}"),
@@ -55,39 +55,39 @@ pub const FIRST: u32 = 1;
 
 /// The wire form. A version 1 program sends only one number.
 #[derive(Deserialize)]
-struct Said {
+struct RawVersions {
     oldest: u32,
-    #[serde(deserialize_with = "if_said")]
+    #[serde(deserialize_with = "optional_tail")]
     newest: Option<u32>,
 }
 
-impl From<Said> for Wires {
-    fn from(said: Said) -> Self {
+impl From<RawVersions> for WireVersions {
+    fn from(said: RawVersions) -> Self {
         Self { oldest: said.oldest, newest: said.newest.unwrap_or(said.oldest).max(said.oldest) }
     }
 }
 
 /// Reads an appended field that an older sender omits.
-fn if_said<'de, D: Deserializer<'de>>(end: D) -> Result<Option<u32>, D::Error> {
+fn optional_tail<'de, D: Deserializer<'de>>(end: D) -> Result<Option<u32>, D::Error> {
     Ok(u32::deserialize(end).ok())
 }
 
 /// The version in a `Welcome`; the first if it names none.
 pub(super) fn chosen<'de, D: Deserializer<'de>>(end: D) -> Result<u32, D::Error> {
-    Ok(if_said(end)?.unwrap_or(FIRST))
+    Ok(optional_tail(end)?.unwrap_or(FIRST))
 }
 
 /// The versions of two programs that have none in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "SaidApart", into = "SaidApart")]
-pub struct Apart {
+#[serde(from = "RawMismatch", into = "RawMismatch")]
+pub struct VersionMismatch {
     /// The secondary's.
-    pub own: Wires,
+    pub own: WireVersions,
     /// The primary's.
-    pub theirs: Wires,
+    pub theirs: WireVersions,
 }
 
-impl Apart {
+impl VersionMismatch {
     /// Whether the secondary's program is the older one.
     #[must_use]
     pub fn is_secondary_older(&self) -> bool {
@@ -95,7 +95,7 @@ impl Apart {
     }
 }
 
-impl fmt::Display for Apart {
+impl fmt::Display for VersionMismatch {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { own, theirs } = self;
         write!(out, "the primary speaks {theirs} of the mirror's frames, this server {own}")
@@ -104,12 +104,12 @@ impl fmt::Display for Apart {
 
 /// The wire form, which begins with the fields that a version 1 program reads and writes.
 #[derive(Serialize, Deserialize)]
-struct SaidApart {
+struct RawMismatch {
     own: u32,
     theirs: u32,
-    #[serde(deserialize_with = "if_said", serialize_with = "plain")]
+    #[serde(deserialize_with = "optional_tail", serialize_with = "plain")]
     own_newest: Option<u32>,
-    #[serde(deserialize_with = "if_said", serialize_with = "plain")]
+    #[serde(deserialize_with = "optional_tail", serialize_with = "plain")]
     their_newest: Option<u32>,
 }
 
@@ -118,18 +118,18 @@ fn plain<S: serde::Serializer>(newest: &Option<u32>, out: S) -> Result<S::Ok, S:
     out.serialize_u32(newest.unwrap_or_default())
 }
 
-impl From<SaidApart> for Apart {
-    fn from(said: SaidApart) -> Self {
-        let SaidApart { own, theirs, own_newest, their_newest } = said;
+impl From<RawMismatch> for VersionMismatch {
+    fn from(said: RawMismatch) -> Self {
+        let RawMismatch { own, theirs, own_newest, their_newest } = said;
         Self {
-            own: Said { oldest: own, newest: own_newest }.into(),
-            theirs: Said { oldest: theirs, newest: their_newest }.into(),
+            own: RawVersions { oldest: own, newest: own_newest }.into(),
+            theirs: RawVersions { oldest: theirs, newest: their_newest }.into(),
         }
     }
 }
 
-impl From<Apart> for SaidApart {
-    fn from(of: Apart) -> Self {
+impl From<VersionMismatch> for RawMismatch {
+    fn from(of: VersionMismatch) -> Self {
         Self {
             own: of.own.oldest,
             theirs: of.theirs.oldest,
@@ -139,13 +139,17 @@ impl From<Apart> for SaidApart {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{VersionMismatch as Apart, WireVersions as Wires};
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn two_programs_speak_the_newest_version_that_both_understand() {
-        let speaks = |oldest, newest| Wires { oldest, newest };
+        let speaks = |oldest, newest| WireVersions { oldest, newest };
         for (one, other, common) in [
             (speaks(1, 1), speaks(1, 1), Some(1)),
             (speaks(1, 1), speaks(1, 2), Some(1)),
@@ -160,19 +164,20 @@ mod tests {
     }
 
     #[test]
-    fn what_no_program_can_mean_is_nobodys_version() {
-        let none = Wires { oldest: 3, newest: 2 };
-        assert_eq!(none.common(Wires { oldest: 1, newest: 9 }), None);
-        let read: Wires = Said { oldest: 3, newest: Some(2) }.into();
-        assert_eq!(read, Wires::only(3));
+    fn an_impossible_version_is_rejected() {
+        let none = WireVersions { oldest: 3, newest: 2 };
+        assert_eq!(none.common(WireVersions { oldest: 1, newest: 9 }), None);
+        let read: WireVersions = RawVersions { oldest: 3, newest: Some(2) }.into();
+        assert_eq!(read, WireVersions::only(3));
     }
 
     #[test]
     fn both_are_named_and_which_is_older_is_known() {
-        let apart = Apart { own: Wires::only(1), theirs: Wires { oldest: 2, newest: 3 } };
+        let apart =
+            VersionMismatch { own: WireVersions::only(1), theirs: WireVersions { oldest: 2, newest: 3 } };
         assert!(apart.is_secondary_older());
         let text = apart.to_string();
         assert_eq!(text, "the primary speaks versions 2 to 3 of the mirror's frames, this server version 1");
-        assert!(!Apart { own: apart.theirs, theirs: apart.own }.is_secondary_older());
+        assert!(!VersionMismatch { own: apart.theirs, theirs: apart.own }.is_secondary_older());
     }
 }

@@ -137,13 +137,13 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_is_mended_where_it_is_and_only_it() {
+    fn only_the_target_resource_is_recovered_in_place() {
         assert_eq!(concerned(RecoveryTarget::Resource("db".into()), "kiki"), "db#1: db; web: db");
         assert_eq!(concerned(RecoveryTarget::Resource("other".into()), "kiki"), "");
     }
 
     #[test]
-    fn a_group_is_mended_whole_and_only_by_its_owner() {
+    fn a_group_is_recovered_whole_and_only_by_its_owner() {
         assert_eq!(concerned(RecoveryTarget::Group("web".into()), "kiki"), "web: db ip");
         assert_eq!(concerned(RecoveryTarget::Group("web".into()), "lala"), "");
         assert_eq!(concerned(RecoveryTarget::Group("old".into()), "kiki"), "");
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_only_shown_concerns_nobody() {
+    fn a_display_only_monitor_has_no_recovery_target() {
         let look = || MonitorKind::Exec { command: vec!["look".into()], user: None, directory: None };
         assert_eq!(concerned_by(look(), 1, RecoveryTarget::Group("web".into()), "kiki"), "web: db ip");
         assert_eq!(concerned_by(look(), 0, RecoveryTarget::Group("web".into()), "kiki"), "");

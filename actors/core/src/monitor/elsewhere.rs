@@ -18,7 +18,7 @@ use crate::{
 
 /// The result of the cross-check on a group's other servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Elsewhere {
+pub enum CrossCheck {
     /// Not all of them have probed since the failure.
     Open,
     /// The probe succeeds on one of them.
@@ -36,8 +36,8 @@ pub fn elsewhere(
     group: &GroupName,
     server: &ServerName,
     over: bool,
-) -> Elsewhere {
-    let Some(entry) = state.monitors.get(monitor) else { return Elsewhere::Nowhere };
+) -> CrossCheck {
+    let Some(entry) = state.monitors.get(monitor) else { return CrossCheck::Nowhere };
     let here = entry.reports.get(server).filter(|report| report.value.state == MonitorState::Error);
     let mut open = false;
     for other in others(state, group, server) {
@@ -46,13 +46,13 @@ pub fn elsewhere(
         match report.map(|report| report.value.state) {
             Some(MonitorState::Error) => {}
             // The monitor does not run there, so no failure is known.
-            _ if !looks(entry, other) => return Elsewhere::Better,
-            Some(MonitorState::Normal | MonitorState::Caution) if fresh => return Elsewhere::Better,
-            _ if over => return Elsewhere::Better,
+            _ if !looks(entry, other) => return CrossCheck::Better,
+            Some(MonitorState::Normal | MonitorState::Caution) if fresh => return CrossCheck::Better,
+            _ if over => return CrossCheck::Better,
             _ => open = true,
         }
     }
-    if open { Elsewhere::Open } else { Elsewhere::Nowhere }
+    if open { CrossCheck::Open } else { CrossCheck::Nowhere }
 }
 
 /// The servers that need a cross-check from `me`: their probe fails, and they own an affected group that `me`

@@ -20,8 +20,15 @@ pub mod watch;
 
 pub use by_hand::can_fail_on;
 pub use concerns::concerns;
-pub use elsewhere::{Elsewhere, asks, elsewhere, is_bad_for};
-pub use multi::{MULTI, counted, last_said, together};
-pub use order::{LookAnswer, LookError, LookOrder, Program, order};
+pub use elsewhere::{CrossCheck, asks, elsewhere, is_bad_for};
+pub use multi::{MULTI, counted, last_member_report, together};
+pub use order::{ProbeError, ProbeOutput, ProbeRequest, Program, order};
 pub use summary::{summarise, summary};
 pub use watch::{Action, Event, Watch};
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    CrossCheck as Elsewhere, ProbeError as LookError, ProbeOutput as LookAnswer, ProbeRequest as LookOrder,
+    last_member_report as last_said,
+};

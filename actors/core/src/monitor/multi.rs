@@ -3,8 +3,8 @@
 
 use super::{
     concerns::{concerned, concerns},
-    elsewhere::{Elsewhere, elsewhere},
-    order::{LookAnswer, LookError},
+    elsewhere::{CrossCheck, elsewhere},
+    order::{ProbeError, ProbeOutput},
 };
 use crate::{
     config::{MonitorConfig, MonitorKind, TypedConfig},
@@ -32,7 +32,7 @@ fn settings(kind: &MonitorKind) -> Option<&TypedConfig> {
 
 /// The revision of the members' latest report.
 #[must_use]
-pub fn last_said(state: &State, config: &MonitorConfig) -> Option<Revision> {
+pub fn last_member_report(state: &State, config: &MonitorConfig) -> Option<Revision> {
     let entries = counted(&config.kind).filter_map(|name| state.monitors.get(&name));
     entries.flat_map(|entry| entry.reports.values()).map(|report| report.modified).max()
 }
@@ -43,7 +43,7 @@ pub fn together(
     state: &State,
     config: &MonitorConfig,
     server: &ServerName,
-) -> Option<Result<LookAnswer, LookError>> {
+) -> Option<Result<ProbeOutput, ProbeError>> {
     let what = settings(&config.kind)?;
     let (mut bad, mut open, mut all) = (Vec::new(), Vec::new(), 0);
     for name in counted(&config.kind) {
@@ -51,26 +51,26 @@ pub fn together(
         match state
             .monitors
             .get(&name)
-            .map_or(Found::Open, |entry| found(state, config, &name, entry, server))
+            .map_or(MemberResult::Open, |entry| found(state, config, &name, entry, server))
         {
-            Found::Nothing => {}
-            Found::Bad(why) => bad.push(format!("{name}: {why}")),
-            Found::Open => open.push(name.to_string()),
+            MemberResult::Nothing => {}
+            MemberResult::Bad(why) => bad.push(format!("{name}: {why}")),
+            MemberResult::Open => open.push(name.to_string()),
         }
     }
     let least = what.number("least").and_then(|least| usize::try_from(least).ok()).unwrap_or(all);
     Some(match () {
         () if bad.len() >= least => {
-            Err(LookError::Failed(format!("{} of {all} have failed: {}", bad.len(), bad.join("; "))))
+            Err(ProbeError::Failed(format!("{} of {all} have failed: {}", bad.len(), bad.join("; "))))
         }
         () if bad.len() + open.len() >= least => {
-            Err(LookError::Late(format!("no result yet from {}", open.join(", "))))
+            Err(ProbeError::Late(format!("no result yet from {}", open.join(", "))))
         }
-        () => Ok(LookAnswer::default()),
+        () => Ok(ProbeOutput::default()),
     })
 }
 
-enum Found {
+enum MemberResult {
     Nothing,
     Bad(String),
     Open,
@@ -82,21 +82,21 @@ fn found(
     name: &MonitorName,
     entry: &MonitorEntry,
     server: &ServerName,
-) -> Found {
-    let Some(report) = entry.reports.get(server) else { return Found::Open };
+) -> MemberResult {
+    let Some(report) = entry.reports.get(server) else { return MemberResult::Open };
     match report.value.state {
-        MonitorState::Normal | MonitorState::Caution | MonitorState::Unused => return Found::Nothing,
-        MonitorState::Unknown => return Found::Open,
+        MonitorState::Normal | MonitorState::Caution | MonitorState::Unused => return MemberResult::Nothing,
+        MonitorState::Unknown => return MemberResult::Open,
         MonitorState::Error => {}
     }
-    let bad = Found::Bad(report.value.detail.clone());
+    let bad = MemberResult::Bad(report.value.detail.clone());
     if !entry.config.value.kind.is_outside() {
         return bad;
     }
     // A router that no server reaches does not count here either.
     let units = concerned(state, config, server).into_iter().map(|(unit, _)| unit);
     let known = concerns(state, &entry.config.value, server);
-    let units: Vec<Elsewhere> = units
+    let units: Vec<CrossCheck> = units
         .map(|unit| {
             // Other servers cross-check only for units that the member monitor itself recovers.
             let nobody_is_asked = known.iter().all(|(other, _)| *other != unit);
@@ -104,9 +104,9 @@ fn found(
         })
         .collect();
     match () {
-        () if units.is_empty() || units.contains(&Elsewhere::Better) => bad,
-        () if units.contains(&Elsewhere::Open) => Found::Open,
-        () => Found::Nothing,
+        () if units.is_empty() || units.contains(&CrossCheck::Better) => bad,
+        () if units.contains(&CrossCheck::Open) => MemberResult::Open,
+        () => MemberResult::Nothing,
     }
 }
 
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_yet_counts_only_where_it_could_matter() {
+    fn unknown_results_count_only_where_they_could_matter() {
         let mut story = begin();
         says(&mut story, "disk", "kiki", Error);
         says(&mut story, "link", "kiki", Unknown);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_router_that_nobody_reaches_does_not_count() {
+    fn a_router_that_no_server_reaches_does_not_count() {
         let mut story = begin();
         for monitor in ["disk", "link"] {
             says(&mut story, monitor, "kiki", Normal);
@@ -229,12 +229,15 @@ mod tests {
     }
 
     #[test]
-    fn it_looks_again_when_one_of_them_says_something() {
+    fn it_reevaluates_when_a_member_reports() {
         let mut story = begin();
-        let before = last_said(&story.0, &multi(None));
+        let before = last_member_report(&story.0, &multi(None));
         says(&mut story, "disk", "lala", Error);
-        assert!(last_said(&story.0, &multi(None)) > before);
+        assert!(last_member_report(&story.0, &multi(None)) > before);
         let other = monitor(MonitorKind::Pid);
-        assert_eq!((last_said(&story.0, &other), together(&story.0, &other, &"kiki".into())), (None, None));
+        assert_eq!(
+            (last_member_report(&story.0, &other), together(&story.0, &other, &"kiki".into())),
+            (None, None)
+        );
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 
 /// A request for one probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LookOrder {
+pub struct ProbeRequest {
     /// The kind of probe, such as `ip`, with its values.
     pub what: TypedConfig,
     /// The program of an `exec` probe.
@@ -29,7 +29,7 @@ pub struct LookOrder {
 
 /// The result of a successful probe, or of a program that ran to its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LookAnswer {
+pub struct ProbeOutput {
     /// 0 on success; otherwise the program's exit code.
     pub code: i32,
     /// The first line that it printed.
@@ -38,7 +38,7 @@ pub struct LookAnswer {
 
 /// Why a probe did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum LookError {
+pub enum ProbeError {
     /// The target is unhealthy, or timed out.
     #[error("{0}")]
     Failed(String),
@@ -62,7 +62,7 @@ pub struct Program {
     pub environment: BTreeMap<String, String>,
 }
 
-impl LookOrder {
+impl ProbeRequest {
     /// Whether addresses answer an ICMP echo: all of them, or any.
     #[must_use]
     pub fn ip(addresses: &[IpAddr], any: bool, limit: Duration) -> Self {
@@ -96,12 +96,12 @@ pub fn order(
     name: &MonitorName,
     config: &MonitorConfig,
     server: &ServerName,
-) -> Option<LookOrder> {
+) -> Option<ProbeRequest> {
     let limit = config.timeout;
     match &config.kind {
         MonitorKind::Pid | MonitorKind::Mirror | MonitorKind::MirrorLink => None,
-        MonitorKind::Ip { addresses } => Some(LookOrder::ip(addresses, false, limit)),
-        MonitorKind::IpAny { addresses } => Some(LookOrder::ip(addresses, true, limit)),
+        MonitorKind::Ip { addresses } => Some(ProbeRequest::ip(addresses, false, limit)),
+        MonitorKind::IpAny { addresses } => Some(ProbeRequest::ip(addresses, true, limit)),
         MonitorKind::Exec { command, user, directory } => {
             let program = Program {
                 command: command.clone(),
@@ -113,7 +113,7 @@ pub fn order(
                     ("TASUKI_MONITOR".to_owned(), name.to_string()),
                 ]),
             };
-            Some(LookOrder::exec(program, limit))
+            Some(ProbeRequest::exec(program, limit))
         }
         MonitorKind::Look(what) => {
             let mut what = what.on(server);
@@ -123,7 +123,7 @@ pub fn order(
                     address.map(|address| ("address".to_owned(), Value::String(address.to_string()))),
                 );
             }
-            Some(LookOrder { what, program: None, limit, for_lease: false })
+            Some(ProbeRequest { what, program: None, limit, for_lease: false })
         }
     }
 }
@@ -152,7 +152,7 @@ mod tests {
     };
 
     #[test]
-    fn a_floating_address_is_looked_for_as_it_is_on_each_server() {
+    fn a_floating_address_is_probed_with_the_settings_of_each_server() {
         let mut story = Story::begin();
         let mut config = config();
         let floating = FloatingIpConfig {

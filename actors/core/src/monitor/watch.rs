@@ -86,7 +86,7 @@ pub enum Action {
 const SOON: Duration = Duration::from_secs(1);
 
 /// The shortest duration of an injected failure, which leaves time for the cross-check.
-const SAID_HOLDS: Duration = Duration::from_secs(5);
+const MIN_INJECTED_FAILURE: Duration = Duration::from_secs(5);
 
 /// The bounds of the window in which probes are coalesced; within them it is a twentieth of the interval.
 const TOGETHER: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
@@ -222,7 +222,7 @@ impl Watch {
                 }
             }
             Event::Said(what) if matches!(self.phase, Phase::Watching { .. }) => {
-                self.said = Some((what, now + self.interval.max(SAID_HOLDS)));
+                self.said = Some((what, now + self.interval.max(MIN_INJECTED_FAILURE)));
                 self.stale = self.looking;
                 self.phase = Phase::Watching { next: now };
             }
@@ -237,12 +237,12 @@ impl Watch {
                 // A probe that began before the request does not answer a cross-check.
                 let tells = !self.again;
                 let well = answer.is_ok();
-                if self.looked(now, well) {
+                if self.finish_probe(now, well) {
                     self.answer(answer, tells, now, &mut actions);
                 }
             }
             Event::Doubtful(detail) if self.looking => {
-                if self.looked(now, false) {
+                if self.finish_probe(now, false) {
                     self.bad_in_a_row = 0;
                     if self.state == MonitorState::Error {
                         actions.push(Action::Mended);
@@ -252,7 +252,7 @@ impl Watch {
             }
             Event::Late(why) if self.looking => {
                 let before = self.late;
-                if self.looked(now, false) {
+                if self.finish_probe(now, false) {
                     self.phase = Phase::Watching { next: now + self.interval.min(SOON) };
                     self.late = true;
                     // Keep an Error: recovery may be acting on it.
@@ -261,11 +261,11 @@ impl Watch {
                     }
                 }
             }
-            Event::Changed => self.look_again(now),
+            Event::Changed => self.probe_now(now),
             Event::Asked(by) if !self.pid => {
                 if !by.is_subset(&self.asked) {
                     self.owes = true;
-                    self.look_again(now);
+                    self.probe_now(now);
                 } else if by.is_empty() && self.state == MonitorState::Normal {
                     self.detail.clear();
                 }
@@ -296,7 +296,7 @@ impl Watch {
     }
 
     /// Schedules a probe at once.
-    fn look_again(&mut self, now: Timestamp) {
+    fn probe_now(&mut self, now: Timestamp) {
         match &mut self.phase {
             Phase::Watching { next } if self.said.is_some() => *next = now,
             _ if self.looking => self.again = true,
@@ -306,7 +306,7 @@ impl Watch {
     }
 
     /// Ends a probe. Returns whether its result counts.
-    fn looked(&mut self, now: Timestamp, well: bool) -> bool {
+    fn finish_probe(&mut self, now: Timestamp, well: bool) -> bool {
         (self.looking, self.late) = (false, false);
         let again = std::mem::take(&mut self.again);
         let counts = !std::mem::take(&mut self.stale) && matches!(self.phase, Phase::Watching { .. });
@@ -405,7 +405,7 @@ impl Watch {
                     self.owes = false;
                     self.bad(detail, actions);
                 } else if self.owes {
-                    self.look_again(now);
+                    self.probe_now(now);
                 }
             }
         }

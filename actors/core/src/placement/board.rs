@@ -6,7 +6,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use super::snapshot::{Member, ServerId, Snapshot, Standing, TargetId, UnitId};
+use super::snapshot::{Member, MemberState, ServerId, Snapshot, TargetId, UnitId};
 use crate::{
     config::{Exclusive, StartKind},
     ids::{ResourceName, Revision, ServerName},
@@ -144,7 +144,7 @@ impl<'a> Board<'a> {
                 *self.avoiders.entry((*target, server)).or_default() += 1;
             }
         }
-        let member = Member { unit, standing: Standing::Pending, rose: Revision(0) };
+        let member = Member { unit, standing: MemberState::Pending, rose: Revision(0) };
         for target in self.snapshot.units[unit].serves.clone() {
             self.snapshot.targets[target].at.entry(server).or_default().push(member);
         }

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 pub use super::constraint::Rejection;
 use super::{
     board::Board,
-    snapshot::{Member, ServerId, Standing, TargetId, UnitId},
-    together::Together,
+    snapshot::{Member, MemberState, ServerId, TargetId, UnitId},
+    together::RelatedUnits,
 };
 use crate::{
     config::{Exclusive, Placement, StartKind},
@@ -150,7 +150,7 @@ impl Board<'_> {
         servers: &[(ServerId, usize)],
         chosen: Option<&ServerName>,
     ) -> Vec<(Rank, ServerId)> {
-        let together = Together::around(self, unit);
+        let together = RelatedUnits::around(self, unit);
         let mut ranked: Vec<(Rank, ServerId)> = servers
             .iter()
             .map(|(server, position)| {
@@ -168,7 +168,7 @@ impl Board<'_> {
         server: ServerId,
         position: usize,
         chosen: Option<&ServerName>,
-        together: Option<&Together<'_, '_>>,
+        together: Option<&RelatedUnits<'_, '_>>,
     ) -> Rank {
         let of = &self.snapshot.units[unit];
         let at = &self.snapshot.servers[server];
@@ -177,7 +177,7 @@ impl Board<'_> {
             not_chosen: chosen != Some(at.name),
             shares: self.would_share(unit, server).is_some(),
             lacks: self.lacks_outside(unit, server),
-            handed_on: handed_on(of.entry, at.name),
+            handed_on: failover_count(of.entry, at.name),
             unfit: -self
                 .promoted(unit)
                 .filter_map(|of| self.snapshot.state.promotion_score(of, at.name))
@@ -224,7 +224,7 @@ impl Board<'_> {
 
     /// Whether a member of a target is up or starting on a server.
     fn is_or_will_be(&self, target: TargetId, unit: UnitId, server: ServerId, intermediate: bool) -> bool {
-        let counts = |m: &Member| m.standing == Standing::Pending || m.standing.is_up(intermediate);
+        let counts = |m: &Member| m.standing == MemberState::Pending || m.standing.is_up(intermediate);
         self.members(target, unit, Some(server)).any(counts)
     }
 
@@ -239,12 +239,16 @@ impl Board<'_> {
 
 /// A unit's failovers away from a server, over the failures that have not expired.
 #[must_use]
-pub fn handed_on(entry: &GroupEntry, server: &ServerName) -> u32 {
+pub fn failover_count(entry: &GroupEntry, server: &ServerName) -> u32 {
     let failures = &entry.failures.value;
     let by_resource = failures.counts.values().filter_map(|by| by.get(server));
     let by_monitor = failures.monitors.values().filter_map(|by| by.get(server));
     by_resource.chain(by_monitor).map(|count| count.failovers).sum()
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::failover_count as handed_on;
 
 #[cfg(test)]
 mod tests {

@@ -9,13 +9,13 @@ use super::{
     snapshot::{ServerId, TargetId, UnitId},
 };
 use crate::{
-    config::{Exclusive, Named, StartKind},
+    config::{DependencyTarget, Exclusive, StartKind},
     ids::{GroupName, PoolName, ServerName, VolumeName},
-    mirror::lapse::{self, Lapse},
+    mirror::lapse::{self, MirrorMutant},
     registry::{
         mirror::volumes_of,
         state::{ServerMode, StartEvent},
-        waiting::{Held, Thing},
+        waiting::{ExclusiveHoldings, ExclusiveItem},
     },
 };
 
@@ -42,13 +42,13 @@ pub enum Rejection {
     /// An exclusive group is there or moving there, and the two cannot share a server.
     Exclusive { group: GroupName },
     /// Another group has not yet released an address, mount or volume that this one needs.
-    StillHeld { by: GroupName, thing: Thing },
+    StillHeld { by: GroupName, thing: ExclusiveItem },
     /// A local hard dependency is not up there.
-    NotUpThere { named: Named },
+    NotUpThere { named: DependencyTarget },
     /// A global hard dependency is not up anywhere.
-    NotUp { named: Named },
+    NotUp { named: DependencyTarget },
     /// A stop dependency is about to stop there.
-    Stopping { named: Named },
+    Stopping { named: DependencyTarget },
     /// No pullup dependency has started there.
     NotPulledUp,
     /// The agent's promotion score for this server is negative, or not reported yet.
@@ -113,10 +113,10 @@ pub(super) fn names(servers: &BTreeSet<ServerName>) -> String {
 }
 
 /// One constraint.
-type Must = fn(&Board<'_>, UnitId, ServerId) -> Result<(), Rejection>;
+type Constraint = fn(&Board<'_>, UnitId, ServerId) -> Result<(), Rejection>;
 
 /// The constraints other than dependencies, in the order of evaluation.
-const LASTING: [Must; 11] =
+const LASTING: [Constraint; 11] =
     [joined, up, stays, takes_groups, renews, clean, in_pool, exclusive, free, good_copies, can_be_promoted];
 
 impl Board<'_> {
@@ -261,7 +261,7 @@ fn in_pool(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Reje
 fn free(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
     let held = &board.snapshot.state.held;
     let Some(config) = board.snapshot.units[unit].config.filter(|_| !held.is_empty()) else { return Ok(()) };
-    let wants = Held::of(config, board.snapshot.servers[server].name);
+    let wants = ExclusiveHoldings::of(config, board.snapshot.servers[server].name);
     let others = held.iter().filter(|(name, _)| *name != board.snapshot.units[unit].name);
     let mut clashes = others.filter_map(|(by, held)| Some((by.clone(), held.clash(&wants)?)));
     clashes.next().map_or(Ok(()), |(by, thing)| Err(Rejection::StillHeld { by, thing }))
@@ -276,7 +276,7 @@ fn good_copies(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), 
     };
     for volume in volumes_of(config) {
         let Some(facts) = state.volumes.get(&volume).map(|item| &item.value) else { continue };
-        if !facts.good.contains(server) && !lapse::is(Lapse::AnyCopy) {
+        if !facts.good.contains(server) && !lapse::is(MirrorMutant::AnyCopy) {
             let open = state.is_open(facts).then(|| facts.owner.clone()).flatten();
             return Err(Rejection::NotGood { volume, good: facts.good.clone(), open });
         }

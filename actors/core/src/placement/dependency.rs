@@ -5,6 +5,6 @@ mod start;
 mod stop;
 
 pub use addresses::addresses_of;
-pub(super) use start::{Closed, Needed, Reach};
-pub(super) use stop::Lost;
+pub(super) use start::{DependencyStart, Reach, StartBlocker};
+pub(super) use stop::LostDependency;
 pub use stop::{stopped_by, stopped_by_move, waits_for};

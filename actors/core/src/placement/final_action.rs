@@ -18,32 +18,32 @@ use crate::{
 
 /// A withheld final action, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Withheld {
+pub struct WithheldFinalAction {
     pub group: GroupName,
     pub resource: ResourceName,
     /// The server that the action would take down.
     pub server: ServerName,
-    pub because: Because,
+    pub because: WithholdReason,
 }
 
 /// Why the cluster cannot lose a server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "why", rename_all = "snake_case")]
-pub enum Because {
+pub enum WithholdReason {
     /// Too few voters would be left.
     Quorum { left: usize, needed: usize },
     /// No other server could run a group.
     LastServer { group: GroupName },
 }
 
-impl fmt::Display for Withheld {
+impl fmt::Display for WithheldFinalAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the final action of {} is not taken: without {}, ", self.resource, self.server)?;
         match &self.because {
-            Because::Quorum { left, needed } => {
+            WithholdReason::Quorum { left, needed } => {
                 write!(f, "{left} voters would be left, and a quorum needs {needed}")
             }
-            Because::LastServer { group } => write!(f, "no server could run {group}"),
+            WithholdReason::LastServer { group } => write!(f, "no server could run {group}"),
         }
     }
 }
@@ -55,7 +55,7 @@ impl Board<'_> {
         server: ServerId,
         action: FinalAction,
         going: &[ServerId],
-    ) -> Result<(), Because> {
+    ) -> Result<(), WithholdReason> {
         let stays = |other: ServerId| {
             let presence = self.snapshot.servers[other].presence;
             let active = presence.is_some_and(|presence| presence.up && presence.mode == ServerMode::Active);
@@ -75,12 +75,16 @@ impl Board<'_> {
             wanted && here && !others.iter().any(|other| takes(*unit, *other))
         };
         match (0..self.snapshot.units.len()).find(needs_it) {
-            Some(unit) => Err(Because::LastServer { group: self.snapshot.units[unit].name.clone() }),
+            Some(unit) => Err(WithholdReason::LastServer { group: self.snapshot.units[unit].name.clone() }),
             None => Ok(()),
         }
     }
 
-    fn keeps_quorum(&self, action: FinalAction, stays: impl Fn(ServerId) -> bool) -> Result<(), Because> {
+    fn keeps_quorum(
+        &self,
+        action: FinalAction,
+        stays: impl Fn(ServerId) -> bool,
+    ) -> Result<(), WithholdReason> {
         let state = self.snapshot.state;
         let joined: Vec<_> = state.servers.values().filter_map(voters::Candidate::of).collect();
         let chosen = voters::choose(&joined, &BTreeSet::new());
@@ -95,6 +99,10 @@ impl Board<'_> {
         // One of two voters may leave in an orderly way, and the other continues alone (R22).
         let alone = voters == 2 && (action != FinalAction::Reset || tie_break);
         let needed = if alone { 1 } else { voters / 2 + 1 };
-        if left < needed { Err(Because::Quorum { left, needed }) } else { Ok(()) }
+        if left < needed { Err(WithholdReason::Quorum { left, needed }) } else { Ok(()) }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{WithheldFinalAction as Withheld, WithholdReason as Because};

@@ -14,7 +14,7 @@ use crate::{
     ids::{GroupName, NetworkName, ServerName},
     membership::voters,
     placement::matrix,
-    registry::{Refusal, State, wishes::Wishes},
+    registry::{Refusal, State, wishes::DesiredState},
     time::WallTime,
 };
 
@@ -23,11 +23,11 @@ mod play;
 mod step;
 
 pub use outage::Interruption;
-pub use step::{Step, What};
+pub use step::{Step, StepKind};
 
 /// The input of a forecast: the registry, plus state that only the leader has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Picture {
+pub struct ClusterSnapshot {
     pub state: State,
     /// The servers whose lease is being renewed.
     pub fit: BTreeSet<ServerName>,
@@ -80,7 +80,7 @@ pub enum Change {
     Restore {
         config: Box<ClusterConfig>,
         /// The rest of the desired state.
-        wishes: Box<Wishes>,
+        wishes: Box<DesiredState>,
     },
 }
 
@@ -93,13 +93,13 @@ pub struct Forecast {
     pub interruptions: Vec<Interruption>,
     /// Groups that should be online and are not at the end.
     pub down: Vec<GroupName>,
-    pub ended: Ended,
+    pub ended: ForecastOutcome,
 }
 
 /// How a forecast ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
-pub enum Ended {
+pub enum ForecastOutcome {
     /// The cluster reached a steady state.
     Settled,
     /// Quorum is lost: every server self-fences when its lease expires.
@@ -114,7 +114,7 @@ pub enum Ended {
 
 /// Why there is no forecast.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Impossible {
+pub enum ForecastError {
     /// The registry would refuse it.
     #[error("{change}: {refusal}")]
     Refused {
@@ -130,7 +130,7 @@ pub enum Impossible {
     Both(ServerName),
 }
 
-impl Picture {
+impl ClusterSnapshot {
     /// A snapshot that assumes a lease for every server that the registry lists as up.
     #[must_use]
     pub fn of(state: State) -> Self {
@@ -157,7 +157,7 @@ impl Picture {
 ///
 /// # Errors
 /// When one of the changes is impossible.
-pub fn forecast(picture: &Picture, what_if: &[Change], by: &str) -> Result<Forecast, Impossible> {
+pub fn forecast(picture: &ClusterSnapshot, what_if: &[Change], by: &str) -> Result<Forecast, ForecastError> {
     let down = |change: &Change| match change {
         Change::ServerDown { server } => Some(server.clone()),
         _ => None,
@@ -168,7 +168,7 @@ pub fn forecast(picture: &Picture, what_if: &[Change], by: &str) -> Result<Forec
         _ => None,
     });
     if let Some(server) = both {
-        return Err(Impossible::Both(server));
+        return Err(ForecastError::Both(server));
     }
     let cut = |change: &Change| match change {
         Change::CableCut { server, network } => Some((server.clone(), network.clone())),
@@ -182,9 +182,19 @@ pub fn forecast(picture: &Picture, what_if: &[Change], by: &str) -> Result<Forec
 }
 
 /// Like [`forecast`], for callers that have already added the servers isolated by link failures.
-pub(super) fn played(picture: &Picture, what_if: &[Change], by: &str) -> Result<Forecast, Impossible> {
-    play::Play::new(picture, by).run(what_if)
+pub(super) fn played(
+    picture: &ClusterSnapshot,
+    what_if: &[Change],
+    by: &str,
+) -> Result<Forecast, ForecastError> {
+    play::Simulation::new(picture, by).run(what_if)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    ClusterSnapshot as Picture, ForecastError as Impossible, ForecastOutcome as Ended, StepKind as What,
+};
 
 #[cfg(test)]
 mod tests;

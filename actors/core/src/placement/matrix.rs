@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::forecast::{Change, Ended, Interruption, Picture, played};
+use super::forecast::{Change, ClusterSnapshot, ForecastOutcome, Interruption, played};
 use crate::{
     config::{GroupConfig, HeartbeatPath},
     ids::{GroupName, NetworkName, ServerName},
@@ -51,26 +51,27 @@ pub struct Row {
     pub interruptions: Vec<Interruption>,
     /// Groups that run now and would stay down.
     pub down: Vec<GroupName>,
-    pub ended: Ended,
+    pub ended: ForecastOutcome,
 }
 
 /// One row for each server, then each link, then each network. `broken` lists the links that are already
 /// down.
 #[must_use]
-pub fn matrix(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Row> {
+pub fn matrix(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Row> {
     let servers = up(picture);
-    let cables = Cables::of(picture, &servers, broken);
+    let cables = HeartbeatLinks::of(picture, &servers, broken);
     let dark = dark(picture, broken);
-    let mut played = Played { picture, rows: BTreeMap::new(), down_now: down_now(picture, &dark), dark };
+    let mut played =
+        ForecastCache { picture, rows: BTreeMap::new(), down_now: down_now(picture, &dark), dark };
     let mut rows = Vec::new();
     for server in &servers {
         let loss = Loss::Server { server: server.clone() };
-        let lost = Lost { servers: BTreeSet::from([server.clone()]), cables: BTreeSet::new() };
+        let lost = FailureSet { servers: BTreeSet::from([server.clone()]), cables: BTreeSet::new() };
         rows.push(played.row(loss, lost, Vec::new()));
     }
     let lost_cables = cables.plugged.iter().map(|cable| {
         let (server, network) = cable.clone();
-        let cut_off = cables.cut_off_by_cable(&server, &network);
+        let cut_off = cables.cut_off_by_link(&server, &network);
         (Loss::Cable { server, network }, BTreeSet::from([cable.clone()]), cut_off)
     });
     let lost_networks = cables.networks.iter().map(|network| {
@@ -79,7 +80,7 @@ pub fn matrix(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -
     });
     for (loss, cut, cut_off) in lost_cables.chain(lost_networks) {
         let alone = cut_off.iter().filter(|server| servers.contains(server)).cloned().collect();
-        rows.push(played.row(loss, Lost { servers: alone, cables: cut }, cut_off));
+        rows.push(played.row(loss, FailureSet { servers: alone, cables: cut }, cut_off));
     }
     rows
 }
@@ -87,7 +88,7 @@ pub fn matrix(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -
 /// The running groups that could run nowhere else if their server were lost, ignoring quorum. Instances bound
 /// to one server are excluded. `broken` is as in [`matrix`].
 #[must_use]
-pub fn stranded(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<GroupName> {
+pub fn stranded(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<GroupName> {
     let (dark, servers) = (dark(picture, broken), up(picture));
     let down_now = down_now(picture, &dark);
     let bound = |group: &GroupName| {
@@ -101,8 +102,8 @@ pub fn stranded(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>)
         }
         // Make the survivors the voters, so that quorum is kept.
         let voters = servers.iter().filter(|other| *other != server).cloned().collect();
-        let picture = Picture { voters, unheard: BTreeSet::new(), ..picture.clone() };
-        let lost = Lost { servers: BTreeSet::from([server.clone()]), cables: BTreeSet::new() };
+        let picture = ClusterSnapshot { voters, unheard: BTreeSet::new(), ..picture.clone() };
+        let lost = FailureSet { servers: BTreeSet::from([server.clone()]), cables: BTreeSet::new() };
         if let Ok(forecast) = played(&picture, &lost.beside(&dark), "") {
             stranded.extend(forecast.down);
         }
@@ -112,12 +113,12 @@ pub fn stranded(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>)
 
 /// Servers and links that fail together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Lost {
+struct FailureSet {
     servers: BTreeSet<ServerName>,
     cables: BTreeSet<(ServerName, NetworkName)>,
 }
 
-impl Lost {
+impl FailureSet {
     /// Keeps only the links that could carry a floating IP address, on servers that are not lost themselves.
     fn that_matters(mut self, state: &State) -> Self {
         let networks = state.settings.as_ref().map(|settings| &settings.value.networks);
@@ -171,13 +172,13 @@ impl Lost {
 
 /// The servers that become isolated when the links in `cut` fail while the servers in `down` are down.
 pub(super) fn isolated(
-    picture: &Picture,
+    picture: &ClusterSnapshot,
     cut: &BTreeSet<(ServerName, NetworkName)>,
     down: &BTreeSet<ServerName>,
 ) -> Vec<ServerName> {
     let mut servers = up(picture);
     servers.retain(|server| !down.contains(server));
-    let cables = Cables::of(picture, &servers, &BTreeSet::new());
+    let cables = HeartbeatLinks::of(picture, &servers, &BTreeSet::new());
     let before = cables.cut_off(|_, _| false);
     let mut after = cables.cut_off(|server, network| cut.contains(&(server.clone(), network.clone())));
     after.retain(|server| !before.contains(server));
@@ -185,7 +186,7 @@ pub(super) fn isolated(
 }
 
 /// The servers that are up, in order of their number.
-fn up(picture: &Picture) -> Vec<ServerName> {
+fn up(picture: &ClusterSnapshot) -> Vec<ServerName> {
     let state = &picture.state;
     let mut servers: Vec<(&ServerName, u32)> = state
         .servers
@@ -198,33 +199,40 @@ fn up(picture: &Picture) -> Vec<ServerName> {
 }
 
 /// The links that are down and carry no address now. A group that moved there would lack its link.
-fn dark(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Change> {
-    let cables =
-        broken.iter().map(|cable| Lost { servers: BTreeSet::new(), cables: BTreeSet::from([cable.clone()]) });
+fn dark(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Change> {
+    let cables = broken
+        .iter()
+        .map(|cable| FailureSet { servers: BTreeSet::new(), cables: BTreeSet::from([cable.clone()]) });
     let idle =
         cables.map(|lost| lost.that_matters(&picture.state)).filter(|lost| !lost.is_felt(&picture.state));
     idle.flat_map(|lost| lost.changes()).collect()
 }
 
 /// The groups that are down even without a further failure.
-fn down_now(picture: &Picture, dark: &[Change]) -> BTreeSet<GroupName> {
+fn down_now(picture: &ClusterSnapshot, dark: &[Change]) -> BTreeSet<GroupName> {
     played(picture, dark, "").map(|now| now.down.into_iter().collect()).unwrap_or_default()
 }
 
-struct Played<'a> {
-    picture: &'a Picture,
+struct ForecastCache<'a> {
+    picture: &'a ClusterSnapshot,
     /// A cache: many link failures have the same effect.
-    rows: BTreeMap<Lost, (Vec<Interruption>, Vec<GroupName>, Ended)>,
+    rows: BTreeMap<FailureSet, (Vec<Interruption>, Vec<GroupName>, ForecastOutcome)>,
     down_now: BTreeSet<GroupName>,
     dark: Vec<Change>,
 }
 
-impl Played<'_> {
-    fn row(&mut self, loss: Loss, lost: Lost, cut_off: Vec<ServerName>) -> Row {
+impl ForecastCache<'_> {
+    fn row(&mut self, loss: Loss, lost: FailureSet, cut_off: Vec<ServerName>) -> Row {
         let lost = lost.that_matters(&self.picture.state);
         if !lost.is_felt(&self.picture.state) {
             // Every server has another heartbeat path, and no address uses this link.
-            return Row { loss, cut_off, interruptions: Vec::new(), down: Vec::new(), ended: Ended::Settled };
+            return Row {
+                loss,
+                cut_off,
+                interruptions: Vec::new(),
+                down: Vec::new(),
+                ended: ForecastOutcome::Settled,
+            };
         }
         let Self { picture, rows, down_now, dark } = self;
         let (interruptions, down, ended) = rows.entry(lost).or_insert_with_key(|lost| {
@@ -235,7 +243,7 @@ impl Played<'_> {
                     (interrupts.collect(), down.collect(), forecast.ended)
                 }
                 // Cannot happen: the matrix loses only running servers and configured networks.
-                Err(_) => (Vec::new(), Vec::new(), Ended::Settled),
+                Err(_) => (Vec::new(), Vec::new(), ForecastOutcome::Settled),
             }
         });
         let (interruptions, down, ended) = (interruptions.clone(), down.clone(), ended.clone());
@@ -244,14 +252,18 @@ impl Played<'_> {
 }
 
 /// The links of the servers to the heartbeat networks.
-struct Cables {
+struct HeartbeatLinks {
     servers: Vec<ServerName>,
     networks: Vec<NetworkName>,
     plugged: Vec<(ServerName, NetworkName)>,
 }
 
-impl Cables {
-    fn of(picture: &Picture, servers: &[ServerName], broken: &BTreeSet<(ServerName, NetworkName)>) -> Self {
+impl HeartbeatLinks {
+    fn of(
+        picture: &ClusterSnapshot,
+        servers: &[ServerName],
+        broken: &BTreeSet<(ServerName, NetworkName)>,
+    ) -> Self {
         let settings = picture.state.settings.as_ref().map(|settings| &settings.value);
         let networks: Vec<NetworkName> = settings
             .into_iter()
@@ -308,7 +320,7 @@ impl Cables {
         self.servers.iter().filter(alone).cloned().collect()
     }
 
-    fn cut_off_by_cable(&self, server: &ServerName, network: &NetworkName) -> Vec<ServerName> {
+    fn cut_off_by_link(&self, server: &ServerName, network: &NetworkName) -> Vec<ServerName> {
         self.cut_off(|s, n| s == server && n == network)
     }
 }

@@ -1,7 +1,7 @@
 //! Orders a dependency graph, dependencies first, and finds its cycles.
 
 #[derive(Debug)]
-pub(super) struct Order {
+pub(super) struct DependencyOrder {
     /// Every node, after the nodes that it points to, except within a cycle.
     pub(super) nodes: Vec<usize>,
     /// Each node's strongly connected component.
@@ -10,7 +10,7 @@ pub(super) struct Order {
 
 const UNSEEN: usize = usize::MAX;
 
-impl Order {
+impl DependencyOrder {
     /// Tarjan's algorithm, iterative because a dependency chain can be as long as the configuration.
     pub(super) fn of(edges: &[Vec<usize>]) -> Self {
         let count = edges.len();
@@ -63,8 +63,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_needed_comes_first_and_circles_are_known() {
-        let order = Order::of(&[vec![2], vec![], vec![1, 3], vec![2], vec![]]);
+    fn dependencies_come_first_and_cycles_are_detected() {
+        let order = DependencyOrder::of(&[vec![2], vec![], vec![1, 3], vec![2], vec![]]);
         assert_eq!(order.nodes, [1, 3, 2, 0, 4]);
         assert_eq!(order.circle[2], order.circle[3]);
         assert_ne!(order.circle[0], order.circle[2]);
@@ -77,7 +77,7 @@ mod tests {
             (0..200_000).map(|n| if n == 0 { vec![] } else { vec![n - 1] }).collect();
         let turned: Vec<Vec<usize>> =
             (0..200_000).map(|n| if n == 199_999 { vec![] } else { vec![n + 1] }).collect();
-        assert_eq!(Order::of(&edges).nodes.first(), Some(&0));
-        assert_eq!(Order::of(&turned).nodes.first(), Some(&199_999));
+        assert_eq!(DependencyOrder::of(&edges).nodes.first(), Some(&0));
+        assert_eq!(DependencyOrder::of(&turned).nodes.first(), Some(&199_999));
     }
 }

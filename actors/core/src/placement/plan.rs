@@ -9,8 +9,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 pub use super::decision::Decision;
 use super::{
-    board::Board, decision::reads, dependency::Reach, final_action::Withheld, pools, release::Releases,
-    start::Starts,
+    board::Board, decision::reads, dependency::Reach, final_action::WithheldFinalAction, pools,
+    release::Releases, start::Starts,
 };
 use crate::{
     ids::{PoolName, ServerName},
@@ -33,19 +33,22 @@ pub struct Input<'a> {
 /// Decides for all units.
 #[must_use]
 pub fn decide(input: &Input<'_>) -> Vec<Decision> {
-    decide_aloud(input).0
+    decide_with_withheld(input).0
 }
 
 /// Like [`decide`], and also returns the withheld final actions.
 #[must_use]
-pub fn decide_aloud(input: &Input<'_>) -> (Vec<Decision>, Vec<Withheld>) {
+pub fn decide_with_withheld(input: &Input<'_>) -> (Vec<Decision>, Vec<WithheldFinalAction>) {
     decide_damped(input, &BTreeSet::new())
 }
 
-/// Like [`decide_aloud`], with flap damping: a `damped` server gets a unit only if it was chosen for it, or if no
+/// Like [`decide_with_withheld`], with flap damping: a `damped` server gets a unit only if it was chosen for it, or if no
 /// other server could run the unit as well.
 #[must_use]
-pub fn decide_damped(input: &Input<'_>, damped: &BTreeSet<ServerName>) -> (Vec<Decision>, Vec<Withheld>) {
+pub fn decide_damped(
+    input: &Input<'_>,
+    damped: &BTreeSet<ServerName>,
+) -> (Vec<Decision>, Vec<WithheldFinalAction>) {
     let Round { mut board, mut decisions, mode, pools_settled, withheld } = Round::begin(input, damped);
     if mode == ClusterMode::Running {
         let reach = Reach::new(&board);
@@ -61,7 +64,7 @@ pub(super) struct Round<'a> {
     pub(super) mode: ClusterMode,
     /// Whether pool membership is unchanged in this round.
     pub(super) pools_settled: bool,
-    pub(super) withheld: Vec<Withheld>,
+    pub(super) withheld: Vec<WithheldFinalAction>,
 }
 
 impl<'a> Round<'a> {
@@ -111,3 +114,7 @@ fn fill_pools(state: &State) -> Option<Decision> {
         read: reads(state, read),
     })
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::decide_with_withheld as decide_aloud;

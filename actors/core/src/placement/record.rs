@@ -29,14 +29,14 @@ pub struct RecordedInput {
 
 /// A serializable [`Decision`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Decided {
+pub struct RecordedDecision {
     pub command: Command,
     pub reason: Reason,
     /// The registry objects that the decision read, with their revisions.
     pub read: Vec<(Key, Revision)>,
 }
 
-impl From<Decision> for Decided {
+impl From<Decision> for RecordedDecision {
     fn from(Decision { command, reason, read }: Decision) -> Self {
         Self { command, reason, read }
     }
@@ -56,9 +56,13 @@ impl RecordedInput {
 
     /// Replays the round.
     #[must_use]
-    pub fn decide(&self) -> Vec<Decided> {
+    pub fn decide(&self) -> Vec<RecordedDecision> {
         let Self { state, fit, since_start, damped } = self;
         let (decisions, _) = decide_damped(&Input { state, fit, since_start: *since_start }, damped);
-        decisions.into_iter().map(Decided::from).collect()
+        decisions.into_iter().map(RecordedDecision::from).collect()
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::RecordedDecision as Decided;

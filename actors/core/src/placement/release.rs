@@ -6,8 +6,8 @@ use super::{
     board::Board,
     constraint::Rejection,
     decision::{Decision, reads},
-    dependency::Lost,
-    final_action::{Because, Withheld},
+    dependency::LostDependency,
+    final_action::{WithheldFinalAction, WithholdReason},
     snapshot::{ServerId, UnitId},
 };
 use crate::{
@@ -38,7 +38,7 @@ pub(super) struct Releases<'b, 'a> {
     decided: Vec<(usize, UnitId, Decision)>,
     /// The servers that this round's final actions take down.
     going: Vec<ServerId>,
-    withheld: Vec<Withheld>,
+    withheld: Vec<WithheldFinalAction>,
 }
 
 struct Release {
@@ -61,7 +61,7 @@ impl<'b, 'a> Releases<'b, 'a> {
     }
 
     /// Returns the releases, dependants before their dependencies.
-    pub(super) fn decide(mut self) -> (Vec<Decision>, Vec<Withheld>) {
+    pub(super) fn decide(mut self) -> (Vec<Decision>, Vec<WithheldFinalAction>) {
         let owned: Vec<UnitId> =
             (0..self.board.snapshot.units.len()).filter(|unit| self.owner(*unit).is_some()).collect();
         if self.mode != ClusterMode::Suspended {
@@ -150,10 +150,12 @@ impl<'b, 'a> Releases<'b, 'a> {
     }
 
     /// Releases a unit that has lost a stop dependency, then its dependants.
-    fn follow(&mut self, unit: UnitId, lost: Option<Lost>, depth: usize) {
+    fn follow(&mut self, unit: UnitId, lost: Option<LostDependency>, depth: usize) {
         let mut left = vec![(unit, lost, depth)];
         while let Some((unit, lost, depth)) = left.pop() {
-            let Some(Lost { on, follows }) = lost.filter(|_| !self.board.leaves(unit)) else { continue };
+            let Some(LostDependency { on, follows }) = lost.filter(|_| !self.board.leaves(unit)) else {
+                continue;
+            };
             let on = self.board.snapshot.units[on].name.clone();
             let read = vec![Key::Ownership(on.clone()), Key::Report(on.clone())];
             let release = match follows {
@@ -170,7 +172,7 @@ impl<'b, 'a> Releases<'b, 'a> {
     }
 
     /// The units that lose a stop dependency when this one is released.
-    fn losers(&self, unit: UnitId) -> Vec<(UnitId, Lost)> {
+    fn losers(&self, unit: UnitId) -> Vec<(UnitId, LostDependency)> {
         let only_leaving = self.mode == ClusterMode::Suspended;
         let served = self.board.snapshot.units[unit].serves.iter();
         let rely: BTreeSet<UnitId> =
@@ -260,7 +262,7 @@ impl<'b, 'a> Releases<'b, 'a> {
             Escalation::Wait | Escalation::Final(FinalAction::None) => {}
             Escalation::Final(action) if let Err(because) = self.may_follow(action, owner) => {
                 let (group, resource) = (of.name.clone(), failed.resource.clone());
-                self.withheld.push(Withheld { group, resource, server: server.clone(), because });
+                self.withheld.push(WithheldFinalAction { group, resource, server: server.clone(), because });
             }
             Escalation::Final(action) => {
                 let epoch = of.entry.ownership.value.epoch;
@@ -277,7 +279,7 @@ impl<'b, 'a> Releases<'b, 'a> {
     }
 
     /// Whether a final action may take a server down. It always may during a cluster shutdown.
-    fn may_follow(&self, action: FinalAction, server: ServerId) -> Result<(), Because> {
+    fn may_follow(&self, action: FinalAction, server: ServerId) -> Result<(), WithholdReason> {
         if matches!(self.mode, ClusterMode::Stopping(_)) || self.going.contains(&server) {
             return Ok(());
         }

@@ -12,19 +12,19 @@ use super::{
     board::Board,
     candidate::Rank,
     constraint::names,
-    dependency::{Closed, Reach},
+    dependency::{Reach, StartBlocker},
     plan::{Input, Round},
     snapshot::{ServerId, UnitId},
     start::{Starts, Verdict},
 };
-pub use super::{candidate::Rule, constraint::Rejection, final_action::Withheld};
+pub use super::{candidate::Rule, constraint::Rejection, final_action::WithheldFinalAction};
 use crate::{
-    config::{Exclusive, GroupConfig, Named},
+    config::{DependencyTarget, Exclusive, GroupConfig},
     ids::{GroupName, ServerName, VolumeName},
     reason::Reason,
     registry::{
         state::{ClusterMode, Vacate},
-        waiting::Thing,
+        waiting::ExclusiveItem,
     },
 };
 
@@ -32,18 +32,18 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub unit: GroupName,
-    pub place: Place,
+    pub place: UnitLocation,
     /// Every configured server, by number.
-    pub servers: Vec<(ServerName, Standing)>,
+    pub servers: Vec<(ServerName, CandidateStatus)>,
     /// The unit's final action, if it is being withheld.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub withheld: Option<Withheld>,
+    pub withheld: Option<WithheldFinalAction>,
 }
 
 /// A unit's server, or the reason why it has none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
-pub enum Place {
+pub enum UnitLocation {
     /// A server owns it.
     Owned { server: ServerName, because: Reason },
     /// A server owns it and should release it.
@@ -51,13 +51,13 @@ pub enum Place {
     /// It has no owner, and is being assigned to this server.
     Goes { server: ServerName },
     /// It has no owner.
-    Nowhere { because: Idle },
+    Nowhere { because: UnplacedReason },
 }
 
 /// Why a unit has no owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "why", rename_all = "snake_case")]
-pub enum Idle {
+pub enum UnplacedReason {
     Disabled,
     /// Its desired state is offline.
     NotWanted,
@@ -82,15 +82,15 @@ pub enum Idle {
     /// Another group has not yet released an address, mount or volume that it needs.
     StillHeld {
         by: GroupName,
-        thing: Thing,
+        thing: ExclusiveItem,
     },
     /// A hard dependency is not up on any eligible server.
     Needs {
-        named: Named,
+        named: DependencyTarget,
     },
     /// It waits for a weak dependency that is starting.
     StartsAfter {
-        named: Named,
+        named: DependencyTarget,
     },
     /// Other groups are started for it first.
     OthersFirst {
@@ -111,7 +111,7 @@ pub enum Idle {
 /// A server's status as a candidate for a unit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
-pub enum Standing {
+pub enum CandidateStatus {
     /// It owns the unit.
     Owner,
     /// It is not eligible.
@@ -139,10 +139,13 @@ pub fn report(input: &Input<'_>, unit: &GroupName) -> Option<Report> {
     let ownership = &board.snapshot.units[id].entry.ownership.value;
     let place = match &ownership.owner {
         Some(server) => match board.release_of(id) {
-            Some((_, because)) => Place::Leaves { server: server.clone(), because: because.clone() },
+            Some((_, because)) => UnitLocation::Leaves { server: server.clone(), because: because.clone() },
             None => {
                 let assigned = ownership.assigned.as_ref().map(|assigned| assigned.reason.clone());
-                Place::Owned { server: server.clone(), because: assigned.unwrap_or(Reason::StillWanted) }
+                UnitLocation::Owned {
+                    server: server.clone(),
+                    because: assigned.unwrap_or(Reason::StillWanted),
+                }
             }
         },
         None => {
@@ -155,52 +158,54 @@ pub fn report(input: &Input<'_>, unit: &GroupName) -> Option<Report> {
     Some(Report { unit: unit.clone(), place, servers, withheld })
 }
 
-fn place(board: &Board<'_>, unit: UnitId, mode: ClusterMode, verdict: Option<Verdict>) -> Place {
+fn place(board: &Board<'_>, unit: UnitId, mode: ClusterMode, verdict: Option<Verdict>) -> UnitLocation {
     let name = |unit: &UnitId| board.snapshot.units[*unit].name.clone();
     let because = match (mode, verdict) {
         (_, Some(Verdict::Closed(closed))) => match closed {
-            Closed::Disabled => Idle::Disabled,
-            Closed::Offline => Idle::NotWanted,
-            Closed::Manual => Idle::OperatorStarts,
-            Closed::Stopped { on } => Idle::StoppedWith { on },
+            StartBlocker::Disabled => UnplacedReason::Disabled,
+            StartBlocker::Offline => UnplacedReason::NotWanted,
+            StartBlocker::Manual => UnplacedReason::OperatorStarts,
+            StartBlocker::Stopped { on } => UnplacedReason::StoppedWith { on },
         },
-        (ClusterMode::Suspended, _) => Idle::Suspended,
-        (ClusterMode::Stopping(_), _) => Idle::Stopping,
-        (ClusterMode::Running, None) => Idle::PoolsFirst,
+        (ClusterMode::Suspended, _) => UnplacedReason::Suspended,
+        (ClusterMode::Stopping(_), _) => UnplacedReason::Stopping,
+        (ClusterMode::Running, None) => UnplacedReason::PoolsFirst,
         (ClusterMode::Running, Some(verdict)) => match verdict {
             Verdict::Goes { server, .. } => {
-                return Place::Goes { server: board.snapshot.servers[server].name.clone() };
+                return UnitLocation::Goes { server: board.snapshot.servers[server].name.clone() };
             }
-            Verdict::Wakes { needed } => {
-                Idle::OthersFirst { groups: needed.iter().map(|needed| name(&needed.unit)).collect() }
-            }
-            Verdict::Pulled { by, .. } => Idle::PulledUp { by: name(&by) },
-            Verdict::NoServer => board.waits_for(unit).unwrap_or(Idle::NoServer),
-            Verdict::Needs(named) => Idle::Needs { named },
-            Verdict::After(named) => Idle::StartsAfter { named },
-            Verdict::WaitsForHome => Idle::WaitsForServers,
-            Verdict::GivesWay => Idle::GivesWay,
-            Verdict::Closed(_) => Idle::NotWanted,
+            Verdict::Wakes { needed } => UnplacedReason::OthersFirst {
+                groups: needed.iter().map(|needed| name(&needed.unit)).collect(),
+            },
+            Verdict::Pulled { by, .. } => UnplacedReason::PulledUp { by: name(&by) },
+            Verdict::NoServer => board.waits_for(unit).unwrap_or(UnplacedReason::NoServer),
+            Verdict::Needs(named) => UnplacedReason::Needs { named },
+            Verdict::After(named) => UnplacedReason::StartsAfter { named },
+            Verdict::WaitsForHome => UnplacedReason::WaitsForServers,
+            Verdict::GivesWay => UnplacedReason::GivesWay,
+            Verdict::Closed(_) => UnplacedReason::NotWanted,
         },
     };
-    Place::Nowhere { because }
+    UnitLocation::Nowhere { because }
 }
 
 impl Board<'_> {
     /// The reason, if some server is ineligible because of an outdated replica (R40) or of something that
     /// another group still holds.
-    fn waits_for(&self, unit: UnitId) -> Option<Idle> {
+    fn waits_for(&self, unit: UnitId) -> Option<UnplacedReason> {
         let listed = (0..self.snapshot.servers.len()).filter(|server| self.lists(unit, *server).is_ok());
         let mut refused = listed.filter_map(|server| self.allows(unit, server).err());
         refused.find_map(|why| match why {
-            Rejection::NotGood { volume, good, .. } => Some(Idle::WaitsForCopy { volume, on: good }),
-            Rejection::StillHeld { by, thing } => Some(Idle::StillHeld { by, thing }),
+            Rejection::NotGood { volume, good, .. } => {
+                Some(UnplacedReason::WaitsForCopy { volume, on: good })
+            }
+            Rejection::StillHeld { by, thing } => Some(UnplacedReason::StillHeld { by, thing }),
             _ => None,
         })
     }
 
     /// The status of every server for a unit, by server number.
-    fn standings(&self, unit: UnitId) -> Vec<(ServerName, Standing)> {
+    fn standings(&self, unit: UnitId) -> Vec<(ServerName, CandidateStatus)> {
         let mut all: Vec<ServerId> = (0..self.snapshot.servers.len()).collect();
         all.sort_by_key(|server| self.snapshot.servers[*server].number);
         let of = &self.snapshot.units[unit];
@@ -225,10 +230,10 @@ impl Board<'_> {
             |server: ServerId| ranked.iter().find(|(_, ranked)| *ranked == server).map(|(rank, _)| rank);
         let standing = |server: ServerId| {
             if owner == Some(server) {
-                return Standing::Owner;
+                return CandidateStatus::Owner;
             }
             if let Some(why) = rejected.get(&server) {
-                return Standing::Rejected { why: why.clone() };
+                return CandidateStatus::Rejected { why: why.clone() };
             }
             let against =
                 owner.or_else(|| ranked.iter().map(|(_, server)| *server).find(|best| *best != server));
@@ -279,19 +284,19 @@ fn compare(
     other: Option<ServerName>,
     other_rank: Option<&Rank>,
     owned: bool,
-) -> Standing {
+) -> CandidateStatus {
     let (Some(rank), Some(than), Some(other_rank)) = (rank, other, other_rank) else {
-        return Standing::Best { by: None };
+        return CandidateStatus::Best { by: None };
     };
     match (rank.better_by(other_rank), other_rank.better_by(rank)) {
-        (Some(by), _) if owned => Standing::Stays { by },
-        (Some(by), _) => Standing::Best { by: Some(by) },
-        (None, Some(by)) => Standing::Worse { than, by },
-        (None, None) => Standing::Best { by: None },
+        (Some(by), _) if owned => CandidateStatus::Stays { by },
+        (Some(by), _) => CandidateStatus::Best { by: Some(by) },
+        (None, Some(by)) => CandidateStatus::Worse { than, by },
+        (None, None) => CandidateStatus::Best { by: None },
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for UnitLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Owned { server, because } => write!(f, "on {server}: {because}"),
@@ -302,7 +307,7 @@ impl fmt::Display for Place {
     }
 }
 
-impl fmt::Display for Idle {
+impl fmt::Display for UnplacedReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Disabled => f.write_str("it is disabled"),
@@ -334,7 +339,7 @@ impl fmt::Display for Idle {
     }
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for CandidateStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Owner => f.write_str("it runs there"),
@@ -346,3 +351,10 @@ impl fmt::Display for Standing {
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    CandidateStatus as Standing, UnitLocation as Place, UnplacedReason as Idle,
+    WithheldFinalAction as Withheld,
+};

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    config::{GroupConfig, InstanceOf, Named, ResourceConfig, StartKind, StopDependency, pool::FREE},
+    config::{
+        DependencyTarget, GroupConfig, InstanceOf, ResourceConfig, StartKind, StopDependency, pool::FREE,
+    },
     ids::{GroupName, ResourceName, Revision, ServerName, TypeName},
     registry::{
         State,
@@ -62,7 +64,7 @@ pub(super) struct Unit<'a> {
 /// A resource or type that a dependency names, with the resources that satisfy it.
 #[derive(Debug)]
 pub(super) struct Target<'a> {
-    pub(super) named: &'a Named,
+    pub(super) named: &'a DependencyTarget,
     pub(super) members: Vec<Member>,
     /// The members on each server; more come as units are placed.
     pub(super) at: BTreeMap<ServerId, Vec<Member>>,
@@ -78,14 +80,14 @@ pub(super) struct Target<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Member {
     pub(super) unit: UnitId,
-    pub(super) standing: Standing,
+    pub(super) standing: MemberState,
     /// The revision at which it last came online.
     pub(super) rose: Revision,
 }
 
 /// A member's state under its current owner, regardless of a pending release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum MemberState {
     /// It has no owner.
     Nowhere,
     /// Starting, or not reported yet.
@@ -97,7 +99,7 @@ pub(super) enum Standing {
     Failed,
 }
 
-impl Standing {
+impl MemberState {
     /// Whether this state satisfies a dependency.
     pub(super) fn is_up(self, intermediate: bool) -> bool {
         self == Self::Online || intermediate && self == Self::Intermediate
@@ -199,9 +201,9 @@ impl<'a> Snapshot<'a> {
 
     /// Assigns an id to every dependency target.
     fn name_targets(&mut self) {
-        let mut known: BTreeMap<&'a Named, TargetId> = BTreeMap::new();
+        let mut known: BTreeMap<&'a DependencyTarget, TargetId> = BTreeMap::new();
         let targets = &mut self.targets;
-        let mut number = |named: &'a Named, targets: &mut Vec<Target<'a>>| {
+        let mut number = |named: &'a DependencyTarget, targets: &mut Vec<Target<'a>>| {
             *known.entry(named).or_insert_with(|| {
                 targets.push(Target {
                     named,
@@ -236,8 +238,8 @@ impl<'a> Snapshot<'a> {
         let mut by_type: BTreeMap<&TypeName, TargetId> = BTreeMap::new();
         for (id, target) in self.targets.iter().enumerate() {
             match target.named {
-                Named::Resource(resource) => by_resource.insert(resource, id),
-                Named::Type(name) => by_type.insert(name, id),
+                DependencyTarget::Resource(resource) => by_resource.insert(resource, id),
+                DependencyTarget::Type(name) => by_type.insert(name, id),
             };
         }
         let mut lines: BTreeMap<&str, Vec<TargetId>> = BTreeMap::new();
@@ -293,17 +295,17 @@ impl<'a> Snapshot<'a> {
 }
 
 /// A resource's state under its unit's current owner.
-fn standing(entry: &GroupEntry, resource: &ResourceName) -> Standing {
+fn standing(entry: &GroupEntry, resource: &ResourceName) -> MemberState {
     if entry.ownership.value.owner.is_none() {
-        return Standing::Nowhere;
+        return MemberState::Nowhere;
     }
     let current = entry.report.as_ref().filter(|r| r.value.epoch == entry.ownership.value.epoch);
-    let Some(report) = current.map(|report| &report.value) else { return Standing::Pending };
+    let Some(report) = current.map(|report| &report.value) else { return MemberState::Pending };
     match report.resources.get(resource).map(|resource| resource.state) {
-        Some(ResourceState::Online) => Standing::Online,
-        Some(ResourceState::Intermediate) => Standing::Intermediate,
-        _ if report.failed.is_some() => Standing::Failed,
-        _ => Standing::Pending,
+        Some(ResourceState::Online) => MemberState::Online,
+        Some(ResourceState::Intermediate) => MemberState::Intermediate,
+        _ if report.failed.is_some() => MemberState::Failed,
+        _ => MemberState::Pending,
     }
 }
 

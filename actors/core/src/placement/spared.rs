@@ -11,7 +11,7 @@ use crate::{
 
 /// A group with resources that survive the expiry of its server's lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Spared {
+pub struct SurvivingResources {
     pub group: GroupName,
     /// Its owner.
     pub server: ServerName,
@@ -21,7 +21,7 @@ pub struct Spared {
     pub reading: Vec<ResourceName>,
 }
 
-impl fmt::Display for Spared {
+impl fmt::Display for SurvivingResources {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { group, server, frozen, reading } = self;
         if frozen.is_empty() {
@@ -35,7 +35,7 @@ impl fmt::Display for Spared {
 
 /// The resources that would survive on the servers that `lose` their lease.
 #[must_use]
-pub fn spared(state: &State, lose: impl Fn(&ServerName) -> bool) -> Vec<Spared> {
+pub fn spared(state: &State, lose: impl Fn(&ServerName) -> bool) -> Vec<SurvivingResources> {
     let groups = state.groups.iter().filter_map(|(group, entry)| {
         let config = &entry.config.as_ref()?.value;
         let server = entry.ownership.value.owner.clone().filter(|server| lose(server))?;
@@ -46,7 +46,7 @@ pub fn spared(state: &State, lose: impl Fn(&ServerName) -> bool) -> Vec<Spared> 
             });
             left.map(|(name, _)| name.clone()).collect::<Vec<_>>()
         };
-        let spared = Spared {
+        let spared = SurvivingResources {
             group: group.clone(),
             server,
             frozen: of(AtLeaseEnd::Freeze),
@@ -56,6 +56,10 @@ pub fn spared(state: &State, lose: impl Fn(&ServerName) -> bool) -> Vec<Spared> 
     });
     groups.collect()
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::SurvivingResources as Spared;
 
 #[cfg(test)]
 mod tests {

@@ -6,12 +6,12 @@ use super::{
     board::Board,
     candidate::Rank,
     decision::Decision,
-    dependency::{Closed, Needed, Reach},
+    dependency::{DependencyStart, Reach, StartBlocker},
     snapshot::{ServerId, UnitId},
-    together::Together,
+    together::RelatedUnits,
 };
 use crate::{
-    config::{GroupConfig, Named, Placement},
+    config::{DependencyTarget, GroupConfig, Placement},
     ids::ServerName,
     reason::Reason,
     registry::{
@@ -38,17 +38,17 @@ pub(super) enum Verdict {
     /// It starts there.
     Goes { server: ServerId, pulled_by: Option<UnitId> },
     /// Its dependencies are started first.
-    Wakes { needed: Vec<Needed> },
+    Wakes { needed: Vec<DependencyStart> },
     /// It does not start automatically.
-    Closed(Closed),
+    Closed(StartBlocker),
     /// Its desired state is offline, but a dependency pulls it up.
     Pulled { by: UnitId, on: Option<ServerId> },
     /// No server is eligible.
     NoServer,
     /// A hard dependency is not up.
-    Needs(Named),
+    Needs(DependencyTarget),
     /// It waits for a weak dependency that is starting.
-    After(Named),
+    After(DependencyTarget),
     /// A better server may be up in a moment.
     WaitsForHome,
     /// More related units can run without it.
@@ -76,7 +76,7 @@ impl<'b, 'a> Starts<'b, 'a> {
     /// by then, or has to wait for the pools to be filled.
     pub(super) fn verdict(mut self, unit: UnitId) -> Option<Verdict> {
         self.decide_before(Some(unit));
-        let config = self.board.snapshot.units[unit].config.filter(|config| self.turn(unit, config))?;
+        let config = self.board.snapshot.units[unit].config.filter(|config| self.is_due(unit, config))?;
         Some(verdict(self.board, self.reach, self.since_start, unit, config))
     }
 
@@ -84,22 +84,22 @@ impl<'b, 'a> Starts<'b, 'a> {
         let reach = self.reach;
         for unit in reach.order.iter().take_while(|unit| Some(**unit) != last) {
             let Some(config) = self.board.snapshot.units[*unit].config else { continue };
-            if self.turn(*unit, config) {
-                self.act(*unit, config);
+            if self.is_due(*unit, config) {
+                self.apply_verdict(*unit, config);
             }
         }
     }
 
-    fn turn(&self, unit: UnitId, config: &GroupConfig) -> bool {
+    fn is_due(&self, unit: UnitId, config: &GroupConfig) -> bool {
         let settled = self.pools_settled || config.pools.is_empty();
         settled && self.board.vacant(unit) && !self.woken[unit]
     }
 
-    fn act(&mut self, unit: UnitId, config: &GroupConfig) {
+    fn apply_verdict(&mut self, unit: UnitId, config: &GroupConfig) {
         match verdict(self.board, self.reach, self.since_start, unit, config) {
             Verdict::Goes { server, pulled_by } => self.assign(unit, server, pulled_by),
             Verdict::Wakes { needed } => {
-                for Needed { unit: needed, on } in needed {
+                for DependencyStart { unit: needed, on } in needed {
                     let name = self.board.snapshot.units[unit].name.clone();
                     let because = [Key::Target(name.clone()), Key::Ownership(name.clone())];
                     self.wake(needed, on, Reason::NeededBy { group: name }, because.to_vec());
@@ -168,7 +168,7 @@ pub(super) fn verdict(
 ) -> Verdict {
     let event = board.event(unit);
     if let Some(closed) = board.closed(unit, config) {
-        return if closed == Closed::Offline { pulled(board, unit) } else { Verdict::Closed(closed) };
+        return if closed == StartBlocker::Offline { pulled(board, unit) } else { Verdict::Closed(closed) };
     }
     let vacated = board.snapshot.units[unit].entry.ownership.value.vacated.as_ref();
     let stopped = vacated.is_some_and(Vacate::waits_there);
@@ -220,7 +220,7 @@ pub(super) fn verdict(
 
 /// Whether more units can run if this one stays unplaced.
 fn gives_way(board: &Board<'_>, unit: UnitId, ranked: &[(Rank, ServerId)]) -> bool {
-    Together::around(board, unit).filter(|together| together.whole).is_some_and(|together| {
+    RelatedUnits::around(board, unit).filter(|together| together.whole).is_some_and(|together| {
         let with = ranked.iter().map(|(rank, _)| together.count() - rank.stranded).max();
         with.is_some_and(|with| together.most_with(unit, None) > with)
     })
@@ -233,7 +233,7 @@ fn pulled(board: &Board<'_>, unit: UnitId) -> Verdict {
         .pulled_up(unit)
         .into_iter()
         .find(|(_, on)| servers.iter().any(|(server, _)| on.is_none_or(|on| on == *server)));
-    pulled.map_or(Verdict::Closed(Closed::Offline), |(by, on)| Verdict::Pulled { by, on })
+    pulled.map_or(Verdict::Closed(StartBlocker::Offline), |(by, on)| Verdict::Pulled { by, on })
 }
 
 fn startup_wait(board: &Board<'_>) -> Duration {

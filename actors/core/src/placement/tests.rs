@@ -209,7 +209,7 @@ fn r4_a_silent_server_keeps_its_groups_until_it_is_gone() {
 }
 
 #[test]
-fn nobody_is_given_a_group_while_its_own_lease_is_not_renewed() {
+fn no_server_gets_a_group_while_its_own_lease_is_not_renewed() {
     let mut story = Story::running(|_| ());
     story.fit.remove(&"lala".into());
     story.gone("kiki");
@@ -271,7 +271,7 @@ fn a_failed_start_goes_there_back_once_and_ends_in_error() {
 }
 
 #[test]
-fn a_failure_waits_for_somebody_who_can_take_the_group() {
+fn a_failure_waits_for_a_server_that_can_take_the_group() {
     let mut story = Story::running(|_| ());
     story.gone("lala");
     story.report(GroupState::Error, Some(FailureKind::Ended));

@@ -6,8 +6,8 @@
 
 use super::{
     board::Board,
-    dependency::Closed,
-    snapshot::{Member, ServerId, Standing, TargetId, UnitId},
+    dependency::StartBlocker,
+    snapshot::{Member, MemberState, ServerId, TargetId, UnitId},
 };
 use crate::config::{Exclusive, StartKind};
 
@@ -17,7 +17,7 @@ const MOST: usize = 16;
 const STEPS: u32 = 20_000;
 
 /// A set of related units that need a server.
-pub(super) struct Together<'b, 'a> {
+pub(super) struct RelatedUnits<'b, 'a> {
     board: &'b Board<'a>,
     /// Dependencies first.
     units: Vec<UnitId>,
@@ -27,7 +27,7 @@ pub(super) struct Together<'b, 'a> {
     pub(super) whole: bool,
 }
 
-impl<'b, 'a> Together<'b, 'a> {
+impl<'b, 'a> RelatedUnits<'b, 'a> {
     /// This unit and the unplaced units related to it; `None` if there are none.
     pub(super) fn around(board: &'b Board<'a>, unit: UnitId) -> Option<Self> {
         let mut found = vec![unit];
@@ -64,7 +64,7 @@ impl<'b, 'a> Together<'b, 'a> {
 }
 
 struct Search<'s, 'b, 'a> {
-    of: &'s Together<'b, 'a>,
+    of: &'s RelatedUnits<'b, 'a>,
     fixed: (UnitId, Option<ServerId>),
     places: Vec<Option<ServerId>>,
     best: usize,
@@ -162,7 +162,7 @@ impl Board<'_> {
         of.owner.is_some()
             || match self.closed(unit, config) {
                 None => true,
-                Some(Closed::Stopped { .. }) => comes_back(),
+                Some(StartBlocker::Stopped { .. }) => comes_back(),
                 Some(_) => false,
             }
     }
@@ -218,7 +218,7 @@ impl Board<'_> {
         intermediate: bool,
         not: &[UnitId],
     ) -> bool {
-        let counts = |m: &Member| m.standing == Standing::Pending || m.standing.is_up(intermediate);
+        let counts = |m: &Member| m.standing == MemberState::Pending || m.standing.is_up(intermediate);
         let takes = |id: UnitId| match on {
             Some(server) => self.lists(id, server).is_ok() && self.allows(id, server).is_ok(),
             None => !self.takers(id).is_empty(),

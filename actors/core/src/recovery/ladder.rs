@@ -97,7 +97,7 @@ mod tests {
 
     /// Failovers allowed, used, by itself or not, whether somebody can take it: one line each.
     #[test]
-    fn table_of_every_rung() {
+    fn table_of_every_escalation_step() {
         let mut table = Vec::new();
         for (retries, used) in [(0, 0), (1, 0), (1, 1), (1, 2), (5, 4), (5, 5)] {
             table.push(format!("retries {retries} used {used}: {:?}", local_step(retries, used)));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn manual_failover_never_hands_on_and_nobody_there_means_waiting() {
+    fn manual_failover_never_hands_over_and_no_target_means_waiting() {
         let policy = StartFailurePolicy { retries: 0, failovers: 3, last: FinalAction::Stop };
         let none = FailureCount::default();
         assert_eq!(escalate(policy, none, Automatic::Manual, true), Escalation::Final(FinalAction::Stop));

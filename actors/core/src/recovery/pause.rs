@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_again_within_a_minute_is_not_recovered_in_place() {
+    fn a_second_failure_within_a_minute_is_not_recovered_in_place() {
         let at = |seconds| Timestamp(0) + Duration::from_secs(seconds);
         assert!(in_place(None, at(5)));
         assert!(!in_place(Some(at(5)), at(64)));

@@ -11,7 +11,9 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Author, Command, Level, State, certified::Certified, keys::NewKeys, passwords::Password};
+use super::{
+    Author, Command, Level, State, certified::MemberCertificate, keys::KeyRotation, passwords::Password,
+};
 use crate::{
     ids::{Fingerprint, ServerName},
     time::WallTime,
@@ -54,10 +56,10 @@ pub struct Access {
     pub members: BTreeMap<ServerName, Fingerprint>,
     /// Client certificates.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub issued: BTreeMap<Fingerprint, Issued>,
+    pub issued: BTreeMap<Fingerprint, IssuedCertificate>,
     /// Revoked keys.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub revoked: BTreeMap<Fingerprint, Revoked>,
+    pub revoked: BTreeMap<Fingerprint, Revocation>,
     /// Names for which only the certificates in `issued` are valid.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub only_listed_of: BTreeSet<String>,
@@ -66,10 +68,10 @@ pub struct Access {
     pub only_listed: bool,
     /// The newest certificate of each member. Needs level 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub certified: BTreeMap<ServerName, Certified>,
+    pub certified: BTreeMap<ServerName, MemberCertificate>,
     /// The latest key rotation, if any. Needs level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub keys: Option<NewKeys>,
+    pub keys: Option<KeyRotation>,
     /// Passwords for the web manager, by name. Needs level 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub passwords: BTreeMap<String, Password>,
@@ -86,7 +88,8 @@ impl Access {
 
 /// A client certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Issued {
+#[serde(rename = "Issued")]
+pub struct IssuedCertificate {
     pub name: String,
     pub role: Role,
     /// When it was issued.
@@ -99,7 +102,8 @@ pub struct Issued {
 
 /// The record of a revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Revoked {
+#[serde(rename = "Revoked")]
+pub struct Revocation {
     /// The key's holder, if known.
     pub whose: Option<String>,
     pub at: WallTime,
@@ -109,7 +113,8 @@ pub struct Revoked {
 /// The client certificates to revoke.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Which {
+#[serde(rename = "Which")]
+pub enum RevocationScope {
     /// The one with this key.
     One(Fingerprint),
     /// All that this name has so far, including unlisted ones.
@@ -118,7 +123,7 @@ pub enum Which {
     Unlisted,
 }
 
-impl fmt::Display for Which {
+impl fmt::Display for RevocationScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::One(key) => write!(f, "certificate {key}"),
@@ -130,7 +135,7 @@ impl fmt::Display for Which {
 
 /// A calling server's membership, according to the local copy of the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Known {
+pub enum CallerStatus {
     Member,
     /// Not a member in this copy. It may have joined since.
     Unknown,
@@ -152,20 +157,20 @@ impl State {
 
     /// The membership of a server that calls with this key.
     #[must_use]
-    pub fn known(&self, server: &ServerName, key: &Fingerprint) -> Known {
+    pub fn known(&self, server: &ServerName, key: &Fingerprint) -> CallerStatus {
         let access = self.access();
         if self.has_given_up(key) {
-            return Known::Revoked;
+            return CallerStatus::Revoked;
         }
         // A node with an empty registry cannot tell.
         if self.lineage.is_none() {
-            return Known::Member;
+            return CallerStatus::Member;
         }
         match access.and_then(|access| access.members.get(server)) {
             // Another machine may have replaced it since, or it has changed its key.
-            Some(shown) if shown != key && !self.has_next_key(server, key) => Known::Unknown,
-            None if self.presence(server).is_none() => Known::Unknown,
-            _ => Known::Member,
+            Some(shown) if shown != key && !self.has_next_key(server, key) => CallerStatus::Unknown,
+            None if self.presence(server).is_none() => CallerStatus::Unknown,
+            _ => CallerStatus::Member,
         }
     }
 
@@ -198,7 +203,7 @@ impl State {
     }
 
     /// Whether all members trust a newer CA than the one that signed this certificate.
-    fn is_of_old_authority(&self, issued: &Issued) -> bool {
+    fn is_of_old_authority(&self, issued: &IssuedCertificate) -> bool {
         let known = self.new_keys().and_then(|keys| keys.known);
         known.is_some_and(|known| issued.since < known)
     }
@@ -234,3 +239,9 @@ impl State {
         is_about_itself || self.speaks_for_others(from)
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    CallerStatus as Known, IssuedCertificate as Issued, Revocation as Revoked, RevocationScope as Which,
+};

@@ -11,7 +11,7 @@ use crate::{
 
 /// A request to join.
 #[derive(Clone, Copy, Debug)]
-pub struct Knock<'a> {
+pub struct JoinCredentials<'a> {
     /// The token's public part.
     pub token: &'a str,
     /// SHA-256 of the secret that was presented.
@@ -24,7 +24,7 @@ pub struct Knock<'a> {
 
 /// The result of a valid request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Entry {
+pub enum JoinOutcome {
     /// It gets a new Raft id.
     Anew,
     /// A retry after a lost reply: it already has this Raft id.
@@ -37,8 +37,8 @@ impl State {
     ///
     /// # Errors
     /// Why the request is refused.
-    pub fn lets_in(&self, knock: &Knock<'_>, at: WallTime) -> Result<Entry, Refusal> {
-        let Knock { token, digest, server, by } = *knock;
+    pub fn lets_in(&self, knock: &JoinCredentials<'_>, at: WallTime) -> Result<JoinOutcome, Refusal> {
+        let JoinCredentials { token, digest, server, by } = *knock;
         let refused = |why| Err(Refusal::Token(why));
         let known = self.tokens.get(token).map(|token| &token.value);
         let Some(known) = known.filter(|known| known.digest == digest) else {
@@ -67,14 +67,18 @@ impl State {
         if witnesses && presence.is_some() && known.server.is_none() && before.is_none() {
             return refused(TokenRefusal::OpenForWitness);
         }
-        let Some((gave, by)) = before else { return Ok(Entry::Anew) };
+        let Some((gave, by)) = before else { return Ok(JoinOutcome::Anew) };
         match by.began.cmp(&gave.to.began) {
             // The store with its earlier Raft id may have run, and then been lost.
-            Ordering::Greater => Ok(Entry::Anew),
+            Ordering::Greater => Ok(JoinOutcome::Anew),
             Ordering::Equal if presence.is_some_and(|presence| presence.raft_id == gave.raft_id) => {
-                Ok(Entry::Again(gave.raft_id))
+                Ok(JoinOutcome::Again(gave.raft_id))
             }
             Ordering::Equal | Ordering::Less => refused(TokenRefusal::Used),
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{JoinCredentials as Knock, JoinOutcome as Entry};

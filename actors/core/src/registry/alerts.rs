@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    config::Outlet,
+    config::NotifyChannel,
     ids::{Revision, ServerName},
     time::WallTime,
 };
@@ -70,19 +70,21 @@ pub struct Alert {
     pub over: bool,
     /// Its acknowledgement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub seen: Option<Seen>,
+    pub seen: Option<AlertAck>,
 }
 
 /// The acknowledgement of an alert.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+#[serde(rename = "Seen")]
+pub struct AlertAck {
     pub by: String,
     pub at: WallTime,
 }
 
 /// A condition whose alert is active.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Lasting {
+#[serde(rename = "Lasting")]
+pub struct ActiveCondition {
     pub kind: String,
     pub object: String,
     /// The server that reported it, for kinds that each server reports separately.
@@ -96,9 +98,9 @@ pub struct Alerts {
     /// The last [`ALERTS_LIMIT`], in log order.
     pub kept: VecDeque<Arc<Alert>>,
     /// The active conditions.
-    pub lasting: BTreeSet<Lasting>,
+    pub lasting: BTreeSet<ActiveCondition>,
     /// The id up to which each channel has delivered.
-    pub told: BTreeMap<Outlet, u64>,
+    pub told: BTreeMap<NotifyChannel, u64>,
     /// The revision of the last [`AlertCommand`].
     pub modified: Revision,
 }
@@ -113,7 +115,7 @@ pub enum AlertCommand {
     Seen { ids: BTreeSet<u64> },
     /// The leader has delivered notifications.
     Told {
-        outlet: Outlet,
+        outlet: NotifyChannel,
         /// The id of the last alert delivered.
         to: u64,
     },
@@ -144,3 +146,7 @@ impl Alerts {
         self.kept.iter().filter(matters).count()
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ActiveCondition as Lasting, AlertAck as Seen};

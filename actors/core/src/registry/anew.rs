@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::{
     Author, Command, Item, Proposal, Refusal, Reply, State, apply,
-    mirror::{Forced, Volume, configured_volume},
+    mirror::{ForcedReplica, Volume, configured_volume},
     state::ServerMode,
 };
 use crate::{
@@ -27,7 +27,7 @@ const LEAP: u64 = 1_000_000;
 
 /// The state of the survivor's replica of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Left {
+pub enum SurvivingReplica {
     /// The content of its management area.
     Copy(LocalCopy),
     /// The management area is unreadable.
@@ -37,7 +37,7 @@ pub enum Left {
 /// Whether a volume can continue from the survivor's replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "copy", rename_all = "snake_case")]
-pub enum Standing {
+pub enum ReplicaFitness {
     /// It has every acknowledged write, according to this registry.
     Good,
     /// Other replicas continued without it.
@@ -74,14 +74,14 @@ pub struct Survivor {
     pub author: Author,
     pub at: WallTime,
     /// Its replicas.
-    pub disks: BTreeMap<VolumeName, Left>,
+    pub disks: BTreeMap<VolumeName, SurvivingReplica>,
     /// The volumes that the operator forces to continue from its replica, whatever that lacks.
     pub by_word: BTreeSet<VolumeName>,
 }
 
 /// The result of a forced recovery.
 #[derive(Clone, Debug)]
-pub struct Anew {
+pub struct RecoveredRegistry {
     pub state: State,
     /// The Raft id of its only member.
     pub raft_id: RaftId,
@@ -105,8 +105,8 @@ impl State {
     pub fn standings(
         &self,
         me: &ServerName,
-        disks: &BTreeMap<VolumeName, Left>,
-    ) -> BTreeMap<VolumeName, Standing> {
+        disks: &BTreeMap<VolumeName, SurvivingReplica>,
+    ) -> BTreeMap<VolumeName, ReplicaFitness> {
         let found = self.volumes.iter().filter_map(|(name, item)| {
             let copies = self.copies_of(name)?;
             Some((name.clone(), standing(&item.value, copies, me, disks.get(name))))
@@ -138,30 +138,35 @@ impl State {
 
     /// The highest epoch in this registry or on the disks.
     #[must_use]
-    pub fn last_epoch(&self, disks: &BTreeMap<VolumeName, Left>) -> Epoch {
+    pub fn last_epoch(&self, disks: &BTreeMap<VolumeName, SurvivingReplica>) -> Epoch {
         let disks = disks.values().filter_map(|left| match left {
-            Left::Copy(copy) => Some(copy.epoch),
-            Left::Unusable(_) => None,
+            SurvivingReplica::Copy(copy) => Some(copy.epoch),
+            SurvivingReplica::Unusable(_) => None,
         });
         disks.fold(self.highest_epoch(), Epoch::max)
     }
 }
 
-fn standing(volume: &Volume, copies: BTreeSet<ServerName>, me: &ServerName, left: Option<&Left>) -> Standing {
+fn standing(
+    volume: &Volume,
+    copies: BTreeSet<ServerName>,
+    me: &ServerName,
+    left: Option<&SurvivingReplica>,
+) -> ReplicaFitness {
     let copy = match left {
-        _ if !copies.contains(me) => return Standing::Elsewhere { copies },
-        None => return Standing::Unusable { why: "it was not examined".to_owned() },
-        Some(Left::Unusable(why)) => return Standing::Unusable { why: why.clone() },
-        Some(Left::Copy(copy)) => copy,
+        _ if !copies.contains(me) => return ReplicaFitness::Elsewhere { copies },
+        None => return ReplicaFitness::Unusable { why: "it was not examined".to_owned() },
+        Some(SurvivingReplica::Unusable(why)) => return ReplicaFitness::Unusable { why: why.clone() },
+        Some(SurvivingReplica::Copy(copy)) => copy,
     };
     let (own, known) = (copy.history.generation(), volume.generation);
     match copy.disk {
-        DiskState::Failed | DiskState::Diskless => Standing::Failed,
-        _ if !volume.good.contains(me) => Standing::Outdated { good: volume.good.clone() },
-        DiskState::Inconsistent => Standing::Inconsistent,
+        DiskState::Failed | DiskState::Diskless => ReplicaFitness::Failed,
+        _ if !volume.good.contains(me) => ReplicaFitness::Outdated { good: volume.good.clone() },
+        DiskState::Inconsistent => ReplicaFitness::Inconsistent,
         // A good replica learns of each generation before the next one begins.
-        _ if own.next() < known => Standing::Older { own, known },
-        _ => Standing::Good,
+        _ if own.next() < known => ReplicaFitness::Older { own, known },
+        _ => ReplicaFitness::Good,
     }
 }
 
@@ -169,7 +174,7 @@ fn standing(volume: &Volume, copies: BTreeSet<ServerName>, me: &ServerName, left
 ///
 /// # Errors
 /// If the old registry's configuration does not contain the survivor.
-pub fn begin_anew(old: &State, survivor: &Survivor) -> Result<Anew, Refusal> {
+pub fn force_recovery(old: &State, survivor: &Survivor) -> Result<RecoveredRegistry, Refusal> {
     let me = &survivor.server;
     let Some(config) = old.config().filter(|config| config.servers.contains_key(me)) else {
         return Err(Refusal::NoSuchServer(me.clone()));
@@ -212,7 +217,7 @@ pub fn begin_anew(old: &State, survivor: &Survivor) -> Result<Anew, Refusal> {
         noted.reason = Some(format!("recovered on {me}, without {}", others.join(", ")));
         *change = noted.into();
     }
-    Ok(Anew { state, raft_id, generations })
+    Ok(RecoveredRegistry { state, raft_id, generations })
 }
 
 /// Keeps the groups' desired state, monitor suspensions, alerts, and the agents' attributes for the cluster
@@ -245,18 +250,18 @@ fn keep_volumes(state: &mut State, old: &State, survivor: &Survivor) -> BTreeMap
     let mut generations = BTreeMap::new();
     for (name, standing) in old.standings(me, &survivor.disks) {
         let Some(before) = old.volumes.get(&name).map(|item| item.value.clone()) else { continue };
-        let Some(Left::Copy(copy)) = survivor.disks.get(&name) else { continue };
-        if matches!(standing, Standing::Elsewhere { .. }) {
+        let Some(SurvivingReplica::Copy(copy)) = survivor.disks.get(&name) else { continue };
+        if matches!(standing, ReplicaFitness::Elsewhere { .. }) {
             continue;
         }
         let mut volume = Volume { epoch: state.retired_epoch, owner: None, opened_by: None, ..before };
-        let is_good = standing == Standing::Good;
+        let is_good = standing == ReplicaFitness::Good;
         if is_good || survivor.by_word.contains(&name) {
             let generation = volume.generation.max(copy.history.generation()).next();
             let instead_of = std::mem::replace(&mut volume.good, BTreeSet::from([me.clone()]));
             volume.generation = generation;
             if !is_good {
-                volume.forced = Some(Forced { server: me.clone(), instead_of, generation, at });
+                volume.forced = Some(ForcedReplica { server: me.clone(), instead_of, generation, at });
             }
             let copies = old.copies_of(&name).unwrap_or_default();
             if copies.len() > 2 {
@@ -269,3 +274,10 @@ fn keep_volumes(state: &mut State, old: &State, survivor: &Survivor) -> BTreeMap
     }
     generations
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    RecoveredRegistry as Anew, ReplicaFitness as Standing, SurvivingReplica as Left,
+    force_recovery as begin_anew,
+};

@@ -19,9 +19,10 @@ pub const ANSWERS_LIMIT: usize = 512;
 /// The latest replies, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Answered(VecDeque<(ProposalId, Reply)>);
+#[serde(rename = "Answered")]
+pub struct ReplyCache(VecDeque<(ProposalId, Reply)>);
 
-impl Answered {
+impl ReplyCache {
     /// The cached reply to this proposal.
     #[must_use]
     pub fn to(&self, id: ProposalId) -> Option<&Reply> {
@@ -36,6 +37,10 @@ impl Answered {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::ReplyCache as Answered;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -47,7 +52,7 @@ mod tests {
 
     #[test]
     fn the_oldest_answers_make_room() {
-        let mut answered = Answered::default();
+        let mut answered = ReplyCache::default();
         for id in 0..=ANSWERS_LIMIT as u128 {
             answered.remember(ProposalId(id), applied(1));
         }

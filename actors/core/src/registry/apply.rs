@@ -7,7 +7,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{Command, Key, Proposal, Refusal, Reply, State, access::Issued, admission::Knock, level};
+use super::{
+    Command, Key, Proposal, Refusal, Reply, State, access::IssuedCertificate, admission::JoinCredentials,
+    level,
+};
 use crate::{
     planted::{self, Planted},
     {ids::RaftId, time::WallTime},
@@ -114,15 +117,16 @@ impl Change<'_> {
                 self.issue_token(id, digest, server.as_ref(), *expires)
             }
             Command::Join { token, digest, server } => {
-                self.join(&Knock { token, digest, server, by: None }, &proposal.author)
+                self.join(&JoinCredentials { token, digest, server, by: None }, &proposal.author)
             }
             Command::JoinByKey { token, digest, server, by } => {
-                self.join(&Knock { token, digest, server, by: Some(by) }, &proposal.author)
+                self.join(&JoinCredentials { token, digest, server, by: Some(by) }, &proposal.author)
             }
             Command::ShowKey { server, raft_id, key } => self.show_key(server, *raft_id, key),
             Command::IssueCertificate { key, name, role, until } => {
                 let by = proposal.author.clone();
-                let issued = Issued { name: name.clone(), role: *role, since: self.at, until: *until, by };
+                let issued =
+                    IssuedCertificate { name: name.clone(), role: *role, since: self.at, until: *until, by };
                 self.issue_certificate(key, issued);
                 Ok(())
             }
@@ -175,7 +179,7 @@ impl Change<'_> {
             Command::MonitorResume { monitor } => self.monitor_resume(monitor),
             Command::MonitorFail { monitor, server } => self.monitor_fail(monitor, server),
             Command::Note { name, server, value, until_reboot } => {
-                self.note(name, server.as_ref(), value.as_ref(), *until_reboot)
+                self.set_attribute(name, server.as_ref(), value.as_ref(), *until_reboot)
             }
             Command::Alerts { command } => {
                 self.alerts(command, &proposal.author);
@@ -210,7 +214,7 @@ impl Change<'_> {
             Command::Steady { group, epoch, resource, monitors } => {
                 self.steady(group, *epoch, resource, monitors)
             }
-            Command::ClimbAnew { group, epoch, resource } => self.climb_anew(group, *epoch, resource),
+            Command::ClimbAnew { group, epoch, resource } => self.restart_escalation(group, *epoch, resource),
             Command::Lacks { group, epoch, resource, server, what } => {
                 self.lacks(group, *epoch, resource, server, what.as_ref())
             }

@@ -20,7 +20,8 @@ const CHANGES_WITHIN: Duration = Duration::from_secs(120);
 
 /// The newest certificate of a member. Needs level 9 of the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Certified {
+#[serde(rename = "Certified")]
+pub struct MemberCertificate {
     pub key: Fingerprint,
     /// When the registry recorded it.
     pub since: WallTime,
@@ -30,7 +31,7 @@ pub struct Certified {
 
 /// A member's next step for its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Due {
+pub enum CertificateStep {
     Nothing,
     /// Report its current certificate or key to the registry.
     Say,
@@ -61,7 +62,7 @@ impl State {
         self.level() >= Level::CREDENTIALS || self.is_soon_at(Level::CREDENTIALS)
     }
 
-    fn certified(&self, member: &ServerName) -> Option<&Certified> {
+    fn certified(&self, member: &ServerName) -> Option<&MemberCertificate> {
         self.access.as_ref()?.value.certified.get(member)
     }
 
@@ -84,26 +85,26 @@ impl State {
         key: &Fingerprint,
         until: WallTime,
         now: WallTime,
-    ) -> Due {
+    ) -> CertificateStep {
         if self.presence(member).is_none() {
-            return Due::Nothing;
+            return CertificateStep::Nothing;
         }
         if self.level() < Level::CREDENTIALS {
             // Only older members would reject it after its expiry.
             let ends_soon = until.0.saturating_sub(now.0) < ms(GOOD_FOR) / 3;
             return if ends_soon && !self.is_soon_at(Level::CREDENTIALS) {
-                Due::Prolong
+                CertificateStep::Prolong
             } else {
-                Due::Nothing
+                CertificateStep::Nothing
             };
         }
         if !self.words_of(member, key, until).is_empty() {
-            return Due::Say;
+            return CertificateStep::Say;
         }
         // A machine without a battery-backed clock boots in the past.
         let is_behind = self.certified(member).is_some_and(|certified| now.0 + ms(DAY) < certified.since.0);
         let waits = is_behind || is_fresh(until, now) || self.others_change(member, now);
-        if waits { Due::Nothing } else { Due::Renew }
+        if waits { CertificateStep::Nothing } else { CertificateStep::Renew }
     }
 
     /// The commands that bring the registry up to date with a member's certificate.
@@ -127,3 +128,7 @@ impl State {
         )
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{CertificateStep as Due, MemberCertificate as Certified};

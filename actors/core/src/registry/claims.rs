@@ -28,7 +28,7 @@ pub const MOST_CLAIMS: usize = 1000;
 /// The longest name of a lock or a crew, in bytes.
 pub const LONGEST_NAME: usize = 100;
 /// The longest description of a client, in bytes.
-pub const MOST_SAID: usize = 300;
+pub const LONGEST_DESCRIPTION: usize = 300;
 
 /// A claim's random id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -38,7 +38,8 @@ pub struct ClaimId(pub u64);
 /// The lock or crew that a claim is for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Place {
+#[serde(rename = "Place")]
+pub enum ClaimTarget {
     Lock(String),
     Crew(String),
 }
@@ -82,7 +83,7 @@ pub struct Claims {
 pub enum ClaimCommand {
     /// A client requests a lock or joins a crew.
     Enter {
-        place: Place,
+        place: ClaimTarget,
         id: ClaimId,
         /// The server that it is connected to.
         server: ServerName,
@@ -92,10 +93,10 @@ pub enum ClaimCommand {
         says: String,
     },
     /// A client releases its claim, or has disconnected.
-    Leave { place: Place, id: ClaimId },
+    Leave { place: ClaimTarget, id: ClaimId },
     /// The holder may act after its node has died, so a restart of that node must not pass the lock on.
     Pin {
-        place: Place,
+        place: ClaimTarget,
         /// The claim, which may still be waiting.
         id: ClaimId,
     },
@@ -110,7 +111,7 @@ pub enum ClaimRefusal {
          `-_.:/@#+`"
     )]
     Name(String),
-    #[error("the description must be one line of at most {MOST_SAID} bytes")]
+    #[error("the description must be one line of at most {LONGEST_DESCRIPTION} bytes")]
     Said,
     #[error("the limit of {MOST_CLAIMS} lock holders, waiters and crew members is reached")]
     Full,
@@ -120,7 +121,7 @@ pub enum ClaimRefusal {
 
 /// A claim's state in the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ClaimPosition {
     Nowhere,
     /// Waiting behind this many others.
     Waits(usize),
@@ -132,7 +133,7 @@ pub enum Standing {
 
 /// The status that a client may be given for its claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum ClaimStatus {
     Waits(usize),
     /// The claim is held for `span`, unless it is renewed in time.
     Yours {
@@ -145,26 +146,26 @@ pub enum Word {
     Lost,
 }
 
-impl Standing {
+impl ClaimPosition {
     /// The status for the client, given its server's lease: without a lease the registry's copy cannot be
     /// trusted. A claim that was held (`had`) is lost once the lease expires, even if the lease is later
     /// renewed.
     #[must_use]
-    pub fn word(self, had: bool, lease: Option<Timestamp>, now: Timestamp) -> Word {
+    pub fn word(self, had: bool, lease: Option<Timestamp>, now: Timestamp) -> ClaimStatus {
         let span = lease.map_or(Duration::ZERO, |end| end.since(now));
         let token = match self {
-            Self::Nowhere => return Word::Lost,
-            _ if had && span.is_zero() => return Word::Lost,
-            Self::Waits(ahead) => return Word::Waits(ahead),
-            _ if span.is_zero() => return Word::Waits(0),
+            Self::Nowhere => return ClaimStatus::Lost,
+            _ if had && span.is_zero() => return ClaimStatus::Lost,
+            Self::Waits(ahead) => return ClaimStatus::Waits(ahead),
+            _ if span.is_zero() => return ClaimStatus::Waits(0),
             Self::Holds(token) => Some(token),
             Self::IsIn => None,
         };
-        Word::Yours { token, span }
+        ClaimStatus::Yours { token, span }
     }
 }
 
-impl Place {
+impl ClaimTarget {
     #[must_use]
     pub fn name(&self) -> &str {
         let (Self::Lock(name) | Self::Crew(name)) = self;
@@ -176,14 +177,14 @@ impl Place {
 ///
 /// # Errors
 /// The one that is invalid.
-pub fn check(place: &Place, says: &str) -> Result<(), ClaimRefusal> {
+pub fn check(place: &ClaimTarget, says: &str) -> Result<(), ClaimRefusal> {
     let name = place.name();
     let plain = |c: char| c.is_alphanumeric() || "-_.:/@#+".contains(c);
     if name.is_empty() || name.len() > LONGEST_NAME || !name.chars().all(plain) {
         // Truncate the name: the refusal is stored.
         return Err(ClaimRefusal::Name(name.chars().take(LONGEST_NAME).collect()));
     }
-    if says.len() > MOST_SAID || says.chars().any(char::is_control) {
+    if says.len() > LONGEST_DESCRIPTION || says.chars().any(char::is_control) {
         return Err(ClaimRefusal::Said);
     }
     Ok(())
@@ -197,14 +198,14 @@ impl Claims {
     }
 
     /// Every claim, with its lock or crew.
-    pub fn all(&self) -> impl Iterator<Item = (Place, &Claim)> {
+    pub fn all(&self) -> impl Iterator<Item = (ClaimTarget, &Claim)> {
         fn of(
             places: &BTreeMap<String, Vec<Claim>>,
-            place: fn(String) -> Place,
-        ) -> impl Iterator<Item = (Place, &Claim)> {
+            place: fn(String) -> ClaimTarget,
+        ) -> impl Iterator<Item = (ClaimTarget, &Claim)> {
             places.iter().flat_map(move |(name, all)| all.iter().map(move |one| (place(name.clone()), one)))
         }
-        of(&self.locks, Place::Lock).chain(of(&self.crews, Place::Crew))
+        of(&self.locks, ClaimTarget::Lock).chain(of(&self.crews, ClaimTarget::Crew))
     }
 
     /// Whether any client of this server has a claim.
@@ -215,23 +216,23 @@ impl Claims {
 
     /// The claims on one lock or crew; for a lock, the holder first.
     #[must_use]
-    pub fn at(&self, place: &Place) -> &[Claim] {
+    pub fn at(&self, place: &ClaimTarget) -> &[Claim] {
         let found = match place {
-            Place::Lock(name) => self.locks.get(name),
-            Place::Crew(name) => self.crews.get(name),
+            ClaimTarget::Lock(name) => self.locks.get(name),
+            ClaimTarget::Crew(name) => self.crews.get(name),
         };
         found.map_or(&[], Vec::as_slice)
     }
 
     #[must_use]
-    pub fn standing(&self, place: &Place, id: ClaimId) -> Standing {
+    pub fn standing(&self, place: &ClaimTarget, id: ClaimId) -> ClaimPosition {
         let all = self.at(place);
         match all.iter().position(|claim| claim.id == id) {
-            None => Standing::Nowhere,
+            None => ClaimPosition::Nowhere,
             Some(at) => match (place, all[at].token) {
-                (Place::Crew(_), _) => Standing::IsIn,
-                (Place::Lock(_), Some(token)) => Standing::Holds(token),
-                (Place::Lock(_), None) => Standing::Waits(at),
+                (ClaimTarget::Crew(_), _) => ClaimPosition::IsIn,
+                (ClaimTarget::Lock(_), Some(token)) => ClaimPosition::Holds(token),
+                (ClaimTarget::Lock(_), None) => ClaimPosition::Waits(at),
             },
         }
     }
@@ -244,7 +245,7 @@ impl Claims {
         (server, incarnation): (&ServerName, Incarnation),
         here: &BTreeMap<ClaimId, Option<Timestamp>>,
         now: Timestamp,
-    ) -> Vec<(Place, ClaimId)> {
+    ) -> Vec<(ClaimTarget, ClaimId)> {
         let own = |claim: &Claim| claim.server == *server && claim.incarnation == incarnation;
         let stays =
             |claim: &Claim| here.get(&claim.id).is_some_and(|until| until.is_none_or(|until| now < until));
@@ -256,7 +257,7 @@ impl Claims {
 
     /// The pinned locks that earlier nodes of this server held.
     #[must_use]
-    pub fn inherited(&self, server: &ServerName, incarnation: Incarnation) -> Vec<(Place, ClaimId)> {
+    pub fn inherited(&self, server: &ServerName, incarnation: Incarnation) -> Vec<(ClaimTarget, ClaimId)> {
         let earlier =
             self.all().filter(|(_, claim)| claim.server == *server && claim.incarnation < incarnation);
         earlier.map(|(place, claim)| (place, claim.id)).collect()
@@ -267,7 +268,12 @@ impl Claims {
     }
 
     /// Appends a claim. Fencing tokens are higher than `above`.
-    pub(super) fn enter(&mut self, place: &Place, claim: Claim, above: Epoch) -> Result<(), ClaimRefusal> {
+    pub(super) fn enter(
+        &mut self,
+        place: &ClaimTarget,
+        claim: Claim,
+        above: Epoch,
+    ) -> Result<(), ClaimRefusal> {
         check(place, &claim.says)?;
         if self.at(place).iter().any(|other| other.id == claim.id) {
             return Ok(());
@@ -276,15 +282,19 @@ impl Claims {
             return Err(ClaimRefusal::Full);
         }
         match place {
-            Place::Lock(name) => Arc::make_mut(&mut self.locks).entry(name.clone()).or_default().push(claim),
-            Place::Crew(name) => Arc::make_mut(&mut self.crews).entry(name.clone()).or_default().push(claim),
+            ClaimTarget::Lock(name) => {
+                Arc::make_mut(&mut self.locks).entry(name.clone()).or_default().push(claim)
+            }
+            ClaimTarget::Crew(name) => {
+                Arc::make_mut(&mut self.crews).entry(name.clone()).or_default().push(claim)
+            }
         }
         self.pass_on(above);
         Ok(())
     }
 
     /// Removes a claim; returns whether it existed.
-    pub(super) fn leave(&mut self, place: &Place, id: ClaimId, above: Epoch) -> bool {
+    pub(super) fn leave(&mut self, place: &ClaimTarget, id: ClaimId, above: Epoch) -> bool {
         if !self.at(place).iter().any(|claim| claim.id == id) {
             return false;
         }
@@ -300,8 +310,8 @@ impl Claims {
     }
 
     /// Returns whether the claim exists.
-    pub(super) fn pin(&mut self, place: &Place, id: ClaimId) -> bool {
-        let exists = self.standing(place, id) != Standing::Nowhere;
+    pub(super) fn pin(&mut self, place: &ClaimTarget, id: ClaimId) -> bool {
+        let exists = self.standing(place, id) != ClaimPosition::Nowhere;
         if exists {
             Arc::make_mut(&mut self.pinned).insert(id);
         }
@@ -352,7 +362,7 @@ impl fmt::Display for ClaimId {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ClaimTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lock(name) => write!(f, "lock {name}"),
@@ -371,41 +381,50 @@ impl fmt::Display for ClaimCommand {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    ClaimPosition as Standing, ClaimStatus as Word, ClaimTarget as Place, LONGEST_DESCRIPTION as MOST_SAID,
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_a_server_with_a_lease_says_that_something_is_held_and_what_was_doubtful_is_lost() {
+    fn only_a_server_with_a_lease_confirms_a_claim_and_doubtful_ones_are_lost() {
         let (now, later) = (Timestamp(1_000), Timestamp(4_000));
         let span = later.since(now);
         let token = Some(Epoch(3));
-        let holds = Standing::Holds(Epoch(3));
+        let holds = ClaimPosition::Holds(Epoch(3));
         for (standing, had, lease, word) in [
-            (holds, false, Some(later), Word::Yours { token, span }),
-            (holds, true, Some(later), Word::Yours { token, span }),
-            (Standing::IsIn, false, Some(later), Word::Yours { token: None, span }),
-            (holds, false, None, Word::Waits(0)),
-            (holds, false, Some(now), Word::Waits(0)),
-            (holds, true, Some(now), Word::Lost),
-            (Standing::IsIn, true, None, Word::Lost),
-            (Standing::Waits(2), false, None, Word::Waits(2)),
-            (Standing::Nowhere, false, Some(later), Word::Lost),
+            (holds, false, Some(later), ClaimStatus::Yours { token, span }),
+            (holds, true, Some(later), ClaimStatus::Yours { token, span }),
+            (ClaimPosition::IsIn, false, Some(later), ClaimStatus::Yours { token: None, span }),
+            (holds, false, None, ClaimStatus::Waits(0)),
+            (holds, false, Some(now), ClaimStatus::Waits(0)),
+            (holds, true, Some(now), ClaimStatus::Lost),
+            (ClaimPosition::IsIn, true, None, ClaimStatus::Lost),
+            (ClaimPosition::Waits(2), false, None, ClaimStatus::Waits(2)),
+            (ClaimPosition::Nowhere, false, Some(later), ClaimStatus::Lost),
         ] {
             assert_eq!(standing.word(had, lease, now), word, "{standing:?} {had} {lease:?}");
         }
     }
 
     #[test]
-    fn names_are_words_and_what_is_said_is_a_line() {
+    fn names_are_words_and_payloads_are_single_lines() {
         for name in ["backup", "db/main:1", "夜間", "a@b#c+d_e.f"] {
-            assert_eq!(check(&Place::Lock(name.into()), "night run"), Ok(()), "{name}");
+            assert_eq!(check(&ClaimTarget::Lock(name.into()), "night run"), Ok(()), "{name}");
         }
         for name in ["", "two words", "a\nb", "$(x)", &"x".repeat(LONGEST_NAME + 1)] {
-            assert!(matches!(check(&Place::Crew(name.into()), ""), Err(ClaimRefusal::Name(_))), "{name}");
+            assert!(
+                matches!(check(&ClaimTarget::Crew(name.into()), ""), Err(ClaimRefusal::Name(_))),
+                "{name}"
+            );
         }
-        for says in ["a\nb", &"x".repeat(MOST_SAID + 1)] {
-            assert_eq!(check(&Place::Crew("a".into()), says), Err(ClaimRefusal::Said));
+        for says in ["a\nb", &"x".repeat(LONGEST_DESCRIPTION + 1)] {
+            assert_eq!(check(&ClaimTarget::Crew("a".into()), says), Err(ClaimRefusal::Said));
         }
     }
 }

@@ -8,16 +8,16 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Author, Key,
-    access::{Role, Which},
+    access::{RevocationScope, Role},
     alerts::AlertCommand,
     claims::ClaimCommand,
     keys::KeysCommand,
     leftovers::Leftovers,
-    level::{Level, Spoken},
+    level::{Level, SupportedVersion},
     mirror::VolumeCommand,
     passwords::PasswordCommand,
     state::{AfterStop, ClusterMode, FailureKind, GroupReport, Joiner, MonitorReport, StartEvent},
-    wishes::Wishes,
+    wishes::DesiredState,
 };
 use crate::{
     config::{ClusterConfig, FinalAction},
@@ -25,12 +25,12 @@ use crate::{
         BootId, Epoch, FenceName, Fingerprint, GroupName, Incarnation, Lineage, MonitorName, PoolName,
         ProposalId, RaftId, ResourceName, Revision, ServerName, VolumeName,
     },
-    membership::{knob::Setting, tie_break::Record},
+    membership::{knob::DetectSetting, tie_break::Record},
     reason::Reason,
     time::{WallTime, millis},
 };
 
-pub use super::refusal::{ModeWord, Refusal, TokenRefusal};
+pub use super::refusal::{ClusterModeLabel, Refusal, TokenRefusal};
 
 /// One registry log entry: a command with its author, its reason and the revisions that it read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +80,7 @@ pub enum Command {
         /// The backup's operator file, as in [`Command::PushConfig`].
         text: String,
         /// The rest of the desired state.
-        wishes: Wishes,
+        wishes: DesiredState,
     },
     /// Issues a one-time join token.
     IssueToken {
@@ -127,13 +127,13 @@ pub enum Command {
         until: WallTime,
     },
     /// Revokes client certificates. Needs level 7.
-    Revoke { which: Which },
+    Revoke { which: RevocationScope },
     /// A step of key rotation. Needs level 8.
     Keys { command: KeysCommand },
     /// Sets or removes a password for the web manager. Needs level 9.
     Password { command: PasswordCommand },
     /// The leader sets `detect`, if it is `"auto"`. Needs level 10.
-    SetKnob { setting: Setting },
+    SetKnob { setting: DetectSetting },
     /// The leader has waited out the leases that were granted under earlier times (R9). Needs level 11 of the registry.
     ExpireLeaseBounds {
         /// For each server, the revision of the bound that was waited out.
@@ -348,7 +348,7 @@ pub enum Command {
         server: ServerName,
         /// The incarnation that reports it (R5); zero for a witness.
         incarnation: Incarnation,
-        speaks: Spoken,
+        speaks: SupportedVersion,
     },
     /// Every member supports this level, so entries may now require it.
     RaiseLevel {
@@ -476,7 +476,7 @@ impl fmt::Display for Command {
                     None => write!(f, "an agent notes {name} of {of} no more"),
                 }
             }
-            Self::SetMode { mode } => write!(f, "cluster is {}", ModeWord(*mode)),
+            Self::SetMode { mode } => write!(f, "cluster is {}", ClusterModeLabel(*mode)),
             Self::StartGroup { group, on: Some(server) } => write!(f, "start {group} on {server}"),
             Self::StartGroup { group, on: None } => write!(f, "start {group}"),
             Self::FillPools { members } if members.is_empty() => f.write_str("all servers are in pool Free"),
@@ -549,3 +549,7 @@ impl fmt::Display for Command {
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ClusterModeLabel as ModeWord;

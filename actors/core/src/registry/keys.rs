@@ -42,7 +42,8 @@ impl fmt::Display for Stage {
 
 /// The state of the latest rotation. The keys themselves are stored on the servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewKeys {
+#[serde(rename = "NewKeys")]
+pub struct KeyRotation {
     /// The digest of the new authority's certificate.
     pub authority: Fingerprint,
     /// When the rotation began.
@@ -117,13 +118,13 @@ impl fmt::Display for KeysCommand {
 
 /// One member's keys: the current set, and during a rotation the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Held<K> {
+pub struct MemberKeySets<K> {
     pub first: K,
     /// The next set, and this member's stage.
     pub second: Option<(K, Stage)>,
 }
 
-impl<K: Clone> Held<K> {
+impl<K: Clone> MemberKeySets<K> {
     /// The keys that the member itself uses.
     pub fn used(&self) -> &K {
         match &self.second {
@@ -173,7 +174,7 @@ impl<K: Clone> Held<K> {
 
 /// A member's next step in a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum RotationStep {
     Nothing,
     /// Fetch the new keys from a server that has them.
     Take,
@@ -186,7 +187,7 @@ pub enum Next {
 impl State {
     /// The latest rotation, if there ever was one.
     #[must_use]
-    pub fn new_keys(&self) -> Option<&NewKeys> {
+    pub fn new_keys(&self) -> Option<&KeyRotation> {
         self.access.as_ref().and_then(|access| access.value.keys.as_ref())
     }
 
@@ -213,18 +214,24 @@ impl State {
 
     /// The next step of a member that holds these keys, each set identified by its CA.
     #[must_use]
-    pub fn next_with_keys(&self, member: &ServerName, held: &Held<Fingerprint>) -> Next {
-        let (Some(keys), Some(may)) = (self.new_keys(), self.stage_of_keys()) else { return Next::Nothing };
+    pub fn next_with_keys(&self, member: &ServerName, held: &MemberKeySets<Fingerprint>) -> RotationStep {
+        let (Some(keys), Some(may)) = (self.new_keys(), self.stage_of_keys()) else {
+            return RotationStep::Nothing;
+        };
         let has = match &held.second {
             Some((second, stage)) if *second == keys.authority => *stage,
             None if held.first == keys.authority => Stage::Alone,
-            _ => return Next::Take,
+            _ => return RotationStep::Take,
         };
         let is_told = if has >= Stage::Shown { &keys.shown } else { &keys.taken }.contains(member);
         match () {
-            () if !is_told => Next::Say(has),
-            () if has < may => Next::Go(may),
-            () => Next::Nothing,
+            () if !is_told => RotationStep::Say(has),
+            () if has < may => RotationStep::Go(may),
+            () => RotationStep::Nothing,
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{KeyRotation as NewKeys, MemberKeySets as Held, RotationStep as Next};

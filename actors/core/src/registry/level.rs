@@ -76,14 +76,15 @@ impl fmt::Display for Level {
 
 /// The version and feature level that a member announces at its start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Spoken {
+#[serde(rename = "Spoken")]
+pub struct SupportedVersion {
     /// The highest level that it supports, or a lower one if it is held back to allow a downgrade.
     pub level: Level,
     /// Informational.
     pub version: String,
 }
 
-impl Spoken {
+impl SupportedVersion {
     /// This build, at its highest level.
     #[must_use]
     pub fn here(version: impl Into<String>) -> Self {
@@ -247,7 +248,7 @@ impl State {
     }
 
     /// The level that each member with a copy of the registry has announced.
-    fn said(&self) -> impl Iterator<Item = (&ServerName, Option<Level>)> {
+    fn announced_levels(&self) -> impl Iterator<Item = (&ServerName, Option<Level>)> {
         let readers = self.servers.iter().filter(|(_, server)| server.config.value.role.may_vote());
         readers.filter_map(|(name, server)| {
             let spoken = server.presence.as_ref()?.value.speaks.as_ref();
@@ -256,21 +257,21 @@ impl State {
     }
 
     /// The same, with the base level for a member that has not announced one.
-    fn spoken(&self) -> impl Iterator<Item = (&ServerName, Level)> {
-        self.said().map(|(name, level)| (name, level.unwrap_or_default()))
+    fn supported_levels(&self) -> impl Iterator<Item = (&ServerName, Level)> {
+        self.announced_levels().map(|(name, level)| (name, level.unwrap_or_default()))
     }
 
     /// Whether `level` only awaits announcements or the leader's raise. A new cluster reaches it without
     /// intervention.
     #[must_use]
     pub fn is_soon_at(&self, level: Level) -> bool {
-        self.level() < level && self.said().all(|(_, said)| said.is_none_or(|said| said >= level))
+        self.level() < level && self.announced_levels().all(|(_, said)| said.is_none_or(|said| said >= level))
     }
 
     /// The members that do not support `level`, or have not announced that they do.
     #[must_use]
     pub fn below(&self, level: Level) -> BTreeSet<ServerName> {
-        self.spoken().filter(|(_, speaks)| *speaks < level).map(|(name, _)| name.clone()).collect()
+        self.supported_levels().filter(|(_, speaks)| *speaks < level).map(|(name, _)| name.clone()).collect()
     }
 
     /// The refusal for a command that needs a higher level.
@@ -282,7 +283,7 @@ impl State {
     /// The highest level that any member has announced.
     #[must_use]
     pub fn highest_spoken(&self) -> Level {
-        self.spoken().map(|(_, level)| level).max().unwrap_or_default()
+        self.supported_levels().map(|(_, level)| level).max().unwrap_or_default()
     }
 }
 
@@ -291,14 +292,18 @@ impl State {
 /// returns.
 #[must_use]
 pub fn next_level(state: &State) -> Option<(Level, Vec<(Key, Revision)>)> {
-    let level = state.spoken().map(|(_, level)| level).min()?;
+    let level = state.supported_levels().map(|(_, level)| level).min()?;
     if level <= state.level() {
         return None;
     }
-    let members = state.spoken().map(|(name, _)| Key::Presence(name.clone()));
+    let members = state.supported_levels().map(|(name, _)| Key::Presence(name.clone()));
     let read = members.chain([Key::Level]).map(|key| {
         let revision = state.revision_of(&key);
         (key, revision)
     });
     Some((level, read.collect()))
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::SupportedVersion as Spoken;

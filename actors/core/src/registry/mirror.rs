@@ -65,12 +65,13 @@ pub struct Volume {
     #[serde(default)]
     pub compare: BTreeSet<ServerName>,
     /// The last time that an operator forced a replica that was not good.
-    pub forced: Option<Forced>,
+    pub forced: Option<ForcedReplica>,
 }
 
 /// An operator forced a volume to continue from a replica that was not known to be good.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Forced {
+#[serde(rename = "Forced")]
+pub struct ForcedReplica {
     /// The server whose replica was forced.
     pub server: ServerName,
     /// The replicas that were good then: they may have writes that this one lacks.
@@ -154,3 +155,7 @@ impl fmt::Display for VolumeCommand {
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ForcedReplica as Forced;

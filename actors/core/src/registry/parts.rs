@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_stays_in_one_entry() {
+    fn a_small_command_stays_in_one_entry() {
         assert_eq!(split(&whole(), &"x".repeat(PART), OF), None);
         assert!(split(&whole(), &"x".repeat(PART + 1), OF).is_some());
     }

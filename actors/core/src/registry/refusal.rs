@@ -209,7 +209,7 @@ pub enum Refusal {
     Claim(ClaimRefusal),
     /// The cluster is not in a mode in which this makes sense.
     #[error("the cluster is {0}")]
-    WrongMode(ModeWord),
+    WrongMode(ClusterModeLabel),
 }
 
 fn list(names: &[impl fmt::Display]) -> String {
@@ -230,9 +230,10 @@ fn held_back(below: &[ServerName]) -> String {
 
 /// Displays a [`ClusterMode`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ModeWord(pub ClusterMode);
+#[serde(rename = "ModeWord")]
+pub struct ClusterModeLabel(pub ClusterMode);
 
-impl fmt::Display for ModeWord {
+impl fmt::Display for ClusterModeLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
             ClusterMode::Running => "running",
@@ -263,3 +264,7 @@ pub enum TokenRefusal {
     )]
     OpenForWitness,
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ClusterModeLabel as ModeWord;

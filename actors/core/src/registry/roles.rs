@@ -17,24 +17,26 @@ use crate::{
 
 /// The values of one attribute. Needs level 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Noted {
+#[serde(rename = "Noted")]
+pub struct AgentAttribute {
     /// The cluster-wide value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
     /// The per-server values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub servers: BTreeMap<ServerName, NotedOf>,
+    pub servers: BTreeMap<ServerName, ServerAttribute>,
 }
 
 /// One server's value of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NotedOf {
+#[serde(rename = "NotedOf")]
+pub struct ServerAttribute {
     pub value: String,
     /// It is deleted when the server reboots.
     pub until_reboot: bool,
 }
 
-impl Noted {
+impl AgentAttribute {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.cluster.is_none() && self.servers.is_empty()
@@ -160,6 +162,10 @@ impl State {
         told.chain(instance.map(|(group, _)| (INSTANCE.to_owned(), group.to_string()))).collect()
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{AgentAttribute as Noted, ServerAttribute as NotedOf};
 
 #[cfg(test)]
 mod tests {

@@ -13,15 +13,15 @@ use super::{
     Author, Change, Item, Key, Shared,
     access::Access,
     alerts::Alerts,
-    answered::Answered,
+    answered::ReplyCache,
     claims::Claims,
     fencing::{Fencing, TieBreakNote},
     lease_bounds::EarlierBound,
-    level::{Level, Spoken},
+    level::{Level, SupportedVersion},
     mirror::Volume,
     parts::Parts,
-    roles::Noted,
-    waiting::{Held, Lack},
+    roles::AgentAttribute,
+    waiting::{ExclusiveHoldings, PrerequisiteReport},
 };
 use crate::{
     config::{
@@ -32,7 +32,7 @@ use crate::{
         BootId, Epoch, Fingerprint, GroupName, Incarnation, Lineage, MonitorName, PoolName, RaftId,
         ResourceName, Revision, ServerName, TypeName, VolumeName,
     },
-    membership::knob::Setting,
+    membership::knob::DetectSetting,
     reason::Reason,
     time::WallTime,
 };
@@ -90,16 +90,16 @@ pub struct State {
     pub tie_break: Option<Item<TieBreakNote>>,
     /// Cached replies, for deduplicating proposals.
     #[serde(default)]
-    pub answered: Answered,
+    pub answered: ReplyCache,
     /// External prerequisites that groups are missing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub lacking: BTreeMap<GroupName, Item<Lack>>,
+    pub lacking: BTreeMap<GroupName, Item<PrerequisiteReport>>,
     /// What groups still hold under an earlier configuration, until they are released.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub held: BTreeMap<GroupName, Held>,
+    pub held: BTreeMap<GroupName, ExclusiveHoldings>,
     /// The attributes that agents share.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub notes: BTreeMap<String, Item<Noted>>,
+    pub notes: BTreeMap<String, Item<AgentAttribute>>,
     /// Multi-part commands that are not complete yet.
     #[serde(default, skip_serializing_if = "Parts::is_empty")]
     pub parts: Parts,
@@ -114,7 +114,7 @@ pub struct State {
     pub alerts: Alerts,
     /// The last automatic value of `detect`; it applies while that is `"auto"`. Needs level 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub knob: Option<Item<Setting>>,
+    pub knob: Option<Item<DetectSetting>>,
     /// For each server that is up, the lease bound from earlier timing, if the current timing does not cover
     /// it. Needs level 11.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -175,7 +175,7 @@ pub struct Presence {
     pub watchdog: Option<Duration>,
     /// The version and feature level that this incarnation announced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub speaks: Option<Spoken>,
+    pub speaks: Option<SupportedVersion>,
     /// The previous incarnation did not stop cleanly. Recorded from level 5 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub after_loss: bool,
@@ -374,7 +374,7 @@ pub struct Ownership {
     /// gone (R13).
     pub owner: Option<ServerName>,
     /// Why and when the owner got it.
-    pub assigned: Option<Assigned>,
+    pub assigned: Option<GroupAssignment>,
     /// The owner should stop the group and release it.
     pub release: Option<Vacate>,
     /// Why it has no owner, and where it should go next.
@@ -385,7 +385,8 @@ pub struct Ownership {
 
 /// Why and when a group was assigned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Assigned {
+#[serde(rename = "Assigned")]
+pub struct GroupAssignment {
     pub reason: Reason,
     /// The event that its scripts are given.
     pub event: StartEvent,
@@ -575,7 +576,7 @@ pub struct Token {
     pub used_by: Option<ServerName>,
     /// The Raft id that it granted, if the joiner gave a key. Needs level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gave: Option<Place>,
+    pub gave: Option<GrantedRaftId>,
 }
 
 /// The identity of a joining server, by which a retry after a lost reply is recognised.
@@ -590,7 +591,8 @@ pub struct Joiner {
 
 /// The Raft id granted to a joiner, kept for its retries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+#[serde(rename = "Place")]
+pub struct GrantedRaftId {
     pub to: Joiner,
     pub raft_id: RaftId,
 }
@@ -744,3 +746,7 @@ impl fmt::Display for ResourceState {
         })
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{GrantedRaftId as Place, GroupAssignment as Assigned};

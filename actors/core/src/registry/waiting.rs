@@ -20,7 +20,8 @@ use crate::{
 /// group stays there unless another server is known to have it. Other servers' reports are kept afterwards,
 /// so that the group does not return to one that lacks it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lack {
+#[serde(rename = "Lack")]
+pub struct PrerequisiteReport {
     pub epoch: Epoch,
     /// The resource that needs it.
     pub resource: ResourceName,
@@ -29,7 +30,7 @@ pub struct Lack {
     pub servers: BTreeMap<ServerName, Option<String>>,
 }
 
-impl Lack {
+impl PrerequisiteReport {
     /// Whether a server has reported it missing too.
     #[must_use]
     pub fn is_on(&self, server: &ServerName) -> bool {
@@ -39,7 +40,8 @@ impl Lack {
 
 /// The exclusive addresses, mounts and volumes that a group holds under an earlier configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held {
+#[serde(rename = "Held")]
+pub struct ExclusiveHoldings {
     /// Where its mounts are.
     pub server: ServerName,
     /// Floating addresses.
@@ -50,7 +52,7 @@ pub struct Held {
     pub volumes: BTreeSet<VolumeName>,
 }
 
-impl Held {
+impl ExclusiveHoldings {
     /// What a group with this configuration holds on a server.
     #[must_use]
     pub fn of(config: &GroupConfig, server: &ServerName) -> Self {
@@ -89,15 +91,15 @@ impl Held {
 
     /// The first item that both would hold at once.
     #[must_use]
-    pub fn clash(&self, other: &Self) -> Option<Thing> {
+    pub fn clash(&self, other: &Self) -> Option<ExclusiveItem> {
         let address = self.addresses.intersection(&other.addresses).next();
         let volume = || self.volumes.intersection(&other.volumes).next();
         let mounts =
             || self.mounts.intersection(&other.mounts).next().filter(|_| self.server == other.server);
-        let address = address.map(|address| Thing::Address(*address));
+        let address = address.map(|address| ExclusiveItem::Address(*address));
         address
-            .or_else(|| volume().map(|volume| Thing::Volume(volume.clone())))
-            .or_else(|| mounts().map(|mount| Thing::Mount(mount.clone())))
+            .or_else(|| volume().map(|volume| ExclusiveItem::Volume(volume.clone())))
+            .or_else(|| mounts().map(|mount| ExclusiveItem::Mount(mount.clone())))
     }
 }
 
@@ -106,7 +108,7 @@ impl State {
     /// out of that group, or an exclusive item.
     #[must_use]
     pub fn is_elsewhere(&self, group: &GroupName, config: &GroupConfig, server: &ServerName) -> bool {
-        let wants = Held::of(config, server);
+        let wants = ExclusiveHoldings::of(config, server);
         let clashes = self.held.iter().any(|(other, held)| other != group && held.clash(&wants).is_some());
         let others = self.groups.iter().filter(|(other, _)| *other != group);
         let mut owned = others.filter(|(_, entry)| entry.ownership.value.owner.is_some());
@@ -124,14 +126,15 @@ impl State {
 /// An item that only one group can hold at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Thing {
+#[serde(rename = "Thing")]
+pub enum ExclusiveItem {
     Address(IpAddr),
     /// A mount point.
     Mount(PathBuf),
     Volume(VolumeName),
 }
 
-impl fmt::Display for Thing {
+impl fmt::Display for ExclusiveItem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => write!(f, "{address}"),
@@ -140,3 +143,7 @@ impl fmt::Display for Thing {
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ExclusiveHoldings as Held, ExclusiveItem as Thing, PrerequisiteReport as Lack};

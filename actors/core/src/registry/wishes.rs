@@ -9,7 +9,8 @@ use crate::ids::{Epoch, GroupName, Revision};
 
 /// The desired state besides the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wishes {
+#[serde(rename = "Wishes")]
+pub struct DesiredState {
     /// The backup's revision.
     pub from: Revision,
     pub online: BTreeSet<GroupName>,
@@ -21,7 +22,7 @@ pub struct Wishes {
 impl State {
     /// The desired state of the configured groups.
     #[must_use]
-    pub fn wishes(&self) -> Wishes {
+    pub fn wishes(&self) -> DesiredState {
         let wanted = |target| {
             let groups = self.groups.iter().filter(move |(_, group)| group.config.is_some());
             groups
@@ -29,7 +30,7 @@ impl State {
                 .map(|(name, _)| name.clone())
                 .collect()
         };
-        Wishes {
+        DesiredState {
             from: self.revision,
             online: wanted(Target::Online),
             offline: wanted(Target::Offline),
@@ -37,3 +38,7 @@ impl State {
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::DesiredState as Wishes;

@@ -1,7 +1,7 @@
 //! The base types, with the attributes that all resources share, and the `exec` type.
 
 use super::{
-    Facts, Rank, ResourceType, RunsAs,
+    Rank, ResourceType, RunsAs, TypeProperties,
     attribute::{AttributeKind, BOOLEAN, DAY, DURATION, INTEGER, Preset, STRING, YEAR, attribute},
     unchecked,
 };
@@ -20,7 +20,7 @@ pub const CLUSTER: &str = "cluster_resource";
 /// A program or a pair of scripts.
 pub const EXEC: &str = "exec";
 
-const PROGRAM: Facts = Facts {
+const PROGRAM: TypeProperties = TypeProperties {
     rank: Rank::Program,
     runs_as: RunsAs::User,
     only_in_groups: false,

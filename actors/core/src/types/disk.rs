@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use super::{
-    CLUSTER, Facts, Fault, Given, Rank, ResourceType, RunsAs,
+    CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{AttributeKind, BOOLEAN, DAY, DURATION, Preset, attribute},
 };
 use crate::{
@@ -17,7 +17,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     name: "disk",
     base: Some(CLUSTER),
     doc: "a shared disk, mounted where its group runs",
-    facts: Facts {
+    facts: TypeProperties {
         rank: Rank::Storage,
         runs_as: RunsAs::Root,
         only_in_groups: true,
@@ -59,7 +59,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     ],
 };
 
-fn check(given: &Given<'_>) -> Vec<Fault> {
+fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
     unprotected(given, "device", |typed| typed.path("device"))
         .into_iter()
         .chain(taken(given))
@@ -68,7 +68,7 @@ fn check(given: &Given<'_>) -> Vec<Fault> {
 }
 
 /// Processes that are frozen or keep reading after lease expiry would keep the disk mounted.
-fn held(given: &Given<'_>) -> Option<Fault> {
+fn held(given: &ValidationContext<'_>) -> Option<Fault> {
     (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
         attribute: "mount",
         message: format!("disk {} would stay mounted when its server has lost its lease", given.name),
@@ -81,7 +81,7 @@ fn held(given: &Given<'_>) -> Option<Fault> {
 /// Requires fencing for every server of the group, so that none can still write to the disk when another
 /// mounts it. `device` extracts the disk's path.
 pub(super) fn unprotected(
-    given: &Given<'_>,
+    given: &ValidationContext<'_>,
     attribute: &'static str,
     device: fn(&TypedConfig) -> Option<&Path>,
 ) -> Option<Fault> {
@@ -110,7 +110,7 @@ pub(super) fn unprotected(
 }
 
 /// Refuses a device or mount point that something else uses on the same server.
-fn taken(given: &Given<'_>) -> Option<Fault> {
+fn taken(given: &ValidationContext<'_>) -> Option<Fault> {
     let settings = &given.config.settings;
     let fault = |attribute, found: String| Fault {
         attribute,
@@ -150,7 +150,7 @@ fn taken(given: &Given<'_>) -> Option<Fault> {
 }
 
 /// Whether every fencing level of the server cuts off its writes to the disk.
-fn is_protected(given: &Given<'_>, server: &ServerName, device: Option<&Path>) -> bool {
+fn is_protected(given: &ValidationContext<'_>, server: &ServerName, device: Option<&Path>) -> bool {
     let Some(config) = given.config.servers.get(server) else { return true }; // reported as unknown
     let ends = |fence: &FenceName| match given.config.settings.fences.get(fence).map(|fence| &fence.kind) {
         Some(FenceKind::Agent { .. } | FenceKind::Script { .. } | FenceKind::Watchdog) => true,
@@ -230,7 +230,7 @@ mod tests {
         let members =
             config.groups.values().flat_map(|group| group.resources.iter().map(move |one| (group, one)));
         let faults = members.flat_map(|(group, (name, resource))| match &resource.kind {
-            ResourceKind::Typed(typed) => check(&Given { config, group, name, typed }),
+            ResourceKind::Typed(typed) => check(&ValidationContext { config, group, name, typed }),
             _ => Vec::new(),
         });
         faults.map(|fault| format!("{}: {}", fault.attribute, fault.found)).collect()
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_or_folder_is_for_one_disk() {
+    fn a_device_or_directory_is_for_one_disk() {
         let mut config = config(&[&["off"]], &[]);
         let mut other = GroupConfig { servers: vec!["lala".into()], ..GroupConfig::default() };
         other.resources.insert("more".into(), disk("/dev/sdx", "/mnt"));

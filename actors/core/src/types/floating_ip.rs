@@ -1,7 +1,7 @@
 //! The `floating_ip` type: an IP address that moves with its group.
 
 use super::{
-    CLUSTER, Facts, Rank, ResourceType, RunsAs,
+    CLUSTER, Rank, ResourceType, RunsAs, TypeProperties,
     attribute::{AttributeKind, INTEGER, STRING, attribute},
     unchecked,
 };
@@ -12,7 +12,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     name: FLOATING_IP,
     base: Some(CLUSTER),
     doc: "a floating IP address",
-    facts: Facts {
+    facts: TypeProperties {
         rank: Rank::Address,
         runs_as: RunsAs::Root,
         only_in_groups: false,

@@ -3,7 +3,8 @@
 use std::{path::Path, time::Duration};
 
 use super::{
-    EXEC, FLOATING_IP, Facts, MIRROR_DISK, PARAMETER, Rank, ResourceType, RunsAs, SCRIPT, facts_of, find,
+    EXEC, FLOATING_IP, MIRROR_DISK, PARAMETER, Rank, ResourceType, RunsAs, SCRIPT, TypeProperties, facts_of,
+    find,
 };
 use crate::{
     config::{
@@ -15,7 +16,7 @@ use crate::{
 };
 
 /// For a type that only a later version knows. This version cannot start it.
-const UNKNOWN: Facts = Facts {
+const UNKNOWN: TypeProperties = TypeProperties {
     rank: Rank::Program,
     runs_as: RunsAs::Root,
     only_in_groups: true,
@@ -42,7 +43,7 @@ impl ResourceKind {
     }
 
     #[must_use]
-    pub fn facts(&self) -> Facts {
+    pub fn facts(&self) -> TypeProperties {
         facts_of(self.type_name()).unwrap_or(UNKNOWN)
     }
 

@@ -4,12 +4,12 @@
 use std::path::Path;
 
 use super::{
-    CLUSTER, Facts, Fault, LOCAL, ResourceType, VIP,
+    CLUSTER, Fault, LOCAL, ResourceType, TypeProperties, VIP,
     attribute::{BuiltIn, INTEGER, STRING, attribute},
     common::program,
 };
 use crate::{
-    config::{Named, ResourceConfig, StartDependency, StartKind, StopDependency},
+    config::{DependencyTarget, ResourceConfig, StartDependency, StartKind, StopDependency},
     ids::ResourceName,
 };
 
@@ -84,7 +84,11 @@ pub fn end_points_faults(name: &ResourceName, resource: &ResourceConfig) -> Vec<
 }
 
 const fn of(base: ResourceType) -> ResourceType {
-    ResourceType { facts: Facts { keeps_its_words: false, ..base.facts }, attributes: ATTRIBUTES, ..base }
+    ResourceType {
+        facts: TypeProperties { keeps_its_words: false, ..base.facts },
+        attributes: ATTRIBUTES,
+        ..base
+    }
 }
 
 pub(super) const ON_EVERY_SERVER: ResourceType =
@@ -105,7 +109,7 @@ impl ResourceType {
         if self.name != LISTENER {
             return Default::default();
         }
-        let on = Named::Type(VIP.into());
+        let on = DependencyTarget::Type(VIP.into());
         let start = [
             StartKind::Hard { intermediate: false, global: false },
             StartKind::Pullup { always: false, intermediate: false, global: false },

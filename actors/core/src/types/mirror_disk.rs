@@ -1,7 +1,7 @@
 //! The `mirror_disk` type: a block device replicated to every server of its group.
 
 use super::{
-    CLUSTER, Facts, Rank, ResourceType, RunsAs,
+    CLUSTER, Rank, ResourceType, RunsAs, TypeProperties,
     attribute::{AttributeKind, BOOLEAN, DAY, DURATION, INTEGER, Preset, STRING, attribute},
     unchecked,
 };
@@ -12,7 +12,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     name: MIRROR_DISK,
     base: Some(CLUSTER),
     doc: "a block device replicated to every server of its group",
-    facts: Facts {
+    facts: TypeProperties {
         rank: Rank::Storage,
         runs_as: RunsAs::Root,
         only_in_groups: true,

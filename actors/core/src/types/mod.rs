@@ -96,16 +96,16 @@ pub struct ResourceType {
     pub base: Option<&'static str>,
     /// A one-line description for users.
     pub doc: &'static str,
-    pub facts: Facts,
+    pub facts: TypeProperties,
     /// The attributes that it adds to those of its base.
     pub attributes: &'static [BuiltIn],
     /// Validates a resource as a whole, after each value has been validated by itself.
-    pub check: fn(&Given<'_>) -> Vec<Fault>,
+    pub check: fn(&ValidationContext<'_>) -> Vec<Fault>,
 }
 
 /// The properties of a type that cluster logic needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct TypeProperties {
     /// Its place in a group's default order.
     pub rank: Rank,
     pub runs_as: RunsAs,
@@ -136,7 +136,7 @@ pub enum RunsAs {
 
 /// A resource to validate, with its context.
 #[derive(Clone, Copy, Debug)]
-pub struct Given<'a> {
+pub struct ValidationContext<'a> {
     pub config: &'a ClusterConfig,
     pub group: &'a GroupConfig,
     pub name: &'a ResourceName,
@@ -154,7 +154,7 @@ pub struct Fault {
 }
 
 /// For types that need no validation beyond that of single values.
-fn unchecked(_: &Given<'_>) -> Vec<Fault> {
+fn unchecked(_: &ValidationContext<'_>) -> Vec<Fault> {
     Vec::new()
 }
 
@@ -204,9 +204,9 @@ pub fn find(name: &str) -> Option<&'static ResourceType> {
 
 /// The properties of the built-in type of this name.
 #[must_use]
-pub fn facts_of(name: &str) -> Option<Facts> {
+pub fn facts_of(name: &str) -> Option<TypeProperties> {
     let facts = find(name)?.facts;
-    Some(OcfAgent::of(name).map_or(facts, |agent| Facts { rank: agent.rank(), ..facts }))
+    Some(OcfAgent::of(name).map_or(facts, |agent| TypeProperties { rank: agent.rank(), ..facts }))
 }
 
 /// The base of a built-in type.
@@ -240,6 +240,10 @@ pub fn attribute_of(
     };
     line.iter().find_map(has)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{TypeProperties as Facts, ValidationContext as Given};
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 //! Resources that need the subnet depend on it, and fail over when it is lost.
 
 use super::{
-    Facts, Fault, Given, LOCAL, Rank, ResourceType, RunsAs,
+    Fault, LOCAL, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{DAY, DURATION, Preset, STRING, attribute},
 };
 
@@ -12,7 +12,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     name: NETWORK,
     base: Some(LOCAL),
     doc: "a subnet, online on each server that has a link to it",
-    facts: Facts {
+    facts: TypeProperties {
         rank: Rank::Address,
         runs_as: RunsAs::Root,
         only_in_groups: false,
@@ -32,7 +32,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     ],
 };
 
-fn check(given: &Given<'_>) -> Vec<Fault> {
+fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
     let fault = |message: String, expected: String, remedy: String| Fault {
         attribute: "subnet",
         message,

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    CLUSTER, Facts, Fault, Given, Rank, ResourceType, RunsAs,
+    CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{AttributeKind, BOOLEAN, DAY, DURATION, INTEGER, Preset, attribute},
     disk,
     program::Call,
@@ -37,7 +37,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     name: OCF,
     base: Some(CLUSTER),
     doc: "an OCF resource agent, written as `ocf:PROVIDER:AGENT`",
-    facts: Facts {
+    facts: TypeProperties {
         rank: Rank::Program,
         runs_as: RunsAs::Root,
         only_in_groups: false,
@@ -74,13 +74,13 @@ pub(super) const TYPE: ResourceType = ResourceType {
     ],
 };
 
-fn check(given: &Given<'_>) -> Vec<Fault> {
+fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
     let device = device(given.typed).and_then(|_| disk::unprotected(given, "parameters", device));
     device.into_iter().chain(held(given)).collect()
 }
 
 /// An agent must be stopped at lease expiry; it cannot be frozen or left running.
-fn held(given: &Given<'_>) -> Option<Fault> {
+fn held(given: &ValidationContext<'_>) -> Option<Fault> {
     (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
         attribute: "parameters",
         message: format!("{} has to be stopped by its agent when its server has lost its lease", given.name),
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn only_other_parameters_can_be_told_to_what_runs() {
+    fn only_parameter_changes_can_be_reloaded() {
         let changed = |change: &dyn Fn(&mut TypedConfig)| {
             let mut new = address();
             change(&mut new);

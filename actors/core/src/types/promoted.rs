@@ -8,14 +8,14 @@
 //! As a standalone resource it promotes every instance, for multi-primary agents.
 
 use super::{
-    CLUSTER, Facts, Fault, Given, PARAMETER, Rank, ResourceType, RunsAs,
+    CLUSTER, Fault, PARAMETER, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{DAY, DURATION, Preset, STRING, attribute},
     ocf::{self, PROMOTABLE},
     program::Call,
 };
 use crate::{
     config::{
-        Cardinality, ExecConfig, Named, ResourceKind, StartDependency, StartKind, StopDependency,
+        Cardinality, DependencyTarget, ExecConfig, ResourceKind, StartDependency, StartKind, StopDependency,
         TypedConfig, Value,
     },
     ids::ResourceName,
@@ -29,7 +29,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     name: PROMOTED,
     base: Some(CLUSTER),
     doc: "promotes an agent's instance where its group runs; as a standalone resource, every instance",
-    facts: Facts {
+    facts: TypeProperties {
         rank: Rank::Program,
         runs_as: RunsAs::Root,
         only_in_groups: false,
@@ -58,7 +58,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     ],
 };
 
-fn check(given: &Given<'_>) -> Vec<Fault> {
+fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
     let of = given.typed.text("of");
     let found = match given.config.resources.get(&ResourceName::from(of)) {
         None => format!("`{of}`, which is not a `[[resource]]`"),
@@ -81,7 +81,7 @@ fn check(given: &Given<'_>) -> Vec<Fault> {
 }
 
 /// Either one instance is promoted, or all are. A second `promoted` resource would create two primaries.
-fn alone(given: &Given<'_>, of: &str) -> Vec<Fault> {
+fn alone(given: &ValidationContext<'_>, of: &str) -> Vec<Fault> {
     let members = given.config.groups.values().flat_map(|group| &group.resources);
     let outside = given.config.resources.iter().map(|(name, definition)| (name, &definition.resource));
     let promoters = members.chain(outside).filter(|(_, resource)| resource.kind.promotes() == Some(of));
@@ -111,7 +111,7 @@ fn alone(given: &Given<'_>, of: &str) -> Vec<Fault> {
 /// stops after it.
 #[must_use]
 pub fn dependencies(of: &str) -> ([StartDependency; 2], StopDependency) {
-    let on = || Named::Resource(of.into());
+    let on = || DependencyTarget::Resource(of.into());
     let start = [
         StartDependency { on: on(), kind: StartKind::Hard { intermediate: false, global: false } },
         StartDependency {

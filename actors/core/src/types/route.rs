@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::{
-    CLUSTER, Facts, Fault, Given, Rank, ResourceType, RunsAs,
+    CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{AttributeKind, INTEGER, STRING, attribute},
 };
 use crate::{config::TypedConfig, ids::ServerName};
@@ -14,7 +14,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     name: ROUTE,
     base: Some(CLUSTER),
     doc: "a route whose source is an address of its group",
-    facts: Facts {
+    facts: TypeProperties {
         rank: Rank::Address,
         runs_as: RunsAs::Root,
         only_in_groups: true,
@@ -75,11 +75,11 @@ fn subnet(text: &str) -> Option<(Ipv4Addr, u8)> {
     (prefix <= 32 && u32::from(address) & hosts == 0).then_some((address, prefix))
 }
 
-fn check(given: &Given<'_>) -> Vec<Fault> {
+fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
     given.group.servers.iter().find_map(|server| on(given, server)).into_iter().collect()
 }
 
-fn on(given: &Given<'_>, server: &ServerName) -> Option<Fault> {
+fn on(given: &ValidationContext<'_>, server: &ServerName) -> Option<Fault> {
     let typed = given.typed.on(server);
     let route = match RouteConfig::of(&typed) {
         Ok(route) => route,

@@ -2,7 +2,7 @@
 //! `check`, `clean` or `abort`, and gets the resource's attributes as `_CRS_*` variables.
 
 use super::{
-    CLUSTER, Facts, Rank, ResourceType, RunsAs,
+    CLUSTER, Rank, ResourceType, RunsAs, TypeProperties,
     attribute::{AttributeKind, BOOLEAN, DAY, DURATION, Preset, STRING, attribute},
     unchecked,
 };
@@ -14,7 +14,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     name: SCRIPT,
     base: Some(CLUSTER),
     doc: "an action script, called with start, stop, check, clean and abort",
-    facts: Facts {
+    facts: TypeProperties {
         rank: Rank::Program,
         runs_as: RunsAs::User,
         only_in_groups: false,

@@ -2,7 +2,7 @@
 //! unit on each server.
 
 use super::{
-    CLUSTER, Facts, Fault, Given, Rank, ResourceType, RunsAs,
+    CLUSTER, Fault, Rank, ResourceType, RunsAs, TypeProperties, ValidationContext,
     attribute::{DAY, DURATION, Preset, STRING, attribute},
 };
 use crate::config::{QuorumLoss, ResourceKind};
@@ -19,7 +19,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     name: SYSTEMD,
     base: Some(CLUSTER),
     doc: "a systemd service, running where its group runs",
-    facts: Facts {
+    facts: TypeProperties {
         rank: Rank::Program,
         runs_as: RunsAs::Root,
         only_in_groups: true,
@@ -49,7 +49,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
     ],
 };
 
-fn check(given: &Given<'_>) -> Vec<Fault> {
+fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
     let all = std::iter::once(given.typed.text("unit").to_owned())
         .chain(given.group.servers.iter().map(|server| given.typed.on(server).text("unit").to_owned()));
     let mut names: Vec<String> = all.collect();
@@ -58,7 +58,7 @@ fn check(given: &Given<'_>) -> Vec<Fault> {
     misnamed.into_iter().chain(taken(given)).chain(held(given)).collect()
 }
 
-fn misnamed(given: &Given<'_>, unit: &str) -> Option<Fault> {
+fn misnamed(given: &ValidationContext<'_>, unit: &str) -> Option<Fault> {
     let fault = |expected: &str, remedy: String| {
         Some(Fault {
             attribute: "unit",
@@ -97,7 +97,7 @@ const OTHER_KINDS: &[&str] =
     &["automount", "device", "mount", "path", "scope", "slice", "socket", "swap", "target", "timer"];
 
 /// Refuses a unit that another resource manages on the same server. Reported once, on the later name.
-fn taken(given: &Given<'_>) -> Option<Fault> {
+fn taken(given: &ValidationContext<'_>) -> Option<Fault> {
     for server in &given.group.servers {
         let own = given.typed.on(server);
         let groups = given.config.groups.values().filter(|group| group.servers.contains(server));
@@ -119,7 +119,7 @@ fn taken(given: &Given<'_>) -> Option<Fault> {
 }
 
 /// The guard always stops a systemd service at lease expiry; it cannot be frozen or left running.
-fn held(given: &Given<'_>) -> Option<Fault> {
+fn held(given: &ValidationContext<'_>) -> Option<Fault> {
     (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
         attribute: "unit",
         message: format!("{} can only be stopped when its server has lost its lease", given.name),
@@ -170,7 +170,7 @@ mod tests {
         let members =
             config.groups.values().flat_map(|group| group.resources.iter().map(move |one| (group, one)));
         let faults = members.flat_map(|(group, (name, resource))| match &resource.kind {
-            ResourceKind::Typed(typed) => check(&Given { config, group, name, typed }),
+            ResourceKind::Typed(typed) => check(&ValidationContext { config, group, name, typed }),
             _ => Vec::new(),
         });
         faults.collect()
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn r10_what_can_only_be_stopped_is_in_no_group_that_asks_for_more() {
+    fn r10_a_stop_only_unit_is_refused_in_a_group_that_requires_more() {
         let mut config = config(&[("db", "x.service", &["kiki"])]);
         config.groups.values_mut().for_each(|group| group.on_quorum_loss = QuorumLoss::Freeze);
         let told: Vec<String> = faults(&config).into_iter().map(|fault| fault.found).collect();

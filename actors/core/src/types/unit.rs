@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_never_run_is_said_with_its_remedy() {
+    fn a_unit_that_can_never_run_is_reported_with_its_remedy() {
         assert_eq!(unit().unfit(), None);
         let told = |change: fn(&mut Unit)| {
             let mut unit = unit();
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_starts_by_itself_is_said_with_the_command_that_ends_that() {
+    fn a_self_starting_unit_is_reported_with_the_command_to_disable_it() {
         let long = Duration::from_secs(1800);
         let harm = |unit: &Unit, at_boot: &[&str]| {
             let at_boot: Vec<String> = at_boot.iter().map(|name| (*name).to_owned()).collect();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_out_shorter_than_the_units_own_is_said() {
+    fn a_timeout_shorter_than_the_units_own_is_reported() {
         let long = Duration::from_secs(1800);
         assert_eq!(unit().harm(Duration::from_secs(90), Duration::ZERO, &[]), Vec::<String>::new());
         let told = unit().harm(Duration::from_millis(1500), long, &[]).join("");

@@ -4,14 +4,14 @@
 use std::net::IpAddr;
 
 use super::{
-    FLOATING_IP, Facts, Fault, NETWORK, Rank, ResourceType, RunsAs,
+    FLOATING_IP, Fault, NETWORK, Rank, ResourceType, RunsAs, TypeProperties,
     attribute::{STRING, attribute},
     unchecked,
 };
 use crate::{
     config::{
-        AddressExtras, ClusterConfig, Named, Network, ResourceConfig, ResourceKind, StartDependency,
-        StartKind, StopDependency,
+        AddressExtras, ClusterConfig, DependencyTarget, Network, ResourceConfig, ResourceKind,
+        StartDependency, StartKind, StopDependency,
     },
     ids::{ResourceName, ServerName},
 };
@@ -21,7 +21,7 @@ pub const VIP: &str = "vip";
 /// A cluster-wide address.
 pub const SCAN_VIP: &str = "scan_vip";
 
-const FACTS: Facts = Facts {
+const FACTS: TypeProperties = TypeProperties {
     rank: Rank::Address,
     runs_as: RunsAs::Root,
     only_in_groups: false,
@@ -55,7 +55,7 @@ impl AddressExtras {
     #[must_use]
     pub fn brings(&self) -> (Vec<StartDependency>, Vec<StopDependency>) {
         let Some(network) = &self.network else { return Default::default() };
-        let on = Named::Resource(network.clone());
+        let on = DependencyTarget::Resource(network.clone());
         let mut start = vec![
             StartDependency { on: on.clone(), kind: StartKind::Hard { intermediate: false, global: false } },
             StartDependency {
@@ -65,7 +65,7 @@ impl AddressExtras {
         ];
         if self.home.is_none() {
             start.push(StartDependency {
-                on: Named::Type(SCAN_VIP.into()),
+                on: DependencyTarget::Type(SCAN_VIP.into()),
                 kind: StartKind::Dispersion { active: false, intermediate: false },
             });
         }

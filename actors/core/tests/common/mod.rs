@@ -17,7 +17,7 @@ use tasuki_core::{
     },
     registry::{
         Author, Command, Proposal, Reply, State, apply,
-        level::{KNOWN, Spoken},
+        level::{KNOWN, SupportedVersion},
         state::{
             FailedResource, FailureKind, GroupReport, GroupState, ResourceReport, ResourceState, Target,
         },
@@ -147,7 +147,7 @@ impl Plain {
         let servers: Vec<ServerName> = self.state.servers.keys().cloned().collect();
         for server in servers {
             let incarnation = self.state.presence(&server).unwrap().incarnation;
-            self.must(Command::Announce { server, incarnation, speaks: Spoken::here("1") });
+            self.must(Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") });
         }
         self.must(Command::RaiseLevel { level: KNOWN });
     }

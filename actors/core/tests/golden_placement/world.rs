@@ -11,13 +11,13 @@ use tasuki_core::{
     placement::{
         dependency::waits_for,
         plan::{Decision, Input, decide_damped},
-        record::{Decided, RecordedInput},
+        record::{RecordedDecision, RecordedInput},
         report::report,
         standby,
     },
     registry::{
         Author, Command, Key, Proposal, Reply, State, apply,
-        level::{self, Spoken},
+        level::{self, SupportedVersion},
         mirror::VolumeCommand,
         roles::score_name,
         state::{
@@ -221,7 +221,7 @@ impl World {
         let servers: Vec<ServerName> = self.state.servers.keys().cloned().collect();
         for server in servers {
             let incarnation = self.state.presence(&server).unwrap().incarnation;
-            self.must(Command::Announce { server, incarnation, speaks: Spoken::here("1") });
+            self.must(Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") });
         }
         self.must(Command::RaiseLevel { level: level::KNOWN });
     }
@@ -269,7 +269,7 @@ impl World {
         let (mut decisions, _) = decide_damped(&input, &self.damped);
         let damped = self.damped.clone();
         let recorded = RecordedInput { damped, ..RecordedInput::of(&self.state, &fit, input.since_start) };
-        let decided: Vec<Decided> = decisions.iter().cloned().map(Decided::from).collect();
+        let decided: Vec<RecordedDecision> = decisions.iter().cloned().map(RecordedDecision::from).collect();
         assert_eq!(recorded.decide(), decided, "a replay gives the same decisions");
         decisions.extend(standby::over(&self.state, WallTime(self.now)));
         let mut applied = decisions.is_empty();

@@ -10,7 +10,7 @@ use tasuki_core::{
     group::lifecycle::{Action, CheckedState, Event, Lifecycle},
     ids::*,
     monitor::concerns,
-    placement::plan::{Decision, Input, decide_aloud},
+    placement::plan::{Decision, Input, decide_with_withheld},
     reason::Reason,
     registry::{
         Author, Command, Item, Key, Proposal, Reply, State, apply, level,
@@ -304,7 +304,7 @@ impl World {
     fn lead(&mut self) -> bool {
         let fit: BTreeSet<ServerName> = self.powered.clone();
         let input = Input { state: &self.state, fit: &fit, since_start: Duration::from_secs(60) };
-        let (decisions, withheld) = decide_aloud(&input);
+        let (decisions, withheld) = decide_with_withheld(&input);
         if decisions.is_empty() {
             for one in withheld {
                 let text = format!("leader: {one}");

@@ -45,7 +45,7 @@ proptest! {
     }
 
     #[test]
-    fn what_was_read_has_not_moved(steps in steps()) {
+    fn the_values_read_are_unchanged(steps in steps()) {
         play(&steps, |before, proposal, reply, _| {
             let moved = proposal.read.iter().any(|(key, then)| before.revision_of(key) != *then);
             assert!(!(moved && matches!(reply, Reply::Applied { .. })), "R12: {proposal:?}");
@@ -71,7 +71,7 @@ proptest! {
     }
 
     #[test]
-    fn an_owner_changes_only_through_nobody_and_only_by_leave_of_r13(steps in steps()) {
+    fn an_owner_changes_only_through_unowned_and_only_as_r13_allows(steps in steps()) {
         play(&steps, |before, proposal, _, after| {
             for (name, group) in &before.groups {
                 let Some(owner) = &group.ownership.value.owner else { continue };
@@ -178,7 +178,7 @@ proptest! {
 
     /// A resource's recorded state matches its owner's last report.
     #[test]
-    fn facts_say_what_the_owner_said_last(steps in steps()) {
+    fn facts_match_the_last_report_of_the_owner(steps in steps()) {
         play(&steps, |before, proposal, _, after| {
             for (name, group) in &after.groups {
                 let ownership = &group.ownership.value;
@@ -290,7 +290,7 @@ proptest! {
 
     /// Once every server has either stopped or restarted, a shut-down cluster runs again.
     #[test]
-    fn a_shutdown_ends_when_nobody_of_before_is_left(steps in steps()) {
+    fn a_shutdown_ends_when_no_earlier_incarnation_is_left(steps in steps()) {
         play(&steps, |_, proposal, _, after| {
             let stopping = matches!(after.cluster_mode(), ClusterMode::Stopping(_));
             let old = SERVERS.iter().any(|name| after.stops_with_cluster(&(*name).into()).is_some());

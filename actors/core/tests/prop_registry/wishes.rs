@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tasuki_core::{
     config::{
-        Automatic, Cardinality, ClusterConfig, ClusterSettings, Exclusive, ExecConfig, FinalAction,
-        GroupConfig, MonitorConfig, MonitorKind, MonitorTiming, Named, PlacementPolicy, PoolConfig,
+        Automatic, Cardinality, ClusterConfig, ClusterSettings, DependencyTarget, Exclusive, ExecConfig,
+        FinalAction, GroupConfig, MonitorConfig, MonitorKind, MonitorTiming, PlacementPolicy, PoolConfig,
         RecoveryConfig, RecoveryTarget, ResourceConfig, ResourceDefinition, ResourceKind, ServerConfig,
         Startup, StopDependency, TypeConfig,
     },
@@ -120,7 +120,7 @@ pub fn config(choice: u8, more: u8) -> ClusterConfig {
         pools: if more & 0x38 == 0x38 { vec![POOLS[usize::from(more >> 6)].into()] } else { Vec::new() },
         enabled: more & 0x70 != 0x70,
         stop: if more & 0x44 == 0x44 {
-            let on = Named::Resource("db".into());
+            let on = DependencyTarget::Resource("db".into());
             vec![StopDependency { on, intermediate: false, global: true, shutdown: false }]
         } else {
             Vec::new()

@@ -12,7 +12,7 @@ use tasuki_core::{
     leaving::{self, Leave},
     registry::{
         Author, Command, Refusal, State as Registry,
-        claims::{Claim, ClaimCommand, ClaimId, ClaimRefusal, Place, Standing, Word},
+        claims::{Claim, ClaimCommand, ClaimId, ClaimPosition, ClaimRefusal, ClaimStatus, ClaimTarget},
     },
     time::Timestamp,
 };
@@ -27,9 +27,9 @@ use crate::{
 };
 
 /// Timeout for a newly started node to be registered.
-const PRESENTED: Duration = Duration::from_secs(10);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum interval between two identical updates.
-const SOONEST: Duration = Duration::from_millis(2);
+const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The root of a job's process tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,15 +88,15 @@ impl Claims {
         self: &Arc<Self>,
         context: &Arc<Context>,
         by: Author,
-        place: Place,
+        place: ClaimTarget,
         says: String,
         near: bool,
-    ) -> Result<Stay, RegistryError> {
+    ) -> Result<ClaimSession, RegistryError> {
         let incarnation = context.options.incarnation;
         until_presented(context, incarnation).await?;
         let id = ClaimId(rand::random());
         self.here().insert(id, None);
-        let mut stay = Stay {
+        let mut stay = ClaimSession {
             context: context.clone(),
             claims: self.clone(),
             registry: context.registry.subscribe(),
@@ -110,7 +110,7 @@ impl Claims {
         let command =
             Command::Claim { command: ClaimCommand::Enter { place, id, server, incarnation, says } };
         let accepted = propose(context, by.clone(), command, None, Vec::new()).await?;
-        if !near && matches!(stay.place, Place::Lock(_)) {
+        if !near && matches!(stay.place, ClaimTarget::Lock(_)) {
             pin(context, by, stay.place.clone(), id).await?;
         }
         let applied = stay.registry.wait_for(|registry| registry.revision >= accepted.revision).await;
@@ -126,13 +126,17 @@ impl Claims {
         self.promise(context, id).map(|(_, _, span)| span)
     }
 
-    fn promise(&self, context: &Context, id: ClaimId) -> Result<(Place, Epoch, Duration), RegistryError> {
+    fn promise(
+        &self,
+        context: &Context,
+        id: ClaimId,
+    ) -> Result<(ClaimTarget, Epoch, Duration), RegistryError> {
         let registry = context.state();
         let place = place_of(context, &registry, id)?;
         let (now, lease) = (context.ports.clock.now(), *context.lease.borrow());
         let word = standing(context, &registry, &place, id).word(true, lease, now);
         let here = self.here();
-        let (Word::Yours { token: Some(token), span }, Some(None)) = (word, here.get(&id)) else {
+        let (ClaimStatus::Yours { token: Some(token), span }, Some(None)) = (word, here.get(&id)) else {
             return Err(over());
         };
         self.renewed().insert(id, now + span);
@@ -196,21 +200,26 @@ fn over() -> RegistryError {
     RegistryError::Refused(Refusal::Claim(ClaimRefusal::Over))
 }
 
-fn place_of(context: &Context, registry: &Registry, id: ClaimId) -> Result<Place, RegistryError> {
+fn place_of(context: &Context, registry: &Registry, id: ClaimId) -> Result<ClaimTarget, RegistryError> {
     let found = registry.claims.all().find(|(_, claim)| claim.id == id && claim.server == *context.me());
     found.map(|(place, _)| place).ok_or_else(over)
 }
 
-fn standing(context: &Context, registry: &Registry, place: &Place, id: ClaimId) -> Standing {
+fn standing(context: &Context, registry: &Registry, place: &ClaimTarget, id: ClaimId) -> ClaimPosition {
     // A leaving server notifies its clients first.
     match leaving::decide(registry, context.me()) {
         Leave::Stays => registry.claims.standing(place, id),
-        Leave::Waits(_) | Leave::Goes(_) => Standing::Nowhere,
+        Leave::Waits(_) | Leave::Goes(_) => ClaimPosition::Nowhere,
     }
 }
 
 /// Keeps a lock through a restart of this node. During a rolling upgrade the lock works without that.
-async fn pin(context: &Arc<Context>, by: Author, place: Place, id: ClaimId) -> Result<(), RegistryError> {
+async fn pin(
+    context: &Arc<Context>,
+    by: Author,
+    place: ClaimTarget,
+    id: ClaimId,
+) -> Result<(), RegistryError> {
     if context.state().claims.pinned.contains(&id) {
         return Ok(());
     }
@@ -223,7 +232,7 @@ async fn pin(context: &Arc<Context>, by: Author, place: Place, id: ClaimId) -> R
 
 async fn until_presented(context: &Context, incarnation: Incarnation) -> Result<(), RegistryError> {
     let mut presented = context.incarnation.subscribe();
-    let known = timeout(PRESENTED, presented.wait_for(|known| *known == incarnation)).await;
+    let known = timeout(REGISTRATION_TIMEOUT, presented.wait_for(|known| *known == incarnation)).await;
     match known {
         Ok(Ok(_)) => Ok(()),
         _ => Err(RegistryError::NoQuorum("this node has not registered with the cluster yet".into())),
@@ -232,104 +241,104 @@ async fn until_presented(context: &Context, incarnation: Incarnation) -> Result<
 
 /// A status update for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claimed {
-    pub word: Word,
+pub struct ClaimUpdate {
+    pub word: ClaimStatus,
     /// The members of the crew, or the lock's queue from the holder up to and including this claim.
     pub all: Vec<Claim>,
 }
 
 /// A client's claim, released on drop.
-pub struct Stay {
+pub struct ClaimSession {
     context: Arc<Context>,
     claims: Arc<Claims>,
     registry: watch::Receiver<Arc<Registry>>,
-    place: Place,
+    place: ClaimTarget,
     id: ClaimId,
     near: bool,
     /// Expiry of the latest grant sent to the client.
     promised: Option<Timestamp>,
-    told: Option<(Claimed, Timestamp)>,
+    told: Option<(ClaimUpdate, Timestamp)>,
 }
 
-impl Stay {
+impl ClaimSession {
     #[must_use]
     pub fn id(&self) -> ClaimId {
         self.id
     }
 
-    /// The next update: immediately on a change, and again in time before the grant expires. [`Word::Lost`]
+    /// The next update: immediately on a change, and again in time before the grant expires. [`ClaimStatus::Lost`]
     /// is the last.
-    pub async fn next(&mut self) -> Claimed {
+    pub async fn next(&mut self) -> ClaimUpdate {
         loop {
-            let (claimed, now) = self.look();
+            let (claimed, now) = self.evaluate_claim();
             let again = self.context.timing().lease / 4;
             let due = match &self.told {
                 Some((told, at)) if is_same(told, &claimed) => {
                     // Grants are short while the lease waits for an election, and must be extended before
                     // they expire.
                     let promised =
-                        if let Word::Yours { span, .. } = told.word { span } else { Duration::MAX };
-                    again.min(promised / 3).max(SOONEST).saturating_sub(now.since(*at))
+                        if let ClaimStatus::Yours { span, .. } = told.word { span } else { Duration::MAX };
+                    again.min(promised / 3).max(MIN_UPDATE_INTERVAL).saturating_sub(now.since(*at))
                 }
                 _ => Duration::ZERO,
             };
             if due.is_zero() {
-                return self.say(claimed, now);
+                return self.record_report(claimed, now);
             }
-            let left = if let Word::Yours { span, .. } = claimed.word { span } else { due };
+            let left = if let ClaimStatus::Yours { span, .. } = claimed.word { span } else { due };
             // If the node is ending, its lease is no longer renewed: wait out the remainder.
             let _whatever_came = timeout(due.min(left), self.registry.changed()).await;
         }
     }
 
     /// The current status.
-    pub fn now(&mut self) -> Claimed {
-        let (claimed, now) = self.look();
-        self.say(claimed, now)
+    pub fn now(&mut self) -> ClaimUpdate {
+        let (claimed, now) = self.evaluate_claim();
+        self.record_report(claimed, now)
     }
 
-    fn look(&mut self) -> (Claimed, Timestamp) {
+    fn evaluate_claim(&mut self) -> (ClaimUpdate, Timestamp) {
         let registry = self.registry.borrow_and_update().clone();
         let (now, lease) = (self.context.ports.clock.now(), *self.context.lease.borrow());
         let standing = standing(&self.context, &registry, &self.place, self.id);
         let word = standing.word(self.promised.is_some(), lease, now);
-        (Claimed { word, all: self.seen(&registry) }, now)
+        (ClaimUpdate { word, all: self.visible_claims(&registry) }, now)
     }
 
-    fn say(&mut self, claimed: Claimed, now: Timestamp) -> Claimed {
-        if let Word::Yours { span, .. } = claimed.word {
+    fn record_report(&mut self, claimed: ClaimUpdate, now: Timestamp) -> ClaimUpdate {
+        if let ClaimStatus::Yours { span, .. } = claimed.word {
             self.promised = Some(now + span);
         }
         self.told = Some((claimed.clone(), now));
         claimed
     }
 
-    fn seen(&self, registry: &Registry) -> Vec<Claim> {
+    fn visible_claims(&self, registry: &Registry) -> Vec<Claim> {
         let all = registry.claims.at(&self.place);
         let behind = match self.place {
-            Place::Crew(_) => all.len(),
-            Place::Lock(_) => all.iter().position(|claim| claim.id == self.id).map_or(0, |at| at + 1),
+            ClaimTarget::Crew(_) => all.len(),
+            ClaimTarget::Lock(_) => all.iter().position(|claim| claim.id == self.id).map_or(0, |at| at + 1),
         };
         all[..behind].to_vec()
     }
 }
 
 /// Compares two updates, ignoring the duration of the grant.
-fn is_same(told: &Claimed, now: &Claimed) -> bool {
+fn is_same(told: &ClaimUpdate, now: &ClaimUpdate) -> bool {
     let words = match (told.word, now.word) {
-        (Word::Yours { token: before, .. }, Word::Yours { token, .. }) => before == token,
+        (ClaimStatus::Yours { token: before, .. }, ClaimStatus::Yours { token, .. }) => before == token,
         (before, word) => before == word,
     };
     words && told.all == now.all
 }
 
-impl Drop for Stay {
+impl Drop for ClaimSession {
     fn drop(&mut self) {
         // A remote holder relies on grants that this node cannot revoke, and times them on its own clock. It
         // then needs time to stop, as the guard does, and so does a holder that was notified of losing its
         // claim.
         let timing = self.context.timing();
-        let is_lost = matches!(&self.told, Some((Claimed { word: Word::Lost, .. }, _)));
+        let is_lost = matches!(&self.told, Some((ClaimUpdate { word: ClaimStatus::Lost, .. }, _)));
         let stopped = self.context.ports.clock.now() + timing.guard_budget;
         let mut here = self.claims.here();
         let promised = self.promised.max(self.claims.renewed().remove(&self.id)).filter(|_| !self.near);
@@ -341,3 +350,7 @@ impl Drop for Stay {
         self.claims.actor.cast(ClaimsMsg::Look);
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ClaimSession as Stay, ClaimUpdate as Claimed};

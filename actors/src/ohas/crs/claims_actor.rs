@@ -17,7 +17,7 @@ use tasuki_core::{
 use super::claims::Claims;
 use crate::{
     context::Context,
-    follow::{Alarm, Follow},
+    follow::{Alarm, TaskGuard},
     propose::propose,
 };
 
@@ -44,7 +44,7 @@ pub struct State {
     started: (Timestamp, Option<Timestamp>),
     /// Armed while any release is pending.
     again: Alarm,
-    _follow: Follow,
+    _follow: TaskGuard,
 }
 
 impl Actor for ClaimsActor {
@@ -58,7 +58,7 @@ impl Actor for ClaimsActor {
         (context, claims): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         claims.actor.set(me.clone());
-        let follow = Follow::changes(context.registry.subscribe(), me.clone(), || ClaimsMsg::Look);
+        let follow = TaskGuard::changes(context.registry.subscribe(), me.clone(), || ClaimsMsg::Look);
         let again = Alarm::of(me, || ClaimsMsg::Look);
         again.set(Some(Duration::ZERO));
         let started = (context.ports.clock.now(), context.ports.guard.lease_end());
@@ -73,7 +73,7 @@ impl Actor for ClaimsActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            ClaimsMsg::Look => state.look(&me),
+            ClaimsMsg::Look => state.reconcile(&me),
             // A failed release is retried at the next pass.
             ClaimsMsg::Done(id) => {
                 state.under_way.remove(&id);
@@ -98,7 +98,7 @@ impl State {
         lease_end + timing.guard_budget + timing.clock_margin
     }
 
-    fn look(&mut self, me: &ActorRef<ClaimsMsg>) {
+    fn reconcile(&mut self, me: &ActorRef<ClaimsMsg>) {
         let (registry, now) = (self.context.state(), self.context.ports.clock.now());
         let node = (self.context.me(), self.context.options.incarnation);
         // The earlier node may be alive until the registry has accepted this one, which is then still incarnation 0.

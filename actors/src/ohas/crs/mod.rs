@@ -21,7 +21,7 @@ use self::{
 use super::mirrors::MirrorsHandle;
 use crate::{
     context::Context,
-    keeper::keeper,
+    keeper::reconciler,
     supervise::{Child, Intensity, Slot, Strategy, SupervisorSpec},
 };
 
@@ -63,7 +63,7 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
             Child::worker("groups_keeper", move || (GroupsActor, (d.clone(), owned.clone()))),
             Child::supervisor("monitors", move || monitors::children(&e, &monitors))
                 .on(context.threads.looks.as_ref()),
-            keeper("monitors_keeper", context, &Slot::default(), move || {
+            reconciler("monitors_keeper", context, &Slot::default(), move || {
                 let (context, monitors) = (f.clone(), watching.clone());
                 move || monitors.follow(&context)
             }),

@@ -12,7 +12,7 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     placement::{
-        final_action::Withheld,
+        final_action::WithheldFinalAction,
         plan::{Decision, Input, decide_damped},
         standby, suspension,
     },
@@ -21,8 +21,8 @@ use tasuki_core::{
 };
 
 use crate::{
-    context::{Context, Leading},
-    follow::Follow,
+    context::{Context, Leadership},
+    follow::TaskGuard,
     propose::propose,
 };
 
@@ -39,7 +39,7 @@ pub enum PlacementMsg {
 }
 
 /// Delay before deciding again after a refusal.
-const AGAIN: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 pub struct PlacementActor;
 
@@ -49,10 +49,10 @@ pub struct State {
     /// Subjects for which a different decision was made while a proposal was in flight.
     overtaken: BTreeSet<String>,
     /// The input of the last round, to coalesce bursts of changes.
-    seen: Option<Seen>,
+    seen: Option<LastInput>,
     /// The withheld final actions already reported.
-    withheld: Vec<Withheld>,
-    _follow: [Follow; 3],
+    withheld: Vec<WithheldFinalAction>,
+    _follow: [TaskGuard; 3],
 }
 
 impl Actor for PlacementActor {
@@ -66,9 +66,9 @@ impl Actor for PlacementActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
-            Follow::changes(context.registry.subscribe(), me.clone(), || PlacementMsg::Look),
-            Follow::changes(context.leading.subscribe(), me.clone(), || PlacementMsg::Look),
-            Follow::beats(context.born, context.timing().detect, me, || PlacementMsg::Look),
+            TaskGuard::changes(context.registry.subscribe(), me.clone(), || PlacementMsg::Look),
+            TaskGuard::changes(context.leading.subscribe(), me.clone(), || PlacementMsg::Look),
+            TaskGuard::beats(context.born, context.timing().detect, me, || PlacementMsg::Look),
         ];
         Ok(State {
             context,
@@ -99,11 +99,11 @@ impl Actor for PlacementActor {
             return Ok(());
         }
         let until = now + state.context.timing().detect / 2;
-        state.seen = Some(Seen { registry: registry.clone(), leading: leading.clone(), until });
+        state.seen = Some(LastInput { registry: registry.clone(), leading: leading.clone(), until });
         let since_start = now.since(leading.since);
-        let Leading { fit, resting, .. } = &leading;
+        let Leadership { fit, resting, .. } = &leading;
         let (decisions, withheld) = decide_damped(&Input { state: &registry, fit, since_start }, resting);
-        state.tell_withheld(withheld);
+        state.report_withheld(withheld);
         // A decision in flight recurs until it is applied; journal it only once.
         if decisions.iter().any(|decision| !state.under_way.contains_key(&subject(&decision.command))) {
             let at = state.context.ports.clock.wall();
@@ -119,15 +119,15 @@ impl Actor for PlacementActor {
 }
 
 /// The input of a placement round.
-struct Seen {
+struct LastInput {
     registry: Arc<Registry>,
-    leading: Leading,
+    leading: Leadership,
     /// Some decisions wait for time to pass.
     until: Timestamp,
 }
 
-impl Seen {
-    fn is(&self, registry: &Arc<Registry>, leading: &Leading, now: Timestamp) -> bool {
+impl LastInput {
+    fn is(&self, registry: &Arc<Registry>, leading: &Leadership, now: Timestamp) -> bool {
         Arc::ptr_eq(&self.registry, registry) && self.leading == *leading && now < self.until
     }
 }
@@ -135,7 +135,7 @@ impl Seen {
 impl State {
     /// R20: a final action never removes a server that the cluster needs. Each withheld action is reported
     /// once.
-    fn tell_withheld(&mut self, withheld: Vec<Withheld>) {
+    fn report_withheld(&mut self, withheld: Vec<WithheldFinalAction>) {
         for one in withheld.iter().filter(|one| !self.withheld.contains(one)) {
             let object = format!("group/{}", one.group);
             self.context.tell("final-action-withheld", object, one.to_string());
@@ -159,7 +159,7 @@ impl State {
             let outcome = propose(&context, author, command, Some(reason), read).await;
             if let Err(error) = &outcome {
                 tracing::debug!(%error, "a placement proposal failed; deciding again");
-                tokio::time::sleep(AGAIN).await; // let the conflicting change be applied here first
+                tokio::time::sleep(RETRY_DELAY).await; // let the conflicting change be applied here first
             }
             let _ = me.cast(PlacementMsg::Done { what, failed: outcome.is_err() });
         });
@@ -181,7 +181,7 @@ mod tests {
     use tasuki_core::{
         ids::Incarnation,
         registry::{
-            level::{KNOWN, Spoken},
+            level::{KNOWN, SupportedVersion},
             state::Ownership,
         },
         time::WallTime,
@@ -191,7 +191,7 @@ mod tests {
     use crate::mock::{self, Machine};
 
     #[tokio::test(start_paused = true)]
-    async fn r3_who_leads_places_groups_and_nobody_else_and_each_only_once() {
+    async fn r3_only_the_leader_places_groups_and_each_only_once() {
         let context = mock::node(mock::with_a_group(), &Machine::new());
         mock::found(&context).await;
         mock::up(&context, "kiki").await;
@@ -236,12 +236,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_leads_ends_a_standby_whose_time_is_over_also_when_nobody_led_then() {
+    async fn the_leader_ends_a_standby_that_expired_even_while_there_was_no_leader() {
         let context = mock::node(mock::with_a_group(), &Machine::new());
         mock::found(&context).await;
         mock::up(&context, "kiki").await;
         let (server, incarnation) = (context.me().clone(), Incarnation(1));
-        let announce = Command::Announce { server, incarnation, speaks: Spoken::here("1") };
+        let announce = Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") };
         mock::tell(&context, announce).await.expect("it says what it reads");
         mock::tell(&context, Command::RaiseLevel { level: KNOWN }).await.expect("everybody reads it");
         mock::start(PlacementActor, context.clone()).await;

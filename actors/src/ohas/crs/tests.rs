@@ -10,7 +10,7 @@ use tasuki_core::{
     ids::Incarnation,
     registry::{
         Command,
-        level::{KNOWN, Spoken},
+        level::{KNOWN, SupportedVersion},
         state::{FailureCount, MonitorState},
     },
     time::WallTime,
@@ -58,7 +58,7 @@ async fn kiki(config: ClusterConfig, machine: &Arc<Machine>, servers: &[&str]) -
     for server in servers {
         mock::up(&context, server).await;
         let (server, incarnation) = ((*server).into(), Incarnation(1));
-        let announce = Command::Announce { server, incarnation, speaks: Spoken::here("1") };
+        let announce = Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") };
         mock::tell(&context, announce).await.expect("it says what it reads");
     }
     mock::tell(&context, Command::RaiseLevel { level: KNOWN }).await.expect("everybody reads it");
@@ -94,7 +94,7 @@ fn found(context: &Context) -> Option<MonitorState> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_suspended_monitor_does_not_look_until_the_leader_ends_that() {
+async fn a_suspended_monitor_does_not_probe_until_the_leader_resumes_it() {
     let machine = Machine::new();
     let context = running(&machine).await;
     let suspend = async |until| {
@@ -115,7 +115,7 @@ async fn a_suspended_monitor_does_not_look_until_the_leader_ends_that() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_an_operator_says_that_a_monitor_finds_climbs_its_ladder() {
+async fn an_injected_monitor_failure_escalates() {
     let machine = Machine::new();
     let context = running(&machine).await;
     let fail = || Command::MonitorFail { monitor: "watch".into(), server: "kiki".into() };
@@ -145,7 +145,7 @@ fn sized(size: i64) -> ClusterConfig {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_is_told_other_parameters_once_and_its_resource_is_watched_on() {
+async fn an_agent_is_reloaded_once_and_its_resource_stays_monitored() {
     let machine = Machine::new();
     let context = running_as(sized(1), &machine).await;
     mock::tell(&context, Command::SetConfig { config: sized(2) }).await.expect("a push");

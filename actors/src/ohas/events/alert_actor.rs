@@ -17,22 +17,22 @@ use tasuki_core::{
     ids::ServerName,
     registry::{
         Author, Command, Level, Refusal,
-        alerts::{Alert, AlertCommand, Lasting},
+        alerts::{ActiveCondition, Alert, AlertCommand},
     },
 };
 use tasuki_storage::journal;
 
 use crate::{
     context::Context,
-    follow::Follow,
+    follow::TaskGuard,
     propose::propose,
     said::{Event, RegistryError},
 };
 
 /// Retry interval while there is no quorum.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Queue limit; the oldest alerts are dropped beyond it.
-const MOST: usize = 200;
+const MAX_QUEUED: usize = 200;
 /// A lost path is held back for this many leases, until it is known whether the peer itself is down.
 const LEASES: u32 = 3;
 
@@ -55,9 +55,9 @@ pub struct AlertActor;
 pub struct State {
     context: Arc<Context>,
     /// Alerts being held back.
-    unripe: BTreeMap<Lasting, Follow>,
+    unripe: BTreeMap<ActiveCondition, TaskGuard>,
     busy: bool,
-    _follow: [Follow; 3],
+    _follow: [TaskGuard; 3],
 }
 
 impl Actor for AlertActor {
@@ -71,9 +71,9 @@ impl Actor for AlertActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
-            Follow::events(context.events.subscribe(), me.clone(), AlertMsg::Heard),
-            Follow::beats(context.born, AGAIN, me.clone(), || AlertMsg::Look),
-            Follow::task(keep(context.clone(), me)),
+            TaskGuard::events(context.events.subscribe(), me.clone(), AlertMsg::Heard),
+            TaskGuard::beats(context.born, RETRY_INTERVAL, me.clone(), || AlertMsg::Look),
+            TaskGuard::task(keep(context.clone(), me)),
         ];
         Ok(State { context, unripe: BTreeMap::new(), busy: false, _follow: follow })
     }
@@ -85,7 +85,7 @@ impl Actor for AlertActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            AlertMsg::Heard(event) => state.hear(&me, &event),
+            AlertMsg::Heard(event) => state.on_event(&me, &event),
             AlertMsg::Left(alerts) => state.change(|waiting| {
                 alerts.into_iter().rev().for_each(|alert| waiting.push_front(alert));
             }),
@@ -106,13 +106,13 @@ impl Actor for AlertActor {
                 state.change(|waiting| drop(waiting.pop_front()));
             }
         }
-        state.tell(&me);
+        state.propose_next_alert(&me);
         Ok(())
     }
 }
 
 impl State {
-    fn hear(&mut self, me: &ActorRef<AlertMsg>, event: &Event) {
+    fn on_event(&mut self, me: &ActorRef<AlertMsg>, event: &Event) {
         let Event { at, server, object, kind, text, revision, .. } = event;
         if revision.is_some() {
             return; // every server has it
@@ -128,7 +128,7 @@ impl State {
             }
             if let (Some(other), false) = (other, alert.over) {
                 let (me, pause) = (me.clone(), self.context.timing().lease * LEASES);
-                let ripens = Follow::task(async move {
+                let ripens = TaskGuard::task(async move {
                     tokio::time::sleep(pause).await;
                     let _ = me.cast(AlertMsg::Ripe(alert, other)); // it ends with the actor
                 });
@@ -151,14 +151,14 @@ impl State {
         self.context.alerts.send_if_modified(|waiting| {
             let before = waiting.len();
             change(waiting);
-            while waiting.len() > MOST {
+            while waiting.len() > MAX_QUEUED {
                 waiting.pop_front();
             }
-            waiting.len() != before || before == MOST
+            waiting.len() != before || before == MAX_QUEUED
         });
     }
 
-    fn tell(&mut self, me: &ActorRef<AlertMsg>) {
+    fn propose_next_alert(&mut self, me: &ActorRef<AlertMsg>) {
         let first = self.context.alerts.borrow().front().cloned();
         // The proposal needs a leader and a sufficient feature level.
         let has_leader = self.context.raft_status.borrow().leader.is_some();
@@ -210,7 +210,7 @@ async fn on_disk<T: Send + 'static>(
 mod tests {
     use tasuki_core::{
         ids::Incarnation,
-        registry::level::{KNOWN, Spoken},
+        registry::level::{KNOWN, SupportedVersion},
     };
 
     use super::*;
@@ -225,14 +225,14 @@ mod tests {
         for server in ["kiki", "lala"] {
             mock::up(context, server).await;
             let (server, incarnation) = (server.into(), Incarnation(1));
-            let announce = Command::Announce { server, incarnation, speaks: Spoken::here("1") };
+            let announce = Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") };
             mock::tell(context, announce).await.expect("it says what it reads");
         }
         mock::tell(context, Command::RaiseLevel { level: KNOWN }).await.expect("everybody reads it");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_nobody_can_be_told_yet_waits_and_is_told_then() {
+    async fn an_undeliverable_alert_waits_and_is_delivered_later() {
         let context = mock::node(mock::with_a_group(), &Machine::new());
         mock::start(AlertActor, context.clone()).await;
         context.tell("backup-failed", "registry", "TSK-1787: the disk is full");
@@ -240,10 +240,10 @@ mod tests {
         mock::settle().await;
         assert_eq!(context.alerts.borrow().len(), 1);
         mock::found(&context).await;
-        tokio::time::sleep(AGAIN * 3).await;
+        tokio::time::sleep(RETRY_INTERVAL * 3).await;
         assert_eq!(context.alerts.borrow().len(), 1, "not every member reads it");
         all_read_everything(&context).await;
-        tokio::time::sleep(AGAIN * 2).await;
+        tokio::time::sleep(RETRY_INTERVAL * 2).await;
         assert_eq!(
             (known(&context), context.alerts.borrow().len()),
             (vec!["the disk is full".to_owned()], 0)
@@ -256,7 +256,7 @@ mod tests {
         mock::found(&context).await;
         all_read_everything(&context).await;
         mock::start(AlertActor, context.clone()).await;
-        let patience = context.timing().lease * (LEASES + 1) + AGAIN;
+        let patience = context.timing().lease * (LEASES + 1) + RETRY_INTERVAL;
         context.tell("path-lost", "path/lala/inter", "a moment");
         mock::settle().await;
         context.tell("path-normal", "path/lala/inter", "back");

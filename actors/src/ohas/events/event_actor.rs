@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{alerts::noted::noted, ids::Revision, registry::alerts::Alert};
 
-use crate::{context::Context, follow::Follow, said::Event};
+use crate::{context::Context, follow::TaskGuard, said::Event};
 
 /// The registry has changed.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub struct EventActor;
 pub struct State {
     context: Arc<Context>,
     told: Revision,
-    _registry: Follow,
+    _registry: TaskGuard,
 }
 
 impl Actor for EventActor {
@@ -33,7 +33,7 @@ impl Actor for EventActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let told = context.state().revision;
-        let registry = Follow::changes(context.registry.subscribe(), me, || Changed);
+        let registry = TaskGuard::changes(context.registry.subscribe(), me, || Changed);
         Ok(State { context, told, _registry: registry })
     }
 
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_was_before_this_node_took_part_is_history_and_what_follows_is_told_once() {
+    async fn events_before_this_node_joined_are_history_and_later_ones_are_emitted_once() {
         let context = mock::node(mock::with_a_group(), &Machine::new());
         let mut events = context.events.subscribe();
         mock::start(EventActor, context.clone()).await;

@@ -8,39 +8,39 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     alerts::{
-        courier::{Action, Courier, Event, GATHER},
+        courier::{Action, DeliveryQueue, Event, GATHER},
         message::{Message, next},
     },
-    config::{ClusterSettings, Outlet},
-    monitor::{LookAnswer, LookOrder},
+    config::{ClusterSettings, NotifyChannel},
+    monitor::{ProbeOutput, ProbeRequest},
     registry::{Author, Command, alerts::AlertCommand},
 };
 
 use crate::{
     context::Context,
-    follow::Follow,
+    follow::TaskGuard,
     propose::{propose, read},
 };
 
 /// Polling interval for pending notifications.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Attempts to record a delivery in the registry.
-const NOTED: usize = 3;
+const RECORD_ATTEMPTS: usize = 3;
 
 #[derive(Debug)]
 pub enum NoticeMsg {
     /// Checks for pending notifications.
     Look,
     /// The result of a delivery.
-    Told(Outlet, Result<(), String>),
+    Told(NotifyChannel, Result<(), String>),
 }
 
 pub struct NoticeActor;
 
 pub struct State {
     context: Arc<Context>,
-    couriers: BTreeMap<Outlet, Courier>,
-    _beats: Follow,
+    couriers: BTreeMap<NotifyChannel, DeliveryQueue>,
+    _beats: TaskGuard,
 }
 
 impl Actor for NoticeActor {
@@ -53,7 +53,7 @@ impl Actor for NoticeActor {
         me: ActorRef<NoticeMsg>,
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
-        let beats = Follow::beats(context.born, LOOK, me, || NoticeMsg::Look);
+        let beats = TaskGuard::beats(context.born, POLL_INTERVAL, me, || NoticeMsg::Look);
         Ok(State { context, couriers: BTreeMap::new(), _beats: beats })
     }
 
@@ -66,7 +66,7 @@ impl Actor for NoticeActor {
         match message {
             NoticeMsg::Look => {
                 let (registry, leads) = (state.context.state(), state.context.leading.borrow().is_some());
-                for outlet in Outlet::ALL {
+                for outlet in NotifyChannel::ALL {
                     let waits = leads && next(&registry, outlet).is_some();
                     state.follow(&me, outlet, Event::Looked { waits });
                 }
@@ -81,9 +81,9 @@ impl Actor for NoticeActor {
 }
 
 impl State {
-    fn follow(&mut self, me: &ActorRef<NoticeMsg>, outlet: Outlet, event: Event) {
+    fn follow(&mut self, me: &ActorRef<NoticeMsg>, outlet: NotifyChannel, event: Event) {
         // Programs get each alert separately and immediately.
-        let gather = if outlet == Outlet::Programs { Duration::ZERO } else { GATHER };
+        let gather = if outlet == NotifyChannel::Programs { Duration::ZERO } else { GATHER };
         let now = self.context.ports.clock.now();
         match self.couriers.entry(outlet).or_default().on(event, gather, now) {
             None => {}
@@ -99,12 +99,12 @@ impl State {
     }
 }
 
-fn say_trouble(context: &Context, outlet: Outlet, why: &str) {
+fn say_trouble(context: &Context, outlet: NotifyChannel, why: &str) {
     context.tell("not-told", format!("notify/{outlet}"), format!("notification by {outlet} failed: {why}"));
 }
 
 /// Delivers the pending notification, based on a linearizable read, and records the delivery.
-async fn tell(context: &Arc<Context>, outlet: Outlet) -> Result<(), String> {
+async fn tell(context: &Arc<Context>, outlet: NotifyChannel) -> Result<(), String> {
     // The previous leader may have delivered it already.
     let registry = read(context).await.map_err(|error| error.to_string())?;
     let (Some(message), Some(settings)) = (next(&registry, outlet), &registry.settings) else {
@@ -122,11 +122,11 @@ async fn tell(context: &Arc<Context>, outlet: Outlet) -> Result<(), String> {
             }
         }
         // A program that failed may still have done its work, so it is not retried.
-        Err(why) if outlet == Outlet::Programs => say_trouble(context, outlet, &why),
+        Err(why) if outlet == NotifyChannel::Programs => say_trouble(context, outlet, &why),
         Err(why) => return Err(why),
     }
     let mut noted = Ok(());
-    for _ in 0..NOTED {
+    for _ in 0..RECORD_ATTEMPTS {
         let command = Command::Alerts { command: AlertCommand::Told { outlet, to: message.to() } };
         let author = Author::Leader(context.me().clone());
         noted = propose(context, author, command, None, Vec::new()).await.map(drop);
@@ -142,7 +142,7 @@ async fn send(
     context: &Context,
     message: &Message,
     settings: &ClusterSettings,
-    outlet: Outlet,
+    outlet: NotifyChannel,
 ) -> Result<String, String> {
     let json = serde_json::to_string(message).map_err(|error| error.to_string())?;
     let mut said = Ok(String::new());
@@ -154,10 +154,10 @@ async fn send(
     said
 }
 
-async fn perform(context: &Context, order: &LookOrder) -> Result<String, String> {
+async fn perform(context: &Context, order: &ProbeRequest) -> Result<String, String> {
     match context.ports.prober.look(order).await {
-        Ok(LookAnswer { code: 0, first_line }) => Ok(first_line),
-        Ok(LookAnswer { code, first_line }) => {
+        Ok(ProbeOutput { code: 0, first_line }) => Ok(first_line),
+        Ok(ProbeOutput { code, first_line }) => {
             let program =
                 order.program.as_ref().map_or_else(String::new, |program| program.command.join(" "));
             Err(format!("{program} exited with code {code}: {first_line}"))
@@ -167,11 +167,11 @@ async fn perform(context: &Context, order: &LookOrder) -> Result<String, String>
 }
 
 /// Tests every configured channel from this server, whether or not it leads.
-pub async fn try_all(context: &Context) -> Vec<(Outlet, Result<String, String>)> {
+pub async fn try_all(context: &Context) -> Vec<(NotifyChannel, Result<String, String>)> {
     let settings = context.config().settings;
     let trial = Message::trial(&settings.name, context.me(), context.ports.clock.wall());
     let mut tried = Vec::new();
-    for outlet in Outlet::ALL {
+    for outlet in NotifyChannel::ALL {
         if settings.notify.wanted(outlet).is_some() {
             tried.push((outlet, send(context, &trial, &settings, outlet).await));
         }
@@ -185,11 +185,11 @@ mod tests {
 
     use async_trait::async_trait;
     use tasuki_core::{
-        config::{MailNotice, MailTls, Wanted},
+        config::{MailNotice, MailTls, NotifyFilter},
         ids::Incarnation,
-        monitor::LookError,
+        monitor::ProbeError,
         reason::Reason,
-        registry::level::{Level, Spoken},
+        registry::level::{Level, SupportedVersion},
     };
 
     use super::*;
@@ -204,14 +204,14 @@ mod tests {
 
     #[async_trait]
     impl Prober for Server {
-        async fn look(&self, order: &LookOrder) -> Result<LookAnswer, LookError> {
+        async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
             let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             if inner.1 > 0 {
                 inner.1 -= 1;
-                return Err(LookError::Failed("it is down".into()));
+                return Err(ProbeError::Failed("it is down".into()));
             }
             inner.0.push(order.what.text("subject").to_owned());
-            Ok(LookAnswer::default())
+            Ok(ProbeOutput::default())
         }
     }
 
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_leads_tells_of_a_lost_server_once_also_after_the_mail_server_was_down() {
+    async fn the_leader_reports_a_lost_server_once_even_after_a_mail_outage() {
         let mut config = mock::with_a_group();
         config.settings.notify.mail = Some(MailNotice {
             server: "mail".into(),
@@ -233,7 +233,7 @@ mod tests {
             to: vec!["ops@example".into()],
             user: None,
             password_file: None,
-            wanted: Wanted::default(),
+            wanted: NotifyFilter::default(),
         });
         let server = Arc::new(Server::default());
         server.0.lock().unwrap_or_else(PoisonError::into_inner).1 = 2;
@@ -243,7 +243,7 @@ mod tests {
         for server in ["kiki", "lala"] {
             mock::up(&context, server).await;
             let (server, incarnation) = (server.into(), Incarnation(1));
-            let announce = Command::Announce { server, incarnation, speaks: Spoken::here("1") };
+            let announce = Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") };
             mock::tell(&context, announce).await.expect("it says what it reads");
         }
         // A configuration that needs a level begins at it.
@@ -258,6 +258,6 @@ mod tests {
         mock::lead(&context, &["kiki"]);
         tokio::time::sleep(GATHER * 10).await;
         assert_eq!(server.got(), ["[mock] lala is lost: no lease request for 1000 ms"]);
-        assert_eq!(context.state().alerts.told[&Outlet::Mail], 1);
+        assert_eq!(context.state().alerts.told[&NotifyChannel::Mail], 1);
     }
 }

@@ -15,10 +15,10 @@ use tokio::sync::{Mutex as AsyncMutex, Notify, mpsc, oneshot};
 use super::{
     handle::{MirrorError, Promoted},
     mirror_actor::MirrorMsg,
-    wiring::Configured,
+    wiring::ReplicaConfig,
 };
 use crate::{
-    keeper::Look,
+    keeper::Reconcile,
     ports::volumes::{OpenedVolume, VerifyReport, VolumeEvent, VolumePath},
     supervise::{Slot, SupervisorMsg},
 };
@@ -28,26 +28,26 @@ use crate::{
 pub struct Mirrors {
     pub(super) supervisor: Slot<SupervisorMsg>,
     /// The reconciler, notified when a volume is no longer in use.
-    pub(crate) keeper: Slot<Look>,
-    desks: Mutex<BTreeMap<VolumeName, Arc<Desk>>>,
+    pub(crate) keeper: Slot<Reconcile>,
+    desks: Mutex<BTreeMap<VolumeName, Arc<VolumeSlot>>>,
 }
 
 impl Mirrors {
-    pub(super) fn desks(&self) -> MutexGuard<'_, BTreeMap<VolumeName, Arc<Desk>>> {
+    pub(super) fn desks(&self) -> MutexGuard<'_, BTreeMap<VolumeName, Arc<VolumeSlot>>> {
         self.desks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn desk(&self, volume: &VolumeName) -> Option<Arc<Desk>> {
+    pub(super) fn volume_slot(&self, volume: &VolumeName) -> Option<Arc<VolumeSlot>> {
         self.desks().get(volume).cloned()
     }
 
     /// All volumes with a local replica.
-    pub(super) fn all(&self) -> Vec<(VolumeName, Arc<Desk>)> {
+    pub(super) fn all_slots(&self) -> Vec<(VolumeName, Arc<VolumeSlot>)> {
         self.desks().iter().map(|(name, desk)| (name.clone(), desk.clone())).collect()
     }
 
     pub fn actor(&self, volume: &VolumeName) -> Option<ActorRef<MirrorMsg>> {
-        self.desk(volume)?.slot.get()
+        self.volume_slot(volume)?.slot.get()
     }
 }
 
@@ -56,7 +56,7 @@ pub type Events = Arc<AsyncMutex<mpsc::UnboundedReceiver<VolumeEvent>>>;
 
 /// The state of one volume.
 #[derive(Default)]
-pub struct Desk {
+pub struct VolumeSlot {
     pub slot: Slot<MirrorMsg>,
     inner: Mutex<Inner>,
     /// Notified when an attempt to open the replica ends, or the volume is closed.
@@ -68,7 +68,7 @@ pub struct Inner {
     /// The data path, while the replica is open.
     pub open: Option<(Arc<dyn VolumePath>, Events)>,
     /// The configuration that it was opened with.
-    pub opened_as: Option<Configured>,
+    pub opened_as: Option<ReplicaConfig>,
     /// The group epoch in which the resource should run here.
     pub wanted: Option<Epoch>,
     /// The device and the epoch in which it is up.
@@ -93,7 +93,7 @@ pub struct Inner {
     pub closed: bool,
 }
 
-impl Desk {
+impl VolumeSlot {
     pub fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -212,8 +212,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn whether_the_copy_opens_is_waited_for_and_not_guessed() {
-        let desk = Arc::new(Desk::default());
+    async fn opening_the_replica_is_awaited_and_not_guessed() {
+        let desk = Arc::new(VolumeSlot::default());
         let waiting = tokio::spawn({
             let desk = desk.clone();
             async move { desk.settled().await }

@@ -10,14 +10,14 @@ use tasuki_core::{
     ids::{Epoch, GroupName, ServerName, VolumeName},
     mirror::{
         DiskState, LinkState, Role,
-        state::{Event, NotPromoted, Wish},
+        state::{Event, PromoteError, ResyncRequest},
     },
     registry::mirror::Volume,
 };
 use tokio::sync::oneshot;
 
 use super::{
-    desk::{Desk, Mirrors},
+    desk::{Mirrors, VolumeSlot},
     mirror_actor::MirrorMsg,
     wiring::configured,
 };
@@ -34,7 +34,7 @@ pub enum MirrorError {
     #[error("the replica of {volume} on this server is not open: {why}")]
     NotOpen { volume: VolumeName, why: String },
     #[error(transparent)]
-    NotPromoted(#[from] NotPromoted),
+    NotPromoted(#[from] PromoteError),
     /// No resync or verification is running.
     #[error("no resync or verification is running on {0}")]
     Idle(VolumeName),
@@ -92,13 +92,13 @@ impl MirrorsHandle {
         Self { context: Arc::downgrade(context), mirrors: Arc::downgrade(mirrors) }
     }
 
-    fn desk(&self, volume: &VolumeName) -> Result<Arc<Desk>, MirrorError> {
+    fn volume_slot(&self, volume: &VolumeName) -> Result<Arc<VolumeSlot>, MirrorError> {
         let mirrors = self.mirrors.upgrade().ok_or(MirrorError::Closed)?;
-        mirrors.desk(volume).ok_or_else(|| MirrorError::NoSuchVolume(volume.clone()))
+        mirrors.volume_slot(volume).ok_or_else(|| MirrorError::NoSuchVolume(volume.clone()))
     }
 
     fn path(&self, volume: &VolumeName) -> Result<Arc<dyn VolumePath>, MirrorError> {
-        let desk = self.desk(volume)?;
+        let desk = self.volume_slot(volume)?;
         let inner = desk.inner();
         inner.open.as_ref().map(|(path, _)| path.clone()).ok_or_else(|| MirrorError::NotOpen {
             volume: volume.clone(),
@@ -118,7 +118,7 @@ impl MirrorsHandle {
     /// # Errors
     /// When there is no good replica or no disk, or this server is no longer the owner.
     pub async fn promote(&self, volume: &VolumeName, group_epoch: Epoch) -> Result<Promoted, MirrorError> {
-        let desk = self.desk(volume)?;
+        let desk = self.volume_slot(volume)?;
         let answer = {
             let mut inner = desk.inner();
             if inner.closed {
@@ -139,7 +139,7 @@ impl MirrorsHandle {
     /// # Errors
     /// When the node is stopping.
     pub async fn demote(&self, volume: &VolumeName) -> Result<(), MirrorError> {
-        let desk = match self.desk(volume) {
+        let desk = match self.volume_slot(volume) {
             Ok(desk) => desk,
             Err(MirrorError::NoSuchVolume(_)) => return Ok(()), // nothing to demote
             Err(error) => return Err(error),
@@ -150,7 +150,7 @@ impl MirrorsHandle {
                 return Ok(());
             }
             inner.wanted = None;
-            inner.answer_promoting(|| Err(NotPromoted::Stopped.into()));
+            inner.answer_promoting(|| Err(PromoteError::Stopped.into()));
             let (send, answer) = oneshot::channel();
             inner.demoting.push(send);
             answer
@@ -162,13 +162,13 @@ impl MirrorsHandle {
     /// The device and group epoch of a volume that is promoted here.
     #[must_use]
     pub fn device(&self, volume: &VolumeName) -> Option<(Epoch, PathBuf)> {
-        self.desk(volume).ok()?.inner().up.clone()
+        self.volume_slot(volume).ok()?.inner().up.clone()
     }
 
     /// Resolves with the reason when a promoted volume's device becomes unusable.
     #[must_use]
     pub fn watch(&self, volume: &VolumeName) -> Option<oneshot::Receiver<String>> {
-        let desk = self.desk(volume).ok()?;
+        let desk = self.volume_slot(volume).ok()?;
         let mut inner = desk.inner();
         let (_, device) = inner.up.clone()?;
         Some(inner.hand_out(device).ended)
@@ -176,7 +176,7 @@ impl MirrorsHandle {
 
     /// Waits until the local replica is open or has failed to open. Returns at once if there is none.
     pub async fn settled(&self, volume: &VolumeName) {
-        if let Ok(desk) = self.desk(volume) {
+        if let Ok(desk) = self.volume_slot(volume) {
             desk.settled().await;
         }
     }
@@ -185,7 +185,7 @@ impl MirrorsHandle {
     #[must_use]
     pub fn view(&self, volume: &VolumeName) -> Option<MirrorView> {
         let context = self.context.upgrade()?;
-        let desk = self.desk(volume).ok()?;
+        let desk = self.volume_slot(volume).ok()?;
         Some(view(&context, volume, &desk))
     }
 
@@ -195,16 +195,16 @@ impl MirrorsHandle {
         let Some((context, mirrors)) = self.context.upgrade().zip(self.mirrors.upgrade()) else {
             return Vec::new();
         };
-        mirrors.all().iter().map(|(name, desk)| view(&context, name, desk)).collect()
+        mirrors.all_slots().iter().map(|(name, desk)| view(&context, name, desk)).collect()
     }
 
     /// Passes an operator's request to the primary.
     ///
     /// # Errors
     /// When this server is not the primary.
-    pub fn wish(&self, volume: &VolumeName, wish: Wish) -> Result<(), MirrorError> {
+    pub fn wish(&self, volume: &VolumeName, wish: ResyncRequest) -> Result<(), MirrorError> {
         self.primary(volume)?;
-        self.desk(volume)?.slot.cast(MirrorMsg::Wish(wish));
+        self.volume_slot(volume)?.slot.cast(MirrorMsg::Wish(wish));
         Ok(())
     }
 
@@ -218,7 +218,7 @@ impl MirrorsHandle {
             return Err(MirrorError::Idle(volume.clone()));
         }
         path.stop_verify();
-        self.desk(volume)?.slot.cast(MirrorMsg::Wish(Wish::Cancel));
+        self.volume_slot(volume)?.slot.cast(MirrorMsg::Wish(ResyncRequest::Cancel));
         Ok(())
     }
 
@@ -228,7 +228,7 @@ impl MirrorsHandle {
     /// When the local replica is not open.
     pub fn lacks(&self, volume: &VolumeName) -> Result<BTreeMap<ServerName, Vec<(u64, u64)>>, MirrorError> {
         let path = self.path(volume)?;
-        let inner = self.desk(volume)?;
+        let inner = self.volume_slot(volume)?;
         let peers = inner.inner().opened_as.as_ref().map(|opened| opened.rules.peers.clone());
         let lacks = |peer: ServerName| {
             let spans = path.lacks(&peer);
@@ -243,7 +243,7 @@ impl MirrorsHandle {
     /// When this server is not the primary.
     pub fn verify(&self, volume: &VolumeName, peer: &ServerName, repair: bool) -> Result<(), MirrorError> {
         let path = self.primary(volume)?;
-        self.desk(volume)?.inner().verified = None;
+        self.volume_slot(volume)?.inner().verified = None;
         path.verify(peer, repair);
         Ok(())
     }
@@ -254,7 +254,7 @@ impl MirrorsHandle {
     /// # Errors
     /// When this server is the primary, the registry counts this replica as good, or it cannot be opened.
     pub async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError> {
-        let desk = self.desk(volume)?;
+        let desk = self.volume_slot(volume)?;
         let (send, answer) = oneshot::channel();
         {
             let mut inner = desk.inner();
@@ -273,7 +273,7 @@ impl MirrorsHandle {
     /// When this server is not the primary, or the data path refuses.
     pub async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError> {
         let size = self.primary(volume)?.resize().await?;
-        self.desk(volume)?.slot.cast(MirrorMsg::Event(Event::Resized { size }));
+        self.volume_slot(volume)?.slot.cast(MirrorMsg::Event(Event::Resized { size }));
         Ok(size)
     }
 }
@@ -283,7 +283,7 @@ fn is_busy(view: &VolumeView) -> bool {
     view.peers.iter().any(|peer| peer.progress.is_some())
 }
 
-fn view(context: &Context, volume: &VolumeName, desk: &Desk) -> MirrorView {
+fn view(context: &Context, volume: &VolumeName, desk: &VolumeSlot) -> MirrorView {
     let registry = context.state();
     let facts = registry.volumes.get(volume).map(|item| item.value.clone());
     let group = configured(&registry, context.me()).remove(volume).map(|it| it.rules.group);

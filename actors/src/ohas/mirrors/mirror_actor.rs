@@ -22,20 +22,20 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     ids::{Epoch, ServerName, VolumeName},
-    mirror::state::{Event, Mirror, Wake, Wish},
+    mirror::state::{Event, Mirror, ResyncRequest, Wake},
     registry::State as Registry,
 };
 use tokio::task::JoinHandle;
 
 use super::{
-    desk::Desk,
+    desk::VolumeSlot,
     handle::MirrorError,
-    orders::Orders,
-    wiring::{Configured, configured},
+    orders::PathQueue,
+    wiring::{ReplicaConfig, configured},
 };
 use crate::{
     context::Context,
-    keeper::Look,
+    keeper::Reconcile,
     ports::volumes::{OpenedVolume, VolumeError, VolumeEvent},
     supervise::Slot,
 };
@@ -61,7 +61,7 @@ pub enum MirrorMsg {
     /// The data path is a secondary again.
     LetGo,
     /// An operator's request.
-    Wish(Wish),
+    Wish(ResyncRequest),
     /// An operator reports that the failed disk is repaired.
     Mend,
 }
@@ -81,16 +81,16 @@ enum Phase {
 pub struct State {
     context: Arc<Context>,
     /// Notified when the volume is no longer in use.
-    keeper: Slot<Look>,
+    keeper: Slot<Reconcile>,
     me: ActorRef<MirrorMsg>,
     volume: VolumeName,
-    desk: Arc<Desk>,
-    config: Option<Configured>,
+    desk: Arc<VolumeSlot>,
+    config: Option<ReplicaConfig>,
     machine: Option<Mirror>,
     phase: Phase,
     /// The last stored volume epoch.
     epoch: Epoch,
-    orders: Option<Orders>,
+    orders: Option<PathQueue>,
     device: Option<PathBuf>,
     /// The task that opens the replica.
     opening: Option<JoinHandle<()>>,
@@ -122,7 +122,7 @@ impl Drop for State {
 impl Actor for MirrorActor {
     type Msg = MirrorMsg;
     type State = State;
-    type Arguments = (Arc<Context>, Slot<Look>, VolumeName, Arc<Desk>);
+    type Arguments = (Arc<Context>, Slot<Reconcile>, VolumeName, Arc<VolumeSlot>);
 
     async fn pre_start(
         &self,
@@ -168,17 +168,17 @@ impl Actor for MirrorActor {
             MirrorMsg::Wanted => state.reconcile(),
             MirrorMsg::Opened(opened) => state.opened(opened),
             MirrorMsg::OpenAgain => state.open(),
-            MirrorMsg::Path(event) => state.path_says(event),
+            MirrorMsg::Path(event) => state.on_volume_event(event),
             MirrorMsg::Answers(answers) => state.answers(answers),
-            MirrorMsg::Event(event) => state.on(event),
+            MirrorMsg::Event(event) => state.on_event(event),
             MirrorMsg::Attached(attached) => state.attached(attached),
             MirrorMsg::Problem(why) => {
                 tracing::warn!(volume = %state.volume, why, "cannot detach the device yet");
                 state.desk.inner().problem = Some(why);
             }
             MirrorMsg::LetGo => state.let_go(),
-            MirrorMsg::Wish(wish) => state.on(Event::Wish(wish)),
-            MirrorMsg::Mend => state.mend(),
+            MirrorMsg::Wish(wish) => state.on_event(Event::Wish(wish)),
+            MirrorMsg::Mend => state.repair_replica(),
         }
         Ok(())
     }
@@ -205,7 +205,7 @@ impl State {
         let ownership = registry.groups.get(&group).map(|entry| &entry.ownership.value);
         let owner = ownership.and_then(|ownership| Some((ownership.owner.clone()?, ownership.epoch)));
         let volume = facts.map(|item| (item.value.clone(), item.modified));
-        self.on(Event::Registry { volume, owner });
+        self.on_event(Event::Registry { volume, owner });
         self.remember_failure();
     }
 
@@ -236,7 +236,7 @@ impl State {
                     machine.away = away(&self.context.state(), &machine.rules.peers);
                 }
                 self.registry();
-                self.on(Event::Promote { group_epoch });
+                self.on_event(Event::Promote { group_epoch });
             }
             (Phase::Open(epoch), Some(group_epoch)) if epoch == group_epoch => {
                 if let Some(device) = &self.device {
@@ -246,11 +246,11 @@ impl State {
             (Phase::Opening(epoch), Some(group_epoch)) if epoch == group_epoch => {}
             (Phase::Open(_) | Phase::Opening(_), _) => {
                 self.set_phase(Phase::Closing);
-                self.on(Event::Demote);
+                self.on_event(Event::Demote);
             }
             (Phase::Closed, None) => {
                 self.desk.inner().answer_demoting();
-                self.keeper.cast(Look);
+                self.keeper.cast(Reconcile);
             }
             (Phase::Closing, _) => {}
         }
@@ -272,9 +272,9 @@ impl State {
         match attached {
             Ok(device) => {
                 self.device = Some(device);
-                self.on(Event::Attached);
+                self.on_event(Event::Attached);
             }
-            Err(error) => self.on(Event::AttachFailed { why: error.to_string() }),
+            Err(error) => self.on_event(Event::AttachFailed { why: error.to_string() }),
         }
     }
 
@@ -284,11 +284,11 @@ impl State {
         self.called.clear();
         self.desk.inner().problem = None;
         self.set_phase(Phase::Closed);
-        self.open_anew();
+        self.reopen_if_changed();
         self.reconcile();
     }
 
-    fn on(&mut self, event: Event) {
+    fn on_event(&mut self, event: Event) {
         let Some(machine) = &mut self.machine else { return };
         tracing::debug!(volume = %self.volume, ?event, "mirror");
         let actions = machine.on(event);

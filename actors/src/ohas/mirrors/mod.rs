@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 use tasuki_core::ids::VolumeName;
 
-use self::{
-    desk::Desk,
-    mirror_actor::{MirrorActor, MirrorMsg},
-};
 pub use self::{
     desk::Mirrors,
     handle::{MirrorError, MirrorView, MirrorsHandle, Promoted},
-    wiring::{Configured, configured, network_of, places_of},
+    wiring::{ReplicaConfig, configured, listen_addresses, network_of},
+};
+use self::{
+    desk::VolumeSlot,
+    mirror_actor::{MirrorActor, MirrorMsg},
 };
 use crate::{
     context::Context,
@@ -31,7 +31,7 @@ use crate::{
 
 /// The supervisor spec, with one child per volume.
 pub fn children(context: &Arc<Context>, mirrors: &Mirrors) -> SupervisorSpec {
-    let all = mirrors.all();
+    let all = mirrors.all_slots();
     SupervisorSpec {
         name: "mirrors".into(),
         strategy: Strategy::OneForOne,
@@ -46,7 +46,7 @@ fn name_of(volume: &VolumeName) -> String {
     format!("mirror {volume}")
 }
 
-fn child(context: &Arc<Context>, mirrors: &Mirrors, volume: &VolumeName, desk: &Arc<Desk>) -> Child {
+fn child(context: &Arc<Context>, mirrors: &Mirrors, volume: &VolumeName, desk: &Arc<VolumeSlot>) -> Child {
     let (context, keeper) = (context.clone(), mirrors.keeper.clone());
     let (volume, desk) = (volume.clone(), desk.clone());
     Child::worker(name_of(&volume), move || {
@@ -71,10 +71,14 @@ pub fn follow(context: &Arc<Context>, mirrors: &Mirrors) {
     });
     for name in wanted.keys() {
         if !desks.contains_key(name) {
-            let desk = Arc::new(Desk::default());
+            let desk = Arc::new(VolumeSlot::default());
             let child = child(context, mirrors, name, &desk);
             desks.insert(name.clone(), desk);
             mirrors.supervisor.cast(SupervisorMsg::Add(child));
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ReplicaConfig as Configured, listen_addresses as places_of};

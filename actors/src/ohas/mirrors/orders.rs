@@ -15,10 +15,10 @@ use super::mirror_actor::MirrorMsg;
 use crate::ports::volumes::{VolumeError, VolumePath};
 
 /// Retry interval for detaching a busy device.
-const AGAIN: Duration = Duration::from_secs(1);
+const DETACH_RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(super) enum Order {
+pub(super) enum PathRequest {
     StoreEpoch(Epoch),
     StoreStep { generation: Generation, by: ServerName },
     SetPeer { peer: ServerName, mode: PeerMode },
@@ -33,18 +33,18 @@ pub(super) enum Order {
 }
 
 /// The queue and its task, which is aborted on drop.
-pub(super) struct Orders {
-    queue: mpsc::UnboundedSender<Order>,
+pub(super) struct PathQueue {
+    queue: mpsc::UnboundedSender<PathRequest>,
     task: JoinHandle<()>,
 }
 
-impl Drop for Orders {
+impl Drop for PathQueue {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Orders {
+impl PathQueue {
     /// Results are sent to `actor`.
     pub fn to(path: Arc<dyn VolumePath>, actor: ActorRef<MirrorMsg>) -> Self {
         let (queue, mut orders) = mpsc::unbounded_channel();
@@ -56,12 +56,12 @@ impl Orders {
         Self { queue, task }
     }
 
-    pub fn give(&self, order: Order) {
+    pub fn give(&self, order: PathRequest) {
         let _ended = self.queue.send(order);
     }
 }
 
-async fn do_one(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, order: Order) {
+async fn do_one(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, order: PathRequest) {
     let say = |event: Event| {
         let _gone = actor.cast(MirrorMsg::Event(event));
     };
@@ -73,36 +73,36 @@ async fn do_one(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, order: 
         Err(error) => say(Event::DiskFailed { why: error.to_string() }),
     };
     match order {
-        Order::StoreEpoch(epoch) => stored(path.store_epoch(epoch).await, Event::EpochStored),
-        Order::StoreStep { generation, by } => {
+        PathRequest::StoreEpoch(epoch) => stored(path.store_epoch(epoch).await, Event::EpochStored),
+        PathRequest::StoreStep { generation, by } => {
             stored(path.store_step(generation, &by).await, Event::CopyStored);
         }
-        Order::SetPeer { peer, mode } => {
+        PathRequest::SetPeer { peer, mode } => {
             if path.set_peer(&peer, mode).await {
                 say(Event::PeerSet { peer, mode });
             }
         }
-        Order::StartResync { peer, full, save } => path.start_resync(&peer, full, save),
-        Order::PauseResync { peer, rest } => path.pause_resync(&peer, rest),
-        Order::StopResync { peer } => path.stop_resync(&peer),
-        Order::GoDiskless { through } => {
+        PathRequest::StartResync { peer, full, save } => path.start_resync(&peer, full, save),
+        PathRequest::PauseResync { peer, rest } => path.pause_resync(&peer, rest),
+        PathRequest::StopResync { peer } => path.stop_resync(&peer),
+        PathRequest::GoDiskless { through } => {
             if let Err(error) = path.go_diskless(&through).await {
                 say(Event::PeerLost { peer: through, why: error.to_string() });
             }
         }
-        Order::RememberFailure => {
+        PathRequest::RememberFailure => {
             if let Err(error) = path.remember_failure().await {
                 tracing::warn!(%error, "cannot record the disk failure; it is forgotten when the node stops");
             }
         }
-        Order::Attach(epoch) => {
+        PathRequest::Attach(epoch) => {
             let (path, actor) = (path.clone(), actor.clone());
             tokio::spawn(async move {
                 let attached = attach(&*path, epoch).await;
                 let _gone = actor.cast(MirrorMsg::Attached(attached));
             });
         }
-        Order::Detach => {
+        PathRequest::Detach => {
             let (path, actor) = (path.clone(), actor.clone());
             tokio::spawn(async move {
                 if detach(&*path, &actor).await {
@@ -110,7 +110,7 @@ async fn do_one(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, order: 
                 }
             });
         }
-        Order::LetGo => {
+        PathRequest::LetGo => {
             let (path, actor) = (path.clone(), actor.clone());
             tokio::spawn(async move {
                 if !detach(&*path, &actor).await {
@@ -139,7 +139,7 @@ async fn detach(path: &dyn VolumePath, actor: &ActorRef<MirrorMsg>) -> bool {
         if actor.cast(MirrorMsg::Problem(error.to_string())).is_err() {
             return false;
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(DETACH_RETRY).await;
     }
     true
 }

@@ -1,6 +1,6 @@
 //! The texts of volume events.
 
-use tasuki_core::mirror::{handshake::Unwelcome, state::Note};
+use tasuki_core::mirror::{handshake::HandshakeRefusal, state::Note};
 
 /// The stable event kind, and the message.
 pub(super) fn words(note: &Note) -> (&'static str, String) {
@@ -22,7 +22,7 @@ pub(super) fn words(note: &Note) -> (&'static str, String) {
                 "TSK-1805: split brain: the replicas here and on {peer} have diverged; `tasuki mirror rebuild --discard {peer}` overwrites the changes on {peer}"
             ),
         ),
-        Note::Refused(peer, Unwelcome::OtherWire(apart)) => {
+        Note::Refused(peer, HandshakeRefusal::OtherWire(apart)) => {
             let older = if apart.is_secondary_older() { peer.as_str() } else { "this server" };
             let said = format!(
                 "TSK-1830: mirror protocol mismatch: this server supports {}, {peer} {}: upgrade {older}",

@@ -11,7 +11,7 @@ use crate::ports::volumes::{VolumeEvent, VolumePath};
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A slower response is reported.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until the data path ends, and reports that to the actor as a data path event.
 pub fn watch(path: Arc<dyn VolumePath>, actor: ActorRef<MirrorMsg>) -> JoinHandle<()> {
@@ -19,7 +19,7 @@ pub fn watch(path: Arc<dyn VolumePath>, actor: ActorRef<MirrorMsg>) -> JoinHandl
         loop {
             time::sleep(INTERVAL).await;
             let mut answer = path.answers();
-            let answered = match time::timeout(PATIENCE, &mut answer).await {
+            let answered = match time::timeout(RESPONSE_TIMEOUT, &mut answer).await {
                 Ok(answered) => answered,
                 Err(_) => {
                     let _gone = actor.cast(MirrorMsg::Answers(false));

@@ -14,7 +14,7 @@ use tasuki_core::{
 
 /// A volume with a replica on this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Configured {
+pub struct ReplicaConfig {
     /// The settings for the state machine.
     pub rules: Rules,
     pub disk: MirrorDiskConfig,
@@ -22,7 +22,7 @@ pub struct Configured {
 
 /// The volumes with a replica on `me`: those of the groups that it may run.
 #[must_use]
-pub fn configured(registry: &State, me: &ServerName) -> BTreeMap<VolumeName, Configured> {
+pub fn configured(registry: &State, me: &ServerName) -> BTreeMap<VolumeName, ReplicaConfig> {
     let mut found = BTreeMap::new();
     for (group, entry) in &registry.groups {
         let Some(config) = entry.config.as_ref().map(|item| &item.value) else { continue };
@@ -33,7 +33,7 @@ pub fn configured(registry: &State, me: &ServerName) -> BTreeMap<VolumeName, Con
             if let ResourceKind::MirrorDisk(disk) = &config_of.kind {
                 let volume = VolumeName::from(resource.as_str());
                 let rules = rules(&volume, group, me, &config.servers, disk);
-                found.insert(volume, Configured { rules, disk: disk.clone() });
+                found.insert(volume, ReplicaConfig { rules, disk: disk.clone() });
             }
         }
     }
@@ -75,7 +75,11 @@ pub fn network_of(config: &ClusterConfig, disk: &MirrorDiskConfig) -> Option<Net
 
 /// A server's listen addresses for a volume; empty if it has no address on the replication network.
 #[must_use]
-pub fn places_of(config: &ClusterConfig, disk: &MirrorDiskConfig, server: &ServerName) -> Vec<SocketAddr> {
+pub fn listen_addresses(
+    config: &ClusterConfig,
+    disk: &MirrorDiskConfig,
+    server: &ServerName,
+) -> Vec<SocketAddr> {
     let address = |network: NetworkName| -> Option<IpAddr> {
         config.servers.get(server)?.addresses.get(&network).copied()
     };
@@ -96,7 +100,8 @@ mod tests {
             ("inter", 2, NetworkUse::Interconnect),
             ("mirror", 3, NetworkUse::Mirror),
         ]);
-        let at = |config: &ClusterConfig, disk: &MirrorDiskConfig| places_of(config, disk, &"kiki".into());
+        let at =
+            |config: &ClusterConfig, disk: &MirrorDiskConfig| listen_addresses(config, disk, &"kiki".into());
         assert_eq!(
             at(&all, &disk),
             ["10.3.0.1:29051".parse().ok()].into_iter().flatten().collect::<Vec<_>>()
@@ -106,6 +111,6 @@ mod tests {
         disk.network = None;
         let few = cluster(&[("a-public", 1, NetworkUse::Public), ("inter", 2, NetworkUse::Interconnect)]);
         assert_eq!(at(&few, &disk)[0].ip(), IpAddr::from([10, 2, 0, 1]));
-        assert!(places_of(&all, &disk, &"nobody".into()).is_empty());
+        assert!(listen_addresses(&all, &disk, &"nobody".into()).is_empty());
     }
 }

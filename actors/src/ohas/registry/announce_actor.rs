@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::registry::{Author, Command, State as Registry};
 
-use crate::{context::Context, follow::Follow, propose::propose};
+use crate::{context::Context, follow::TaskGuard, propose::propose};
 
 #[derive(Debug)]
 pub enum AnnounceMsg {
@@ -24,7 +24,7 @@ pub struct State {
     context: Arc<Context>,
     telling: bool,
     ended: bool,
-    _follow: [Follow; 2],
+    _follow: [TaskGuard; 2],
 }
 
 impl Actor for AnnounceActor {
@@ -38,8 +38,8 @@ impl Actor for AnnounceActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
-            Follow::changes(context.registry.subscribe(), me.clone(), || AnnounceMsg::Look),
-            Follow::beats(context.born, context.timing().detect, me, || AnnounceMsg::Look),
+            TaskGuard::changes(context.registry.subscribe(), me.clone(), || AnnounceMsg::Look),
+            TaskGuard::beats(context.born, context.timing().detect, me, || AnnounceMsg::Look),
         ];
         Ok(State { context, telling: false, ended: false, _follow: follow })
     }
@@ -51,7 +51,7 @@ impl Actor for AnnounceActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            AnnounceMsg::Look => state.look(&me),
+            AnnounceMsg::Look => state.reconcile(&me),
             AnnounceMsg::Told => state.telling = false,
         }
         Ok(())
@@ -59,7 +59,7 @@ impl Actor for AnnounceActor {
 }
 
 impl State {
-    fn look(&mut self, me: &ActorRef<AnnounceMsg>) {
+    fn reconcile(&mut self, me: &ActorRef<AnnounceMsg>) {
         let registry = self.context.state();
         if let Err(why) = readable(&self.context, &registry) {
             if !self.ended {
@@ -113,7 +113,7 @@ fn announcement(context: &Context, registry: &Registry) -> Option<Command> {
 mod tests {
     use tasuki_core::{
         ids::Incarnation,
-        registry::level::{KNOWN, Level, Spoken},
+        registry::level::{KNOWN, Level, SupportedVersion},
     };
 
     use super::*;
@@ -130,12 +130,12 @@ mod tests {
         context
     }
 
-    fn told(context: &Context) -> Option<Spoken> {
+    fn told(context: &Context) -> Option<SupportedVersion> {
         context.state().presence(context.me()).and_then(|presence| presence.speaks.clone())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_program_says_once_what_it_reads() {
+    async fn a_program_announces_its_level_once() {
         let context = presented(&Machine::new(), KNOWN).await;
         assert_eq!(told(&context), None);
         mock::start(AnnounceActor, context.clone()).await;
@@ -151,13 +151,13 @@ mod tests {
         let machine = Machine::new();
         let context = presented(&machine, Level::BASE).await;
         let (server, incarnation) = (context.me().clone(), Incarnation(1));
-        let announce = Command::Announce { server, incarnation, speaks: Spoken::here("newer") };
+        let announce = Command::Announce { server, incarnation, speaks: SupportedVersion::here("newer") };
         mock::tell(&context, announce).await.expect("as the program before this one");
         mock::tell(&context, Command::RaiseLevel { level: KNOWN }).await.expect("everybody reads it");
         mock::start(AnnounceActor, context.clone()).await;
         tokio::time::sleep(context.timing().detect * 5).await;
         let done = machine.done();
         assert!(done.len() == 1 && done[0].contains("TSK-1841"), "{done:?}");
-        assert_eq!(told(&context), Some(Spoken::here("newer")), "it says nothing more");
+        assert_eq!(told(&context), Some(SupportedVersion::here("newer")), "it says nothing more");
     }
 }

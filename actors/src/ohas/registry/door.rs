@@ -1,5 +1,5 @@
 //! Filters Raft traffic between servers. Every call carries the number of the caller's membership, and passes
-//! the core's [`Gate`] on both sides. Also tracks when a leader was last heard and acknowledged.
+//! the core's [`RaftAdmission`] on both sides. Also tracks when a leader was last heard and acknowledged.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,16 +12,16 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{
     ids::{RaftId, Term},
     membership::{
-        election::{Electorate, Heard},
-        gate::{Call, Gate, Refused, Standing},
-        lease::{answers::Answers, roll},
+        election::{ElectionTimer, Electorate},
+        gate::{MembershipPosition, RaftAdmission, RaftCallKind, RaftCallRejection},
+        lease::{answers::LeaderContacts, roll},
     },
     time::Timestamp,
 };
 use tasuki_storage::raft_types::{LogId, Member, Registry, StoredMembership, Vote};
 use tokio::sync::watch;
 
-use super::network::Present;
+use super::network::TimingSource;
 use crate::ports::Clock;
 
 type Metrics = WatchReceiverOf<Registry, RaftMetrics<Registry>>;
@@ -33,12 +33,12 @@ pub(super) struct Envelope<T> {
     /// lost (R23).
     pub to: RaftId,
     /// The caller's membership numbers.
-    pub(super) from: Standing,
+    pub(super) from: MembershipPosition,
     pub(super) body: T,
 }
 
 /// The wire format of a reply.
-pub(super) type Answer<T> = Result<T, Refused>;
+pub(super) type Answer<T> = Result<T, RaftCallRejection>;
 
 /// The latest voter configuration in this server's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,17 +53,17 @@ pub struct Voters {
 
 /// The membership last given to the gate, and whether it was committed. Cached because every heartbeat uses
 /// the gate.
-type Told = Option<(Option<LogId>, bool)>;
+type CachedMembership = Option<(Option<LogId>, bool)>;
 
-pub(super) struct Door {
-    gate: Mutex<(Gate, Told)>,
+pub(super) struct RaftGate {
+    gate: Mutex<(RaftAdmission, CachedMembership)>,
     metrics: OnceLock<Metrics>,
     held: watch::Sender<bool>,
     contacts: Mutex<BTreeMap<RaftId, Contact>>,
     clock: Arc<dyn Clock>,
-    times: Present,
-    answers: Mutex<Answers>,
-    leaders: Mutex<Heard>,
+    times: TimingSource,
+    answers: Mutex<LeaderContacts>,
+    leaders: Mutex<ElectionTimer>,
 }
 
 /// The successful exchanges with a peer since start-up.
@@ -91,25 +91,25 @@ fn is_committed(metrics: &RaftMetrics<Registry>) -> bool {
     written.is_none() || metrics.last_applied.map(|id| id.index()) >= written
 }
 
-impl Door {
-    pub(super) fn new(me: RaftId, clock: Arc<dyn Clock>, times: Present) -> Self {
+impl RaftGate {
+    pub(super) fn new(me: RaftId, clock: Arc<dyn Clock>, times: TimingSource) -> Self {
         Self {
-            answers: Mutex::new(Answers::new(clock.now())),
-            leaders: Mutex::new(Heard::new(clock.now())),
+            answers: Mutex::new(LeaderContacts::new(clock.now())),
+            leaders: Mutex::new(ElectionTimer::new(clock.now())),
             clock,
             times,
-            gate: Mutex::new((Gate::new(me), None)),
+            gate: Mutex::new((RaftAdmission::new(me), None)),
             metrics: OnceLock::new(),
             held: watch::Sender::new(false),
             contacts: Mutex::default(),
         }
     }
 
-    fn answers(&self) -> MutexGuard<'_, Answers> {
+    fn answers(&self) -> MutexGuard<'_, LeaderContacts> {
         self.answers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn leaders(&self) -> MutexGuard<'_, Heard> {
+    fn leaders(&self) -> MutexGuard<'_, ElectionTimer> {
         self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -134,7 +134,7 @@ impl Door {
     }
 
     /// Whether to acknowledge a quorum check: this server follows that leader and has applied its whole log.
-    pub(super) fn follows(&self, call: roll::Call, leader: RaftId) -> bool {
+    pub(super) fn follows(&self, call: roll::QuorumCheck, leader: RaftId) -> bool {
         let is_so = self.metrics.get().is_some_and(|metrics| {
             let metrics = metrics.borrow_watched();
             let has_all = metrics.last_applied.is_some_and(|id| id.index() >= call.log);
@@ -169,7 +169,7 @@ impl Door {
     }
 
     /// When this server should stand for election.
-    pub(super) fn turn(&self, electorate: &Electorate) -> Option<Timestamp> {
+    pub(super) fn election_time(&self, electorate: &Electorate) -> Option<Timestamp> {
         self.leaders().turn(electorate, &(self.times)())
     }
 
@@ -193,7 +193,7 @@ impl Door {
     }
 
     /// Updates the gate from the log, runs `use_it`, and publishes any change of the hold.
-    fn with<R>(&self, use_it: impl FnOnce(&mut Gate) -> R) -> R {
+    fn with<R>(&self, use_it: impl FnOnce(&mut RaftAdmission) -> R) -> R {
         let mut locked = self.gate.lock().unwrap_or_else(PoisonError::into_inner);
         let (gate, told) = &mut *locked;
         let now = self.metrics.get().map(|metrics| {
@@ -222,20 +222,20 @@ impl Door {
         Some(Voters { configs: configs_of(membership), number: number_of(membership), committed })
     }
 
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn log_position(&self) -> MembershipPosition {
         self.with(|gate| gate.standing())
     }
 
-    pub(super) fn heard(&self, other: Standing) {
+    pub(super) fn observe_position(&self, other: MembershipPosition) {
         self.with(|gate| gate.heard(other));
     }
 
     pub(super) fn hold(&self) {
-        self.with(Gate::hold);
+        self.with(RaftAdmission::hold);
     }
 
     pub(super) fn lift(&self) {
-        self.with(Gate::lift);
+        self.with(RaftAdmission::lift);
     }
 
     pub(super) fn on_hold(&self) -> bool {
@@ -248,19 +248,19 @@ impl Door {
     }
 
     /// The state to send with an outgoing call; refused while this server is on hold.
-    pub(super) fn speak(&self) -> Result<Standing, Refused> {
-        self.with(|gate| if gate.on_hold() { Err(Refused::OnHold) } else { Ok(gate.standing()) })
+    pub(super) fn speak(&self) -> Result<MembershipPosition, RaftCallRejection> {
+        self.with(|gate| if gate.on_hold() { Err(RaftCallRejection::OnHold) } else { Ok(gate.standing()) })
     }
 
     /// Checks an incoming call.
-    pub(super) fn admit(&self, call: Call, from: Standing) -> Answer<()> {
+    pub(super) fn admit(&self, call: RaftCallKind, from: MembershipPosition) -> Answer<()> {
         self.with(|gate| gate.admit(call, from))
     }
 
     /// Learns from a peer's refusal that this server's membership is stale.
-    pub(super) fn was_refused(&self, by: RaftId, refused: Refused) {
-        if let Refused::Stale { committed } = refused {
-            self.heard(Standing { me: by, number: committed, committed });
+    pub(super) fn was_refused(&self, by: RaftId, refused: RaftCallRejection) {
+        if let RaftCallRejection::Stale { committed } = refused {
+            self.observe_position(MembershipPosition { me: by, number: committed, committed });
         }
     }
 

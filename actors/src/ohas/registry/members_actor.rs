@@ -9,7 +9,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     ids::Term,
     membership::{
-        roster::{self, Found},
+        roster::{self, RecordReading},
         voters::Absences,
     },
     registry::level::next_level,
@@ -18,7 +18,7 @@ use tasuki_core::{
 use tokio::task::JoinHandle;
 
 use super::{
-    members_step::{Done, Step},
+    members_step::{Step, StepResult},
     raft_actor::member_of,
     raft_node::RaftNode,
     record::Reading,
@@ -27,14 +27,14 @@ use super::{
 };
 use crate::{
     context::Context,
-    follow::{Alarm, Follow, until_beat},
+    follow::{Alarm, TaskGuard, until_beat},
 };
 
 #[derive(Debug)]
 pub enum MembersMsg {
     /// Reconciles, making at most one change.
     Look,
-    Done(Box<Done>),
+    Done(Box<StepResult>),
 }
 
 pub struct MembersActor;
@@ -51,7 +51,7 @@ pub struct State {
     trouble: Option<String>,
     /// Armed while this server leads.
     again: Alarm,
-    _follow: [Follow; 3],
+    _follow: [TaskGuard; 3],
 }
 
 impl Drop for State {
@@ -76,9 +76,9 @@ impl Actor for MembersActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
-            Follow::changes(context.registry.subscribe(), me.clone(), || MembersMsg::Look),
-            Follow::changes(context.leading.subscribe(), me.clone(), || MembersMsg::Look),
-            Follow::changes(context.raft_status.subscribe(), me.clone(), || MembersMsg::Look),
+            TaskGuard::changes(context.registry.subscribe(), me.clone(), || MembersMsg::Look),
+            TaskGuard::changes(context.leading.subscribe(), me.clone(), || MembersMsg::Look),
+            TaskGuard::changes(context.raft_status.subscribe(), me.clone(), || MembersMsg::Look),
         ];
         let again = Alarm::of(me, || MembersMsg::Look);
         again.set(Some(Duration::ZERO));
@@ -128,7 +128,7 @@ impl Actor for MembersActor {
 }
 
 impl State {
-    fn done(&mut self, done: Done) {
+    fn done(&mut self, done: StepResult) {
         self.step = None;
         if let Some(reading) = done.reading {
             self.reading = Some((reading, self.context.ports.clock.now()));
@@ -140,14 +140,14 @@ impl State {
     }
 
     /// The cached read of the record. It expires, so that a lost record is noticed.
-    fn found(&self, place: Option<&str>, now: Timestamp, term: Term) -> Found {
+    fn cached_record(&self, place: Option<&str>, now: Timestamp, term: Term) -> RecordReading {
         let detect = self.context.timing().detect;
         let known = self.reading.as_ref().filter(|(reading, at)| {
-            let unknown = matches!(reading.found, Found::Unknown(_));
+            let unknown = matches!(reading.found, RecordReading::Unknown(_));
             let patience = if unknown { detect } else { detect * READ_AGAIN };
             Some(reading.place.as_str()) == place && reading.term == term && now.since(*at) < patience
         });
-        known.map_or(Found::NotRead, |(reading, _)| reading.found.clone())
+        known.map_or(RecordReading::NotRead, |(reading, _)| reading.found.clone())
     }
 
     fn next_step(&mut self, raft: &RaftNode, term: Term) -> Option<Step> {
@@ -163,7 +163,7 @@ impl State {
         let now = context.ports.clock.now();
         let place = register::place(&context, &registry);
         let name = place.as_ref().map(|(name, _)| name.as_str());
-        let (last, found) = (raft.voters()?, self.found(name, now, term));
+        let (last, found) = (raft.voters()?, self.cached_record(name, now, term));
         let step = roster::next_step(&roster::Input {
             me: context.options.raft_id,
             lineage: registry.lineage.as_ref()?,
@@ -176,7 +176,7 @@ impl State {
             note: registry.tie_break.as_ref().map(|note| &note.value),
         });
         let trouble = step.as_ref().err().map(ToString::to_string);
-        if found != Found::NotRead && self.trouble != trouble {
+        if found != RecordReading::NotRead && self.trouble != trouble {
             match &trouble {
                 Some(text) => context.tell("tie-break-trouble", "cluster", format!("TSK-1781: {text}")),
                 None => context.tell("tie-break-fine", "cluster", "the tie-break record is healthy again"),

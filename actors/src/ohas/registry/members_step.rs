@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tasuki_core::{
     ids::{RaftId, Revision, ServerName, Term},
-    membership::roster::{self, Found},
+    membership::roster::{self, RecordReading},
     registry::{Author, Command, Key, Level},
     time::Timestamp,
 };
@@ -14,7 +14,7 @@ use super::{
     raft_node::RaftNode,
     record::{self, Reading},
 };
-use crate::{context::Context, ports::RegisterPlace, propose::propose};
+use crate::{context::Context, ports::RegisterLocation, propose::propose};
 
 #[derive(Debug)]
 pub enum Step {
@@ -22,7 +22,7 @@ pub enum Step {
     Listen(RaftId, Member),
     /// Changes the voters or the tie-break record: see [`roster`]. Carries the record's location and the
     /// preceding membership number.
-    Roster(roster::Step, Option<(String, RegisterPlace)>, u64),
+    Roster(roster::Step, Option<(String, RegisterLocation)>, u64),
     /// Removes a Raft id that no longer belongs to a server.
     Forget(RaftId, ServerName),
     /// Raises the feature level, once all members support it.
@@ -55,7 +55,7 @@ impl Step {
         raft: &RaftNode,
         reading: Option<(Reading, Timestamp)>,
         term: Term,
-    ) -> Done {
+    ) -> StepResult {
         let mut fresh = None;
         let outcome = match self {
             Self::Listen(id, member) => raft.add_learner(id, member).await,
@@ -79,7 +79,7 @@ impl Step {
                     Some((reading, _)) => {
                         let written = record::write(context, raft, &place, &reading, &to).await;
                         if written.is_ok() {
-                            fresh = Some(Reading { found: Found::Read(Some(to)), ..reading });
+                            fresh = Some(Reading { found: RecordReading::Read(Some(to)), ..reading });
                         }
                         written
                     }
@@ -90,13 +90,13 @@ impl Step {
                 }
             },
         };
-        Done { outcome, reading: fresh }
+        StepResult { outcome, reading: fresh }
     }
 }
 
 /// The result of a step.
 #[derive(Debug)]
-pub struct Done {
+pub struct StepResult {
     pub outcome: Result<(), String>,
     /// The tie-break record, if the step read or wrote it.
     pub reading: Option<Reading>,

@@ -16,24 +16,24 @@ use openraft::{
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{
     ids::{RaftId, Term},
-    membership::gate::{Refused, Standing},
+    membership::gate::{MembershipPosition, RaftCallRejection},
     timing::Timing,
 };
 use tasuki_storage::raft_types::{Member, Registry, Snapshot, SnapshotMeta, Vote};
 
-use super::door::{Answer, Door, Envelope};
+use super::door::{Answer, Envelope, RaftGate};
 use crate::ports::{Clock, PeerAddress, PeerError, PeerMethod, PeerTransport};
 
 /// Returns the timing currently in effect.
-pub type Present = Arc<dyn Fn() -> Timing + Send + Sync>;
+pub type TimingSource = Arc<dyn Fn() -> Timing + Send + Sync>;
 
 /// Raft's external dependencies.
-pub struct Outside {
+pub struct RaftPorts {
     pub peers: Arc<dyn PeerTransport>,
     /// The transport for heartbeats, which carry no entries.
     pub signs: Arc<dyn PeerTransport>,
     pub clock: Arc<dyn Clock>,
-    pub times: Present,
+    pub times: TimingSource,
     /// Whether this server renews leases while it leads. The renewal rounds then serve as Raft heartbeats,
     /// and the server times its own elections. Only witnesses use Raft's timers.
     pub sends_rounds: bool,
@@ -41,8 +41,8 @@ pub struct Outside {
 
 /// Creates one connection per peer.
 pub struct Network {
-    pub(super) outside: Outside,
-    pub(super) door: Arc<Door>,
+    pub(super) outside: RaftPorts,
+    pub(super) door: Arc<RaftGate>,
 }
 
 /// A snapshot over a slow link takes minutes. The transport aborts a stalled transfer much earlier.
@@ -54,7 +54,7 @@ const SLOWEST: u32 = 32 << 10;
 
 /// Timeout of a leader's call. openraft allows each append one heartbeat interval, which a slowly syncing
 /// disk would never meet: the entries would be resent for ever and never acknowledged.
-pub(super) fn patience(timing: &Timing, entries: bool) -> Duration {
+pub(super) fn append_timeout(timing: &Timing, entries: bool) -> Duration {
     if entries {
         timing.lease // the peer syncs them before it answers
     } else {
@@ -64,10 +64,10 @@ pub(super) fn patience(timing: &Timing, entries: bool) -> Duration {
 
 pub struct Connection {
     peers: Arc<dyn PeerTransport>,
-    door: Arc<Door>,
+    door: Arc<RaftGate>,
     to: PeerAddress,
     target: u64,
-    times: Present,
+    times: TimingSource,
 }
 
 #[must_use]
@@ -130,7 +130,7 @@ impl Connection {
         answer.map_err(|refused| RPCError::Unreachable(Unreachable::new(&self.refused(refused))))
     }
 
-    fn refused(&self, refused: Refused) -> Refused {
+    fn refused(&self, refused: RaftCallRejection) -> RaftCallRejection {
         self.door.was_refused(RaftId(self.target), refused);
         refused
     }
@@ -144,10 +144,10 @@ impl RaftNetworkV2<Registry> for Connection {
         rpc: AppendEntriesRequest<Registry>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Registry>, RPCError<Registry>> {
-        let ttl = option.soft_ttl().max(patience(&(self.times)(), !rpc.entries.is_empty()));
+        let ttl = option.soft_ttl().max(append_timeout(&(self.times)(), !rpc.entries.is_empty()));
         let answer = self.call(PeerMethod::Append, RPCTypes::AppendEntries, &rpc, ttl).await?;
         if matches!(answer, AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) {
-            self.door.exchanged(RaftId(self.target), self.door.standing().number);
+            self.door.exchanged(RaftId(self.target), self.door.log_position().number);
         }
         Ok(answer)
     }
@@ -208,7 +208,7 @@ impl RaftNetworkV2<Registry> for Connection {
 /// Layout: the header's length (8 bytes), the header as JSON, the data.
 fn encode_snapshot(
     to: RaftId,
-    from: Standing,
+    from: MembershipPosition,
     vote: &Vote,
     snapshot: &Snapshot,
 ) -> Result<Bytes, serde_json::Error> {
@@ -231,3 +231,7 @@ pub(super) fn decode_snapshot(body: &[u8]) -> Result<Envelope<(Vote, Snapshot)>,
     let snapshot = Snapshot { meta, snapshot: data.to_vec() };
     Ok(Envelope { to: head.to, from: head.from, body: (vote, snapshot) })
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{RaftPorts as Outside, TimingSource as Present};

@@ -13,7 +13,7 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     ids::{Incarnation, Revision, ServerName},
-    leaving::{self, Farewell, Leave},
+    leaving::{self, ExitAction, Leave},
     membership::{
         boot::{self, NewBoot},
         view::PeerView,
@@ -28,7 +28,7 @@ use tasuki_core::{
 
 use crate::{
     context::Context,
-    follow::Follow,
+    follow::TaskGuard,
     ohas::sync::{lease_actor::LeaseMsg, lease_call},
     propose::propose,
     said::{RaftStatus, RegistryError},
@@ -67,18 +67,18 @@ pub struct State {
     /// Since when this server has been waiting to leave without a lease.
     unleased: Option<Timestamp>,
     /// The incarnation and start time (by its own clock) of each server that is up.
-    began: Began,
-    _follow: [Follow; 2],
+    began: StartTimes,
+    _follow: [TaskGuard; 2],
 }
 
 /// How long a leaving server waits for the others to report that they have stopped.
 const LAST_TO_LEAVE: Duration = Duration::from_secs(30);
 /// How long a stopping server waits for a lease or for the removal of its vote, in multiples of `detect`.
-const PATIENCE: u32 = 3;
+const LEAVE_WAIT_DETECTS: u32 = 3;
 
-type Began = BTreeMap<ServerName, (Incarnation, WallTime)>;
+type StartTimes = BTreeMap<ServerName, (Incarnation, WallTime)>;
 
-fn began(registry: &Registry) -> Began {
+fn began(registry: &Registry) -> StartTimes {
     let began = registry.servers.iter().filter_map(|(server, entry)| {
         let presence = entry.presence.as_ref().filter(|presence| presence.value.up)?;
         Some((server.clone(), (presence.value.incarnation, presence.at)))
@@ -98,8 +98,8 @@ impl Actor for PresenceActor {
     ) -> Result<State, ActorProcessingErr> {
         slot.set(me.clone());
         let follow = [
-            Follow::changes(context.registry.subscribe(), me.clone(), || PresenceMsg::Look),
-            Follow::beats(context.born, context.timing().detect, me, || PresenceMsg::Look),
+            TaskGuard::changes(context.registry.subscribe(), me.clone(), || PresenceMsg::Look),
+            TaskGuard::beats(context.born, context.timing().detect, me, || PresenceMsg::Look),
         ];
         let began = began(&context.state());
         Ok(State {
@@ -127,7 +127,7 @@ impl Actor for PresenceActor {
         match message {
             PresenceMsg::Look => {
                 state.compare_clocks();
-                state.look(&me);
+                state.reconcile(&me);
             }
             PresenceMsg::Presented(incarnation, outcome) => {
                 state.presenting = false;
@@ -145,14 +145,14 @@ impl Actor for PresenceActor {
                     Err(RegistryError::Refused(Refusal::MovedOn { then, .. })) => state.outdated = Some(then),
                     Err(error) => tracing::info!(%error, "not registered yet; retrying"),
                 }
-                state.look(&me);
+                state.reconcile(&me);
             }
             PresenceMsg::Told => state.telling = false,
             PresenceMsg::AskAgain => {
                 state.asking = false;
-                state.look(&me);
+                state.reconcile(&me);
             }
-            PresenceMsg::Leave(after) => state.leave(Farewell::Away(after)),
+            PresenceMsg::Leave(after) => state.leave(ExitAction::Away(after)),
         }
         Ok(())
     }
@@ -172,7 +172,7 @@ impl State {
         }
     }
 
-    fn look(&mut self, me: &ActorRef<PresenceMsg>) {
+    fn reconcile(&mut self, me: &ActorRef<PresenceMsg>) {
         let registry = self.context.state();
         let Some(presence) = registry.presence(self.context.me()).cloned() else { return };
         if presence.raft_id > self.context.options.raft_id {
@@ -205,7 +205,7 @@ impl State {
             Leave::Stays => {
                 self.leaves(None);
                 self.unleased = None;
-                self.tell_watchdog(me, &presence);
+                self.report_watchdog(me, &presence);
             }
             Leave::Waits(farewell) => {
                 self.leaves(Some(farewell));
@@ -214,7 +214,7 @@ impl State {
                 }
             }
             // The others see this server as lost; it returns as a new incarnation.
-            Leave::Goes(Farewell::Reset) => {
+            Leave::Goes(ExitAction::Reset) => {
                 if !std::mem::replace(&mut self.leaving, true) {
                     let server = format!("server/{}", self.context.me());
                     self.context.tell("server-reset", server, "is being reset");
@@ -229,10 +229,10 @@ impl State {
     }
 
     /// Gives the guard the after-stop action in advance, in case the node dies first.
-    fn leaves(&mut self, farewell: Option<Farewell>) {
+    fn leaves(&mut self, farewell: Option<ExitAction>) {
         let after = match farewell {
-            Some(Farewell::Away(after)) => Some(after),
-            Some(Farewell::Back | Farewell::Reset) | None => None,
+            Some(ExitAction::Away(after)) => Some(after),
+            Some(ExitAction::Back | ExitAction::Reset) | None => None,
         };
         if std::mem::replace(&mut self.wish, after) != after {
             self.context.ports.guard.leaves(after);
@@ -247,11 +247,11 @@ impl State {
             return false;
         }
         let since = *self.unleased.get_or_insert(now);
-        now.since(since) > self.context.timing().detect * PATIENCE
+        now.since(since) > self.context.timing().detect * LEAVE_WAIT_DETECTS
     }
 
     /// R10: watchdog fencing requires that this incarnation's guard is known to have armed one.
-    fn tell_watchdog(&mut self, me: &ActorRef<PresenceMsg>, presence: &Presence) {
+    fn report_watchdog(&mut self, me: &ActorRef<PresenceMsg>, presence: &Presence) {
         let watchdog = self.context.ports.guard.watchdog();
         let Some(timeout) = watchdog.filter(|_| watchdog != presence.watchdog && !self.telling) else {
             return;
@@ -355,19 +355,19 @@ impl State {
         self.context.tell("clock-warning", format!("server/{server}"), text);
     }
 
-    fn leave(&mut self, farewell: Farewell) {
+    fn leave(&mut self, farewell: ExitAction) {
         if !self.leaving {
             self.leaving = true;
             let (context, lease) = (self.context.clone(), self.lease.clone());
             let server = format!("server/{}", context.me());
             let what = match farewell {
-                Farewell::Back => "is stopping because of a failure, and will restart",
-                Farewell::Away(_) | Farewell::Reset => "is stopping",
+                ExitAction::Back => "is stopping because of a failure, and will restart",
+                ExitAction::Away(_) | ExitAction::Reset => "is stopping",
             };
             context.tell("server-leaving", server, what);
             tokio::spawn(async move {
                 leave(&context, &lease).await;
-                if let Farewell::Away(after) = farewell {
+                if let ExitAction::Away(after) = farewell {
                     context.ports.guard.leave(after);
                     context.left.send_replace(true);
                 } else {
@@ -462,7 +462,7 @@ async fn give_vote_up(context: &Arc<Context>) {
         return;
     }
     let given = status.wait_for(|status| !two(status));
-    if tokio::time::timeout(context.timing().detect * PATIENCE, given).await.is_err() {
+    if tokio::time::timeout(context.timing().detect * LEAVE_WAIT_DETECTS, given).await.is_err() {
         tracing::warn!("this server is still a voter: the other one will need the tie-break");
     }
 }
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn r5_one_that_was_judged_lost_stands_down() {
+    async fn r5_a_server_declared_dead_stands_down() {
         let machine = Machine::new();
         let context = presented(&machine).await;
         assert!(is_up(&context) && machine.done().is_empty());
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn r7_one_that_leaves_says_so_once_its_guard_has_ended_the_lease() {
+    async fn r7_a_leaving_server_reports_it_once_its_guard_has_ended_the_lease() {
         let machine = Machine::new();
         let context = presented(&machine).await;
         let mut events = context.events.subscribe();

@@ -14,13 +14,13 @@ use tasuki_core::{
 use tasuki_storage::{
     OpenOptions, OpenStore,
     raft_types::Member,
-    registry::{Expected, Identity},
+    registry::{ExpectedIdentity, Identity},
 };
 use tokio::task::JoinHandle;
 
-use super::{announce_actor::readable, network::Outside, raft_node::RaftNode, signs::ByDatagram};
+use super::{announce_actor::readable, network::RaftPorts, raft_node::RaftNode, signs::DatagramTransport};
 use crate::{
-    context::{Context, NodeOptions, StorePlace},
+    context::{Context, NodeOptions, StoreLocation},
     ohas::witness::raft_times,
     propose::propose,
 };
@@ -72,9 +72,9 @@ impl Actor for RaftActor {
         readable(&context, &store.state.borrow())?;
         let (mut state, mut applied) = (store.state.clone(), store.applied.clone());
         let present = context.clone();
-        let outside = Outside {
+        let outside = RaftPorts {
             peers: context.ports.peers.clone(),
-            signs: Arc::new(ByDatagram(context.clone())),
+            signs: Arc::new(DatagramTransport(context.clone())),
             clock: context.ports.clock.clone(),
             times: Arc::new(move || present.present_timing()),
             sends_rounds: context.options.role.runs_groups(),
@@ -156,7 +156,7 @@ async fn open(options: &NodeOptions) -> Result<OpenStore, ActorProcessingErr> {
         lineage: options.lineage.clone(),
         raft_id: options.raft_id,
     };
-    let expected = Expected {
+    let expected = ExpectedIdentity {
         server: options.server.clone(),
         lineage: Some(options.lineage.clone()),
         raft_id: Some(options.raft_id),
@@ -164,8 +164,8 @@ async fn open(options: &NodeOptions) -> Result<OpenStore, ActorProcessingErr> {
     let how =
         OpenOptions { expected: Some(expected), must_exist: options.store_exists, ..OpenOptions::default() };
     let folder = match &options.store {
-        StorePlace::Folder(folder) => folder.clone(),
-        StorePlace::Memory(disk) => return Ok(disk.open_store(options.store_exists)?),
+        StoreLocation::Folder(folder) => folder.clone(),
+        StoreLocation::Memory(disk) => return Ok(disk.open_store(options.store_exists)?),
     };
     // Opening reads the whole log and may upgrade it, so it must not block the runtime.
     let store = tokio::task::spawn_blocking(move || {

@@ -28,11 +28,11 @@ use tasuki_storage::{
 
 use tokio::sync::watch;
 
-use self::propose::Remembered;
+use self::propose::RecentProposals;
 pub use self::propose::{FromLeader, LIMIT, ToLeader};
 use super::{
-    door::Door,
-    network::{Network, Outside, Present, patience},
+    door::RaftGate,
+    network::{Network, RaftPorts, TimingSource, append_timeout},
 };
 use crate::said::RaftStatus;
 
@@ -50,11 +50,11 @@ pub struct RaftTimes {
 pub struct RaftNode {
     pub(super) raft: Raft,
     pub(super) id: RaftId,
-    pub(super) door: Arc<Door>,
+    pub(super) door: Arc<RaftGate>,
     /// Elections are triggered explicitly, not by Raft's own timers.
     pub(super) is_told: bool,
-    times: Present,
-    proposals: Arc<Mutex<Remembered>>,
+    times: TimingSource,
+    proposals: Arc<Mutex<RecentProposals>>,
     registry: watch::Receiver<Arc<State>>,
 }
 
@@ -66,7 +66,7 @@ impl RaftNode {
     pub async fn start(
         id: RaftId,
         times: RaftTimes,
-        outside: Outside,
+        outside: RaftPorts,
         store: OpenStore,
         tie_break: bool,
     ) -> Result<Self, String> {
@@ -89,11 +89,11 @@ impl RaftNode {
         let config = config.validate().map_err(|error| error.to_string())?;
         // openraft times a heartbeat out after one interval, which would be less than the round trip to a
         // remote site.
-        let beat = patience(&(outside.times)(), false);
+        let beat = append_timeout(&(outside.times)(), false);
         let interval = if outside.sends_rounds { beat * 2 } else { beat };
         let config = Config { heartbeat_interval: ms(interval), ..config };
         let (is_told, times) = (outside.sends_rounds, outside.times.clone());
-        let door = Arc::new(Door::new(id, outside.clock.clone(), outside.times.clone()));
+        let door = Arc::new(RaftGate::new(id, outside.clock.clone(), outside.times.clone()));
         let network = Network { outside, door: door.clone() };
         let raft = Raft::new(id.0, Arc::new(config), network, store.log.clone(), store.machine.clone())
             .await
@@ -219,7 +219,7 @@ impl RaftNode {
     /// When this server should stand for election; `None` while on hold.
     #[must_use]
     pub fn turn(&self, electorate: &Electorate) -> Option<Timestamp> {
-        self.door.turn(electorate).filter(|_| !self.on_hold())
+        self.door.election_time(electorate).filter(|_| !self.on_hold())
     }
 
     /// Starts an election, with a pre-vote unless this is the only voter.

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use tasuki_core::{
     ids::Term,
-    membership::{roster::Found, tie_break::Record},
+    membership::{roster::RecordReading, tie_break::Record},
     registry::{Author, Command},
 };
 
 use super::{raft_node::RaftNode, register};
 use crate::{
     context::Context,
-    ports::{RegisterPlace, Swap},
+    ports::{RegisterLocation, Swap},
     propose::propose,
 };
 
@@ -20,18 +20,18 @@ use crate::{
 pub struct Reading {
     /// The record's location, as text.
     pub place: String,
-    pub found: Found,
+    pub found: RecordReading,
     /// This server's claim count before the read. A later claim invalidates the read.
     pub claims: u64,
     /// The term in which this server led when it read.
     pub term: Term,
 }
 
-pub async fn read(context: &Context, (name, place): (String, RegisterPlace), term: Term) -> Reading {
+pub async fn read(context: &Context, (name, place): (String, RegisterLocation), term: Term) -> Reading {
     let claims = *context.tie_break.turn.lock().await;
     let found = match register::read(context, &place).await {
-        Ok(record) => Found::Read(record),
-        Err(error) => Found::Unknown(error.to_string()),
+        Ok(record) => RecordReading::Read(record),
+        Err(error) => RecordReading::Unknown(error.to_string()),
     };
     Reading { place: name, found, claims, term }
 }
@@ -55,11 +55,11 @@ pub async fn note(context: &Arc<Context>, record: &Record, made: bool, place: &s
 pub async fn write(
     context: &Arc<Context>,
     raft: &RaftNode,
-    place: &RegisterPlace,
+    place: &RegisterLocation,
     reading: &Reading,
     to: &Record,
 ) -> Result<(), String> {
-    let Found::Read(from) = &reading.found else { return Err("the record was not read".into()) };
+    let RecordReading::Read(from) = &reading.found else { return Err("the record was not read".into()) };
     let number = raft.voters().map(|last| last.number);
     note(context, to, from.is_some(), &reading.place).await?;
     if raft.confirm_leadership(None).await? != reading.term {

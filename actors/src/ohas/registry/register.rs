@@ -6,7 +6,7 @@ use tasuki_core::{config::TieBreak, membership::tie_break::Record, registry::Sta
 
 use crate::{
     context::Context,
-    ports::{PeerAddress, RegisterError, RegisterPlace, Swap},
+    ports::{PeerAddress, RegisterError, RegisterLocation, Swap},
 };
 
 #[must_use]
@@ -19,14 +19,14 @@ pub fn configured(context: &Context, state: &State) -> TieBreak {
 
 /// The store's description and location; `None` if the tie-break has no record.
 #[must_use]
-pub fn place(context: &Context, state: &State) -> Option<(String, RegisterPlace)> {
+pub fn place(context: &Context, state: &State) -> Option<(String, RegisterLocation)> {
     match configured(context, state) {
         TieBreak::Witness { witness } => {
             let entry = state.servers.get(&witness).map(|server| server.config.value.clone());
             let entry = entry.or_else(|| context.options.config.servers.get(&witness).cloned())?;
             let addresses = entry.addresses.values().copied().collect();
             let address = PeerAddress { server: witness.clone(), addresses, port: entry.role.port()? };
-            Some((format!("witness {witness}"), RegisterPlace::Witness(address)))
+            Some((format!("witness {witness}"), RegisterLocation::Witness(address)))
         }
         TieBreak::VotingFiles => {
             let files: Vec<PathBuf> = match &state.settings {
@@ -34,13 +34,13 @@ pub fn place(context: &Context, state: &State) -> Option<(String, RegisterPlace)
                 None => context.options.config.settings.votes.files.clone(),
             };
             let names: Vec<String> = files.iter().map(|file| file.display().to_string()).collect();
-            Some((format!("voting files {}", names.join(", ")), RegisterPlace::Files(files)))
+            Some((format!("voting files {}", names.join(", ")), RegisterLocation::Files(files)))
         }
         TieBreak::None | TieBreak::Fence | TieBreak::UnsafePing { .. } => None,
     }
 }
 
-fn patience(context: &Context) -> Duration {
+fn request_timeout(context: &Context) -> Duration {
     context.timing().lease / 2
 }
 
@@ -52,9 +52,9 @@ fn too_late() -> RegisterError {
 ///
 /// # Errors
 /// When the store gives no usable answer in time.
-pub async fn read(context: &Context, place: &RegisterPlace) -> Result<Option<Record>, RegisterError> {
+pub async fn read(context: &Context, place: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
     let read = context.ports.tie_break.read(place);
-    tokio::time::timeout(patience(context), read).await.unwrap_or_else(|_| Err(too_late()))
+    tokio::time::timeout(request_timeout(context), read).await.unwrap_or_else(|_| Err(too_late()))
 }
 
 /// Compare-and-swap from `from` to `to`. If the outcome is unknown, the record is read back (R16).
@@ -63,12 +63,12 @@ pub async fn read(context: &Context, place: &RegisterPlace) -> Result<Option<Rec
 /// When that read fails too.
 pub async fn swap(
     context: &Context,
-    place: &RegisterPlace,
+    place: &RegisterLocation,
     from: Option<&Record>,
     to: &Record,
 ) -> Result<Swap, RegisterError> {
     let swap = context.ports.tie_break.swap(place, from, to);
-    match tokio::time::timeout(patience(context), swap).await.unwrap_or_else(|_| Err(too_late())) {
+    match tokio::time::timeout(request_timeout(context), swap).await.unwrap_or_else(|_| Err(too_late())) {
         Ok(outcome) => Ok(outcome),
         Err(unclear) => {
             tracing::info!(%unclear, "outcome unknown; reading the tie-break record back");

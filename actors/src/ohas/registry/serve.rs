@@ -7,7 +7,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, V
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{
     ids::{RaftId, Term},
-    membership::gate::{Call, Standing},
+    membership::gate::{MembershipPosition, RaftCallKind},
 };
 use tasuki_storage::raft_types::Registry;
 
@@ -26,12 +26,12 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
 }
 
 /// Unreadable entries are logged only once, because the leader keeps resending them.
-static SAID: Once = Once::new();
+static LOGGED: Once = Once::new();
 
 /// Unreadable entries come from a newer version: this binary is too old to rejoin.
 fn read_entries<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
     read(body).inspect_err(|error| {
-        SAID.call_once(
+        LOGGED.call_once(
             || tracing::error!(%error, "TSK-1841: the leader sends entries that this version cannot read"),
         );
     })
@@ -58,10 +58,10 @@ impl RaftNode {
                 let (from, (vote, snapshot)) =
                     self.mine(decode_snapshot(body).map_err(PeerError::Refused)?)?;
                 self.door.is_called(&vote);
-                self.admit(Call::Append, from, raft.install_full_snapshot(vote, snapshot)).await
+                self.admit(RaftCallKind::Append, from, raft.install_full_snapshot(vote, snapshot)).await
             }
             PeerMethod::Vote => {
-                let (from, body): (Standing, VoteRequest<Registry>) = self.mine(read(body)?)?;
+                let (from, body): (MembershipPosition, VoteRequest<Registry>) = self.mine(read(body)?)?;
                 let answer = async {
                     if self.door.is_led() && !body.leadership_transfer {
                         return self.no_vote().await;
@@ -73,7 +73,7 @@ impl RaftNode {
                     }
                     Ok(answer)
                 };
-                self.admit(Call::Vote, from, answer).await
+                self.admit(RaftCallKind::Vote, from, answer).await
             }
             PeerMethod::PreVote => {
                 let (from, body) = self.mine(read(body)?)?;
@@ -83,12 +83,12 @@ impl RaftNode {
                     }
                     raft.pre_vote(body).await.map_err(|error| error.to_string())
                 };
-                self.admit(Call::Vote, from, answer).await
+                self.admit(RaftCallKind::Vote, from, answer).await
             }
             PeerMethod::TransferLeader => {
                 let (from, body) = self.mine(read(body)?)?;
                 self.door.is_handed_over();
-                self.admit(Call::Vote, from, raft.handle_transfer_leader(body)).await
+                self.admit(RaftCallKind::Vote, from, raft.handle_transfer_leader(body)).await
             }
             PeerMethod::Propose => write(&self.serve(read(body)?, LIMIT).await),
         }
@@ -106,7 +106,7 @@ impl RaftNode {
     /// # Errors
     /// As [`Self::serve_peer`], and when it carries entries, which only RPCs may.
     pub async fn serve_sign(&self, body: &[u8]) -> Result<Bytes, PeerError> {
-        let (from, body): (Standing, AppendEntriesRequest<Registry>) = self.mine(read(body)?)?;
+        let (from, body): (MembershipPosition, AppendEntriesRequest<Registry>) = self.mine(read(body)?)?;
         if !body.entries.is_empty() {
             return Err(PeerError::Refused("a datagram must not carry entries".to_owned()));
         }
@@ -115,7 +115,7 @@ impl RaftNode {
 
     async fn serve_append(
         &self,
-        from: Standing,
+        from: MembershipPosition,
         body: AppendEntriesRequest<Registry>,
     ) -> Result<Bytes, PeerError> {
         self.door.is_called(&body.vote); // before the call has any effect (R2a)
@@ -129,12 +129,12 @@ impl RaftNode {
             }
             answer
         };
-        self.admit(Call::Append, from, answer).await
+        self.admit(RaftCallKind::Append, from, answer).await
     }
 
     /// R23: rejects a call addressed to an earlier store of this server.
-    fn mine<T>(&self, envelope: Envelope<T>) -> Result<(Standing, T), PeerError> {
-        let me = self.door.standing().me;
+    fn mine<T>(&self, envelope: Envelope<T>) -> Result<(MembershipPosition, T), PeerError> {
+        let me = self.door.log_position().me;
         if envelope.to == me {
             return Ok((envelope.from, envelope.body));
         }
@@ -144,8 +144,8 @@ impl RaftNode {
     /// Runs `answer` if the gate admits the call.
     async fn admit<T: Serialize, E: Display>(
         &self,
-        call: Call,
-        from: Standing,
+        call: RaftCallKind,
+        from: MembershipPosition,
         answer: impl Future<Output = Result<T, E>>,
     ) -> Result<Bytes, PeerError> {
         let admitted: Answer<()> = self.door.admit(call, from);
@@ -158,13 +158,13 @@ impl RaftNode {
 
     /// This server's membership numbers, as sent to peers.
     #[must_use]
-    pub fn standing(&self) -> Standing {
-        self.door.standing()
+    pub fn standing(&self) -> MembershipPosition {
+        self.door.log_position()
     }
 
     /// Records a peer's membership numbers.
-    pub fn heard(&self, other: Standing) {
-        self.door.heard(other);
+    pub fn heard(&self, other: MembershipPosition) {
+        self.door.observe_position(other);
     }
 
     /// The leader's membership number at the last exchange of entries with a peer.

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tasuki_core::{
     ids::ServerName,
-    membership::way::{self, Way, WayEvent},
+    membership::way::{self, HeartbeatOutcome, HeartbeatTransport},
     time::Timestamp,
 };
 use tokio::sync::oneshot;
@@ -24,31 +24,31 @@ use crate::{
 
 /// Heartbeats in flight, and the transport choice for each member.
 #[derive(Default)]
-pub struct Signs {
-    known: Mutex<Known>,
+pub struct RaftHeartbeats {
+    known: Mutex<HeartbeatState>,
 }
 
 /// An unchanged heartbeat goes to a learner only once in this many leases, so that learners add little load
 /// to the leader.
-const LISTENERS: u32 = 25;
+const LEARNER_INTERVAL_LEASES: u32 = 25;
 
 #[derive(Default)]
-struct Known {
-    ways: BTreeMap<ServerName, Way>,
+struct HeartbeatState {
+    ways: BTreeMap<ServerName, HeartbeatTransport>,
     /// The last heartbeat that each learner acknowledged, and when.
     listeners: BTreeMap<ServerName, (Bytes, Timestamp)>,
     number: u64,
     waiting: BTreeMap<u64, oneshot::Sender<Bytes>>,
 }
 
-impl Signs {
-    fn known(&self) -> MutexGuard<'_, Known> {
+impl RaftHeartbeats {
+    fn lock_state(&self) -> MutexGuard<'_, HeartbeatState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Delivers an acknowledgement.
     pub fn answered(&self, number: u64, answer: Vec<u8>) {
-        let waiting = self.known().waiting.remove(&number);
+        let waiting = self.lock_state().waiting.remove(&number);
         if let Some(waiting) = waiting {
             let _ = waiting.send(Bytes::from(answer)); // the sender may have timed out
         }
@@ -56,15 +56,15 @@ impl Signs {
 }
 
 /// The heartbeat transport: datagrams, with RPC as the fallback.
-pub struct ByDatagram(pub Arc<Context>);
+pub struct DatagramTransport(pub Arc<Context>);
 
-impl ByDatagram {
+impl DatagramTransport {
     /// Sends one datagram and waits up to `patience` for the acknowledgement.
     async fn send(&self, to: &ServerName, body: &Bytes, patience: Duration) -> Option<Bytes> {
         let path = heard_on(&self.0, to)?;
         let (tell, answer) = oneshot::channel();
         let number = {
-            let mut known = self.0.signs.known();
+            let mut known = self.0.signs.lock_state();
             known.number += 1;
             let number = known.number;
             known.waiting.insert(number, tell);
@@ -72,14 +72,16 @@ impl ByDatagram {
         };
         send_over(&self.0, to, &path, &LinkMessage::Sign { number, body: body.to_vec() });
         let answer = tokio::time::timeout(patience, answer).await;
-        self.0.signs.known().waiting.remove(&number);
+        self.0.signs.lock_state().waiting.remove(&number);
         answer.ok()?.ok()
     }
 
     /// A voter always gets a heartbeat; a learner only if its content has changed or the last one is old.
     fn is_due(&self, to: &ServerName, body: &Bytes, lease: Duration, now: Timestamp) -> bool {
-        let same = |(told, at): &(Bytes, Timestamp)| told == body && now.since(*at) < lease * LISTENERS;
-        self.votes(to) || !self.0.signs.known().listeners.get(to).is_some_and(same)
+        let same = |(told, at): &(Bytes, Timestamp)| {
+            told == body && now.since(*at) < lease * LEARNER_INTERVAL_LEASES
+        };
+        self.votes(to) || !self.0.signs.lock_state().listeners.get(to).is_some_and(same)
     }
 
     fn has_entries_under_way(&self) -> bool {
@@ -94,18 +96,18 @@ impl ByDatagram {
     /// Records a learner's acknowledgement.
     fn has_answered(&self, to: &ServerName, body: Bytes, now: Timestamp) {
         if !self.votes(to) {
-            self.0.signs.known().listeners.insert(to.clone(), (body, now));
+            self.0.signs.lock_state().listeners.insert(to.clone(), (body, now));
         }
     }
 
-    fn note(&self, to: &ServerName, event: WayEvent, patience: Duration) {
+    fn record_transport_event(&self, to: &ServerName, event: HeartbeatOutcome, patience: Duration) {
         let now = self.0.ports.clock.now();
-        self.0.signs.known().ways.entry(to.clone()).or_default().on(event, patience, now);
+        self.0.signs.lock_state().ways.entry(to.clone()).or_default().on(event, patience, now);
     }
 }
 
 #[async_trait]
-impl PeerTransport for ByDatagram {
+impl PeerTransport for DatagramTransport {
     async fn call(
         &self,
         to: &PeerAddress,
@@ -117,11 +119,12 @@ impl PeerTransport for ByDatagram {
         if !self.is_due(&to.server, &body, timing.lease, now) {
             return Err(PeerError::Refused("skipped a repeated heartbeat to a learner".to_owned()));
         }
-        let way = self.0.signs.known().ways.get(&to.server).copied().unwrap_or_default();
+        let way = self.0.signs.lock_state().ways.get(&to.server).copied().unwrap_or_default();
         if way.takes_datagrams(way::between_calls(timing.lease, self.has_entries_under_way()), now) {
             let answer = self.send(&to.server, &body, timing.beat / 2).await;
-            let event = if answer.is_some() { WayEvent::Answered } else { WayEvent::Unanswered };
-            self.note(&to.server, event, timing.lease);
+            let event =
+                if answer.is_some() { HeartbeatOutcome::Answered } else { HeartbeatOutcome::Unanswered };
+            self.record_transport_event(&to.server, event, timing.lease);
             if let Some(answer) = answer {
                 self.has_answered(&to.server, body, now);
                 return Ok(answer);
@@ -131,11 +134,15 @@ impl PeerTransport for ByDatagram {
         if answer.is_ok() {
             self.has_answered(&to.server, body, now);
         }
-        let event = if answer.is_ok() { WayEvent::Called } else { WayEvent::NotCalled };
-        self.note(&to.server, event, timing.lease);
+        let event = if answer.is_ok() { HeartbeatOutcome::Called } else { HeartbeatOutcome::NotCalled };
+        self.record_transport_event(&to.server, event, timing.lease);
         answer
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{DatagramTransport as ByDatagram, RaftHeartbeats as Signs};
 
 #[cfg(test)]
 mod tests {
@@ -153,9 +160,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_member_without_a_vote_is_told_the_same_seldom_and_news_at_once() {
+    async fn a_non_voter_gets_repeats_rarely_and_news_at_once() {
         let context = mock::node(mock::with_a_group(), &Machine::new());
-        let (way, lease, lala) = (ByDatagram(context.clone()), context.timing().lease, "lala".into());
+        let (way, lease, lala) = (DatagramTransport(context.clone()), context.timing().lease, "lala".into());
         votes(&context, &["kiki"]);
         let at = |beat: u32| Timestamp(0) + context.timing().beat * beat;
         let told = |body: &'static [u8], beats: std::ops::Range<u32>, answers: bool| {
@@ -177,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_sign_of_life_is_a_datagram_where_that_is_answered_and_a_call_otherwise() {
+    async fn a_heartbeat_is_a_datagram_where_acknowledged_and_a_call_otherwise() {
         let machine = Machine::new();
         let context = mock::node(mock::with_a_group(), &machine);
         let lala: ServerName = "lala".into();
@@ -185,12 +192,12 @@ mod tests {
         let peer = PeerView { gossip: GossipState::Alive, paths: [("inter".into(), path)].into() };
         context.view.send_replace(Arc::new(View { peers: [(lala.clone(), peer)].into() }));
         votes(&context, &["kiki", "lala"]);
-        let way = Arc::new(ByDatagram(context.clone()));
+        let way = Arc::new(DatagramTransport(context.clone()));
         let lease = context.timing().lease;
-        way.note(&lala, WayEvent::Called, lease);
+        way.record_transport_event(&lala, HeartbeatOutcome::Called, lease);
 
         let to = PeerAddress { server: lala.clone(), addresses: Vec::new(), port: 0 };
-        let call = move |way: Arc<ByDatagram>, to: PeerAddress| async move {
+        let call = move |way: Arc<DatagramTransport>, to: PeerAddress| async move {
             way.call(&to, PeerMethod::Append, Bytes::from_static(b"are you there?"), lease).await
         };
         let calling = tokio::spawn(call(way.clone(), to.clone()));

@@ -11,11 +11,11 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::membership::verdict::{Input, Verdict, decide, is_deaf, keeps_still, renewed_lately};
 
-use crate::{context::Context, follow::Follow};
+use crate::{context::Context, follow::TaskGuard};
 
 /// The view, the lease or the tie-break has changed.
 #[derive(Debug)]
-pub struct Look;
+pub struct Reevaluate;
 
 pub struct ArbiterActor;
 
@@ -23,31 +23,31 @@ pub struct State {
     context: Arc<Context>,
     last: Option<std::mem::Discriminant<Verdict>>,
     deaf: bool,
-    _follow: [Follow; 3],
+    _follow: [TaskGuard; 3],
 }
 
 impl Actor for ArbiterActor {
-    type Msg = Look;
+    type Msg = Reevaluate;
     type State = State;
     type Arguments = Arc<Context>;
 
     async fn pre_start(
         &self,
-        me: ActorRef<Look>,
+        me: ActorRef<Reevaluate>,
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
-            Follow::changes(context.view.subscribe(), me.clone(), || Look),
-            Follow::changes(context.lease.subscribe(), me.clone(), || Look),
-            Follow::changes(context.tie_break.waits.subscribe(), me, || Look),
+            TaskGuard::changes(context.view.subscribe(), me.clone(), || Reevaluate),
+            TaskGuard::changes(context.lease.subscribe(), me.clone(), || Reevaluate),
+            TaskGuard::changes(context.tie_break.waits.subscribe(), me, || Reevaluate),
         ];
         Ok(State { context, last: None, deaf: false, _follow: follow })
     }
 
     async fn handle(
         &self,
-        _me: ActorRef<Look>,
-        Look: Look,
+        _me: ActorRef<Reevaluate>,
+        Reevaluate: Reevaluate,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         let context = &state.context;
@@ -108,6 +108,10 @@ fn tell_deaf(context: &Context, deaf: bool) {
     context.tell(kind, format!("server/{me}"), text);
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::Reevaluate as Look;
+
 #[cfg(test)]
 mod tests {
     use std::{collections::BTreeMap, time::Duration};
@@ -121,7 +125,7 @@ mod tests {
     };
 
     #[tokio::test(start_paused = true)]
-    async fn a_verdict_is_told_when_it_changes_and_a_leader_that_hears_too_few_keeps_still() {
+    async fn a_verdict_is_sent_on_change_and_a_leader_that_hears_too_few_keeps_still() {
         let context = mock::node(mock::with_a_group(), &Machine::new());
         let mut events = context.events.subscribe();
         let voters = ["kiki", "lala", "mimi"].map(Into::into).to_vec();

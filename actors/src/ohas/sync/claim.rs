@@ -11,7 +11,7 @@ use tasuki_core::{
         fencing::may_break_tie,
         tie_break::{Mode, OwnLog, Refusal, claim},
     },
-    monitor::LookOrder,
+    monitor::ProbeRequest,
     planted::{self, Planted},
     registry::{Author, Command},
 };
@@ -118,7 +118,7 @@ impl Claim {
         self.raft.hold();
         let limit = self.context.timing().beat * 3;
         for address in addresses {
-            let echo = LookOrder { for_lease: true, ..LookOrder::ip(&[*address], false, limit) };
+            let echo = ProbeRequest { for_lease: true, ..ProbeRequest::ip(&[*address], false, limit) };
             self.context.ports.prober.look(&echo).await.map_err(|why| why.to_string())?;
         }
         if addresses.is_empty() {

@@ -15,8 +15,8 @@ use tasuki_core::{
     config::FenceKind,
     ids::{FenceName, Incarnation, ServerName},
     membership::fencing::{
-        Attempt, Duty, FencingStep, Unfit, duties, gives_way, is_withheld, pause, proving_levels,
-        registered_with,
+        FenceTieBreakError, FencingAttempt, FencingStep, FencingTask, duties, gives_way, is_withheld, pause,
+        proving_levels, registered_with,
     },
     registry::{Author, Command, State as Registry, fencing::FencingState},
 };
@@ -28,8 +28,8 @@ use super::{
 };
 use crate::{
     context::Context,
-    follow::Follow,
-    ports::{FenceAction, FenceOrder},
+    follow::TaskGuard,
+    ports::{FenceAction, FenceAttempt},
     propose::{propose, read},
     said::RegistryError,
     supervise::Slot,
@@ -71,7 +71,7 @@ pub struct State {
     registered: BTreeSet<FenceName>,
     returning: Option<Task>,
     keeping: Option<Task>,
-    _follow: [Follow; 3],
+    _follow: [TaskGuard; 3],
 }
 
 /// A task that is aborted on drop, together with the device's program.
@@ -86,9 +86,9 @@ impl Drop for Task {
 /// Grace period beyond a device's timeout, so that it can report the timeout itself.
 const SLACK: Duration = Duration::from_secs(1);
 /// Delay before a proposal with an unknown outcome is repeated.
-const AGAIN: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Retry interval for unfencing.
-const RETURN_AGAIN: Duration = Duration::from_secs(1);
+const UNFENCE_RETRY: Duration = Duration::from_secs(1);
 
 impl Actor for FencingActor {
     type Msg = FencingMsg;
@@ -101,9 +101,9 @@ impl Actor for FencingActor {
         (context, lease): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
-            Follow::changes(context.registry.subscribe(), me.clone(), || FencingMsg::Look),
-            Follow::changes(context.leading.subscribe(), me.clone(), || FencingMsg::Look),
-            Follow::beats(context.born, context.timing().detect, me, || FencingMsg::Look),
+            TaskGuard::changes(context.registry.subscribe(), me.clone(), || FencingMsg::Look),
+            TaskGuard::changes(context.leading.subscribe(), me.clone(), || FencingMsg::Look),
+            TaskGuard::beats(context.born, context.timing().detect, me, || FencingMsg::Look),
         ];
         Ok(State {
             context,
@@ -143,13 +143,13 @@ impl Actor for FencingActor {
                 return Ok(()); // checked again at the next tick
             }
         }
-        state.look(&me);
+        state.reconcile(&me);
         Ok(())
     }
 }
 
 impl State {
-    fn look(&mut self, me: &ActorRef<FencingMsg>) {
+    fn reconcile(&mut self, me: &ActorRef<FencingMsg>) {
         let registry = self.context.state();
         let leads = self.context.leading.borrow().is_some();
         let duties = duties(&registry, self.context.me(), leads);
@@ -163,7 +163,7 @@ impl State {
         let mut back = false;
         for duty in duties {
             match duty {
-                Duty::Fence { server, incarnation } => {
+                FencingTask::Fence { server, incarnation } => {
                     self.begin(
                         me,
                         &server,
@@ -171,27 +171,27 @@ impl State {
                         fence(self.context.clone(), self.lease.clone(), server.clone(), incarnation),
                     );
                 }
-                Duty::AskAgain { server, incarnation, because } => {
+                FencingTask::AskAgain { server, incarnation, because } => {
                     let failures = self.failures.get(&(server.clone(), incarnation)).copied().unwrap_or(0);
                     let after = pause(failures, self.context.timing().detect);
                     let command = Command::RequestFence { server: server.clone(), incarnation, because };
                     self.begin(me, &server, incarnation, ask_again(self.context.clone(), command, after));
                 }
-                Duty::Return { .. } => back = true,
+                FencingTask::Return { .. } => back = true,
             }
         }
         self.keep_registered(me, &registry);
         let devices = registered_with(&registry, self.context.me());
         let missing = devices.iter().any(|device| !self.registered.contains(device));
-        if self.returning.is_none() && (back || missing) && may_come_in(&self.context, &registry) {
+        if self.returning.is_none() && (back || missing) && may_unfence(&self.context, &registry) {
             let (context, lease, me) = (self.context.clone(), self.lease.clone(), me.clone());
             self.returning = Some(Task(tokio::spawn(async move {
-                let message = match come_in(&context, &lease, &devices).await {
+                let message = match unfence(&context, &lease, &devices).await {
                     Ok(()) => FencingMsg::Registered(devices),
                     Err(why) => {
                         let object = format!("server/{}", context.me());
                         context.tell("fence-not-lifted", object, why);
-                        tokio::time::sleep(RETURN_AGAIN).await;
+                        tokio::time::sleep(UNFENCE_RETRY).await;
                         FencingMsg::NotYet
                     }
                 };
@@ -209,7 +209,7 @@ impl State {
         if self.keeping.is_some() || self.registered.is_empty() || !holds_lease {
             return;
         }
-        if !may_come_in(&self.context, registry) {
+        if !may_unfence(&self.context, registry) {
             return;
         }
         let (context, lease, me) = (self.context.clone(), self.lease.clone(), me.clone());
@@ -245,10 +245,10 @@ impl State {
     }
 }
 
-fn target(duty: &Duty) -> Option<&ServerName> {
+fn target(duty: &FencingTask) -> Option<&ServerName> {
     match duty {
-        Duty::Fence { server, .. } | Duty::AskAgain { server, .. } => Some(server),
-        Duty::Return { .. } => None,
+        FencingTask::Fence { server, .. } | FencingTask::AskAgain { server, .. } => Some(server),
+        FencingTask::Return { .. } => None,
     }
 }
 
@@ -263,7 +263,7 @@ async fn fence(
     let (Some(settings), Some(entry)) = (&registry.settings, registry.servers.get(&server)) else {
         return Ended::Over;
     };
-    let mut attempt = Attempt::new(&settings.value, &entry.config.value.fencing, false);
+    let mut attempt = FencingAttempt::new(&settings.value, &entry.config.value.fencing, false);
     let tried = |tried: Vec<(FenceName, Option<String>)>, failed: bool| Command::FenceTried {
         server: server.clone(),
         incarnation,
@@ -285,7 +285,7 @@ async fn fence(
                 let note = tried(vec![(device.clone(), error)], failed);
                 if matches!(attempt.step(), FencingStep::Confirmed { .. }) {
                     last = Some(note); // recorded after the confirmation, which the takeover waits for
-                } else if !say(&context, note).await {
+                } else if !propose_until_known(&context, note).await {
                     return Ended::Over;
                 } else if failed {
                     not_fenced(&context, &server);
@@ -294,18 +294,18 @@ async fn fence(
             }
             FencingStep::Confirmed { by } => {
                 let confirmed = Command::ServerFenced { server: server.clone(), incarnation, by: by.clone() };
-                if say(&context, confirmed).await {
+                if propose_until_known(&context, confirmed).await {
                     let text = format!("{server} was fenced by {}", list(&by));
                     context.tell("server-fenced", format!("server/{server}"), text);
                 }
                 if let Some(note) = last {
-                    say(&context, note).await;
+                    propose_until_known(&context, note).await;
                 }
                 return Ended::Over;
             }
             FencingStep::Exhausted => {
                 // The configuration no longer has a device to try.
-                say(&context, tried(Vec::new(), true)).await;
+                propose_until_known(&context, tried(Vec::new(), true)).await;
                 not_fenced(&context, &server);
                 return Ended::Failed;
             }
@@ -331,12 +331,12 @@ fn not_fenced(context: &Context, server: &ServerName) {
 
 async fn ask_again(context: Arc<Context>, command: Command, after: Duration) -> Ended {
     tokio::time::sleep(after).await;
-    say(&context, command).await;
+    propose_until_known(&context, command).await;
     Ended::AskedAgain
 }
 
 /// Proposes until the outcome is known. Returns whether the command was accepted.
-async fn say(context: &Arc<Context>, command: Command) -> bool {
+async fn propose_until_known(context: &Arc<Context>, command: Command) -> bool {
     loop {
         let author = Author::Leader(context.me().clone());
         match propose(context, author, command.clone(), None, Vec::new()).await {
@@ -347,7 +347,7 @@ async fn say(context: &Arc<Context>, command: Command) -> bool {
             }
             Err(error) => {
                 tracing::debug!(%error, "retrying a fencing proposal");
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -356,7 +356,7 @@ async fn say(context: &Arc<Context>, command: Command) -> bool {
 /// Checks with a linearizable read that this fencing is still requested.
 async fn is_asked_for(context: &Arc<Context>, server: &ServerName, incarnation: Incarnation) -> bool {
     let Ok(registry) = read(context).await else { return false };
-    let fence = Duty::Fence { server: server.clone(), incarnation };
+    let fence = FencingTask::Fence { server: server.clone(), incarnation };
     duties(&registry, context.me(), context.leading.borrow().is_some()).contains(&fence)
 }
 
@@ -378,7 +378,7 @@ async fn act(
         (FenceKind::Watchdog, FenceAction::On) => Ok(()),
         _ => {
             let limit = config.timeout + SLACK;
-            let order = FenceOrder { device: device.clone(), config, action, target: target.clone() };
+            let order = FenceAttempt { device: device.clone(), config, action, target: target.clone() };
             let outcome = tokio::time::timeout(limit, context.ports.fencer.act(&order)).await;
             outcome.unwrap_or_else(|_| Err(format!("{device} did not answer within {limit:?}")))
         }
@@ -396,7 +396,7 @@ async fn act(
 
 /// Whether this server may register with its devices: its incarnation is registered and no fencing is
 /// requested. A server being fenced must not undo that.
-fn may_come_in(context: &Context, registry: &Registry) -> bool {
+fn may_unfence(context: &Context, registry: &Registry) -> bool {
     let (me, mine) = (context.me(), *context.incarnation.borrow());
     let accepted = registry.presence(me).is_some_and(|p| p.up && p.incarnation == mine);
     accepted && (is_back(context, registry) || !is_withheld(registry, me))
@@ -404,12 +404,12 @@ fn may_come_in(context: &Context, registry: &Registry) -> bool {
 
 /// Whether an earlier incarnation of this server was fenced and the fencing can be lifted.
 fn is_back(context: &Context, registry: &Registry) -> bool {
-    let back = |duty: &Duty| matches!(duty, Duty::Return { .. });
+    let back = |duty: &FencingTask| matches!(duty, FencingTask::Return { .. });
     duties(registry, context.me(), false).iter().any(back)
 }
 
 /// Registers this server with its devices and, if it was fenced, lifts the fencing.
-async fn come_in(
+async fn unfence(
     context: &Arc<Context>,
     lease: &Slot<LeaseMsg>,
     devices: &[FenceName],
@@ -417,7 +417,7 @@ async fn come_in(
     let me = context.me().clone();
     // A linearizable read, because the local registry may predate the fencing.
     let registry = read(context).await.map_err(|error| format!("{me} is not unfenced yet: {error}"))?;
-    if !may_come_in(context, &registry) {
+    if !may_unfence(context, &registry) {
         return Err(format!("{me} cannot be unfenced: its fencing is requested, or it is not up"));
     }
     for device in devices {
@@ -460,10 +460,10 @@ pub async fn fence_now(
     }
     let levels = proving_levels(&settings.value, &entry.config.value.fencing);
     if levels.is_empty() {
-        return Err(Unfit::NoProof.to_string());
+        return Err(FenceTieBreakError::NoProof.to_string());
     }
     let lighter = gives_way(&registry, context.me(), server);
-    let mut attempt = Attempt::new(&settings.value, &levels, lighter);
+    let mut attempt = FencingAttempt::new(&settings.value, &levels, lighter);
     let mut errors = Vec::new();
     loop {
         match attempt.step() {

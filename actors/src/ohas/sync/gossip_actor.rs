@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{ids::ServerName, membership::view::GossipState};
 
 use super::links::{LinkMessage, Links};
-use crate::{context::Context, follow::Follow, supervise::Slot};
+use crate::{context::Context, follow::TaskGuard, supervise::Slot};
 
 /// A gossip identity: the server's name, and a counter that grows when it has to rejoin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +56,7 @@ pub struct State {
     links: Arc<Links>,
     foca: Foca<Gossiper, PostcardCodec, StdRng, NoCustomBroadcast>,
     runtime: AccumulatingRuntime<Gossiper>,
-    _announce: Follow,
+    _announce: TaskGuard,
 }
 
 impl Actor for GossipActor {
@@ -86,7 +86,7 @@ impl Actor for GossipActor {
         config.remove_down_after = Some(Duration::from_secs(60));
         let seed = context.options.raft_id.0 ^ context.ports.clock.now().0;
         let foca = Foca::new(identity, config, StdRng::seed_from_u64(seed), PostcardCodec);
-        let announce = Follow::beats(context.born, timing.detect, me, || GossipMsg::Announce);
+        let announce = TaskGuard::beats(context.born, timing.detect, me, || GossipMsg::Announce);
         Ok(State { context, links, foca, runtime: AccumulatingRuntime::new(), _announce: announce })
     }
 

@@ -22,14 +22,14 @@ use tasuki_core::{
     membership::{
         boot::{self, NewBoot},
         fencing::Fences,
-        hang::Watched,
-        knob::Knob,
+        hang::WatchedComponent,
+        knob::DetectController,
         lease::{
             Grant, Grantor, GrantorAction, GrantorEvent, Holder, HolderAction, HolderEvent, Request,
-            roll::{RollEvent, Rolls},
+            roll::{QuorumCheckEvent, QuorumChecker},
         },
-        respite::Respites,
-        times::{self, Times, not_followed},
+        respite::FlapDamping,
+        times::{self, TimingTransition, not_followed},
         view::{GossipState, PeerView},
     },
     planted::{self, Planted},
@@ -43,8 +43,8 @@ use super::{
     links::{LinkMessage, Links, PathKey, send_over},
 };
 use crate::{
-    context::{Context, Leading},
-    follow::{Alarm, Follow},
+    context::{Context, Leadership},
+    follow::{Alarm, TaskGuard},
     said::RegistryError,
     supervise::Slot,
 };
@@ -67,7 +67,7 @@ pub enum LeaseMsg {
     /// A quorum has acknowledged the round sent at this time, in this term (R1, R3).
     Confirmed(Timestamp, Term),
     /// An event of the quorum check.
-    Roll(RollEvent),
+    Roll(QuorumCheckEvent),
     /// No leader before this term sent a round after this time (R2a).
     Youngest(Term, Timestamp),
     /// A server reports that nothing from before this incarnation still runs on it (R21).
@@ -94,9 +94,9 @@ pub struct State {
     links: Arc<Links>,
     holder: Holder,
     grantor: Grantor,
-    respites: Respites,
-    knob: Knob,
-    times: Times,
+    respites: FlapDamping,
+    knob: DetectController,
+    times: TimingTransition,
     /// Every node has restarted since the timing was changed.
     followed: bool,
     /// The earlier timing, according to the registry.
@@ -105,7 +105,7 @@ pub struct State {
     timing: Timing,
     rounds: Arc<tokio::sync::Semaphore>,
     last_round: Timestamp,
-    rolls: Rolls,
+    rolls: QuorumChecker,
     roll_late: Alarm,
     /// Limits the lease RPCs in flight per leader, so that calls unanswered by the previous leader block
     /// nothing.
@@ -122,7 +122,7 @@ pub struct State {
     next_beat: Alarm,
     /// The time of the next tick, if it may still be skipped.
     spare_beat: Option<Timestamp>,
-    _follow: [Follow; 2],
+    _follow: [TaskGuard; 2],
 }
 
 /// Maximum rounds in flight, so that a slow one does not block the next.
@@ -145,27 +145,27 @@ impl Actor for LeaseActor {
         let timing = context.timing();
         context.set_present_timing(timing.clone());
         let follow = [
-            Follow::changes(context.registry.subscribe(), me.clone(), || LeaseMsg::Registry),
-            Follow::changes(context.applied.subscribe(), me.clone(), || LeaseMsg::Applied),
+            TaskGuard::changes(context.registry.subscribe(), me.clone(), || LeaseMsg::Registry),
+            TaskGuard::changes(context.applied.subscribe(), me.clone(), || LeaseMsg::Applied),
         ];
         let rounds = Arc::new(tokio::sync::Semaphore::new(ROUNDS));
         let grantor = Grantor::new(timing.clone());
-        let knob = Knob::new(context.ports.clock.now());
+        let knob = DetectController::new(context.ports.clock.now());
         let mut state = State {
             context,
             links,
             holder: Holder::default(),
             grantor,
-            respites: Respites::default(),
+            respites: FlapDamping::default(),
             knob,
-            times: Times::new(timing.clone()),
+            times: TimingTransition::new(timing.clone()),
             followed: true,
             earlier: None,
             timing,
             rounds,
             last_round: Timestamp(0),
-            rolls: Rolls::default(),
-            roll_late: Alarm::of(me.clone(), || LeaseMsg::Roll(RollEvent::Late)),
+            rolls: QuorumChecker::default(),
+            roll_late: Alarm::of(me.clone(), || LeaseMsg::Roll(QuorumCheckEvent::Late)),
             calls: (None, Arc::new(tokio::sync::Semaphore::new(0))),
             beats: 0,
             sparing: false,
@@ -189,7 +189,7 @@ impl Actor for LeaseActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            LeaseMsg::Beat => state.beat(&me),
+            LeaseMsg::Beat => state.on_heartbeat_tick(&me),
             LeaseMsg::Registry => state.registry_changed(&me),
             LeaseMsg::Applied => state.applied_changed(&me),
             LeaseMsg::Ask(server, path, request) => {
@@ -220,7 +220,7 @@ impl Actor for LeaseActor {
                 state.hold(&me, HolderEvent::Granted(grant));
             }
             LeaseMsg::Confirmed(sent, term) => {
-                state.roll(&me, RollEvent::ByRaft);
+                state.roll(&me, QuorumCheckEvent::ByRaft);
                 state.confirmed(&me, sent, term);
             }
             LeaseMsg::Roll(event) => state.roll(&me, event),
@@ -259,8 +259,8 @@ impl Actor for LeaseActor {
 }
 
 impl State {
-    fn beat(&mut self, me: &ActorRef<LeaseMsg>) {
-        self.context.ports.guard.alive(Watched::Sync);
+    fn on_heartbeat_tick(&mut self, me: &ActorRef<LeaseMsg>) {
+        self.context.ports.guard.alive(WatchedComponent::Sync);
         self.context.sync_moved.store(self.context.ports.clock.now().0, Ordering::Relaxed);
         self.keep_time();
         self.ask_and_beat(me);
@@ -269,8 +269,8 @@ impl State {
         self.lead(me, GrantorEvent::Silent(silent));
         self.lead(me, GrantorEvent::Tick);
         if self.grantor.term().is_some() {
-            self.set_knob();
-            self.judge_in_time(me);
+            self.adjust_detect();
+            self.schedule_expiry_check(me);
         }
         self.publish();
     }
@@ -450,7 +450,7 @@ impl State {
                 }
             }
             GrantorAction::Judge { server, incarnation, silent } => {
-                self.judge(me, server, incarnation, silent);
+                self.declare_dead(me, server, incarnation, silent);
             }
             // A server never fences itself; another leader will if necessary.
             GrantorAction::Fence { server, .. } if server == *self.context.me() => {}
@@ -474,7 +474,7 @@ impl State {
                 self.context.leading.borrow().as_ref().filter(|l| l.term == term).map_or(now, |l| l.since);
             let fit: BTreeSet<ServerName> = self.grantor.fit(now, patience).into_iter().collect();
             self.context.set_renewed(fit.clone());
-            Leading { term, since, fit, resting: self.respites.resting(now) }
+            Leadership { term, since, fit, resting: self.respites.resting(now) }
         });
         self.context.leading.send_if_modified(|old| {
             let changed = *old != leading;

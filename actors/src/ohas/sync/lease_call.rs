@@ -49,7 +49,7 @@ enum Call {
 }
 
 /// A decoded lease RPC.
-pub enum Asked {
+pub enum LeaseRpc {
     Lease(ServerName, Request),
     /// A new leader's query about earlier terms.
     Answered(Term),
@@ -114,14 +114,14 @@ async fn call_leader(context: &Context, call: &Call, limit: Duration) -> Option<
 const LIMIT: Duration = Duration::from_secs(5);
 
 /// Decodes a lease RPC; `None` for anything else, such as a proposal.
-pub fn read(method: PeerMethod, body: &[u8]) -> Option<Asked> {
+pub fn read(method: PeerMethod, body: &[u8]) -> Option<LeaseRpc> {
     if method != PeerMethod::Propose {
         return None;
     }
     Some(match serde_json::from_slice(body).ok()? {
-        Call::Lease { server, request } => Asked::Lease(server, request),
-        Call::Answered { term } => Asked::Answered(term),
-        Call::Booted(new) => Asked::Booted(new),
+        Call::Lease { server, request } => LeaseRpc::Lease(server, request),
+        Call::Answered { term } => LeaseRpc::Answered(term),
+        Call::Booted(new) => LeaseRpc::Booted(new),
     })
 }
 
@@ -150,3 +150,7 @@ pub async fn answer(
 pub fn written<T: Serialize>(answer: &T) -> Result<Bytes, PeerError> {
     serde_json::to_vec(answer).map(Bytes::from).map_err(|error| PeerError::Refused(error.to_string()))
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::LeaseRpc as Asked;

@@ -11,11 +11,11 @@ use tasuki_core::{
     config::HeartbeatPath,
     ids::{NetworkName, ServerName},
     membership::{
-        distance::{Distance, TooFar},
+        distance::{RttWarning, RttWindow},
         lease::Grant,
         link::{Link, LinkEvent},
-        pace::{Pace, Turn},
-        punctuality::{Punctuality, TooTight},
+        pace::{HeartbeatRate, RateSwitch},
+        punctuality::{JitterTracker, JitterWarning},
         view::{PathState, PathView, one_way_sentence},
     },
     registry::level::Level,
@@ -44,12 +44,12 @@ pub struct State {
     key: PathKey,
     path: HeartbeatPath,
     link: Link,
-    turn: Turn,
-    punctuality: Punctuality,
-    tight: Option<TooTight>,
+    turn: RateSwitch,
+    punctuality: JitterTracker,
+    tight: Option<JitterWarning>,
     one_way: bool,
-    distance: Distance,
-    far: Option<TooFar>,
+    distance: RttWindow,
+    far: Option<RttWarning>,
     /// The current tick number, and the tick of the last statistics update.
     beat: u64,
     counted: u64,
@@ -62,7 +62,7 @@ pub struct State {
     /// While grants to or from the peer are on time: whether this path carries them.
     carries: Option<bool>,
     /// The pace during the recent exchange of grants, on which the statistics are based.
-    steady: Option<Pace>,
+    steady: Option<HeartbeatRate>,
     next: u64,
     sent: BTreeMap<u64, Timestamp>,
     heard: Option<(u64, Timestamp)>,
@@ -90,11 +90,11 @@ impl Actor for LinkActor {
             key,
             path,
             link,
-            turn: Turn::default(),
-            punctuality: Punctuality::default(),
+            turn: RateSwitch::default(),
+            punctuality: JitterTracker::default(),
             tight: None,
             one_way: false,
-            distance: Distance::default(),
+            distance: RttWindow::default(),
             far: None,
             beat: 0,
             counted: 0,
@@ -134,7 +134,7 @@ impl Actor for LinkActor {
                 if pace.every > 1 && heard_us.is_none_or(|ago| ago >= pace.late) {
                     state.send_beat(None, now);
                 }
-                state.take(LinkEvent::Beat { seq, round_trip, heard_us }, &timing, &pace, now);
+                state.on_link_event(LinkEvent::Beat { seq, round_trip, heard_us }, &timing, &pace, now);
             }
         }
         Ok(())
@@ -155,7 +155,7 @@ impl State {
         if due {
             self.send_beat(None, now);
         }
-        self.take(LinkEvent::Tick, &timing, &pace, now);
+        self.on_link_event(LinkEvent::Tick, &timing, &pace, now);
         if self.turn.is_slow() || self.carries.is_some() {
             self.links.rest(&self.key, beat + pace.every - since, self.leader.as_ref());
         }
@@ -189,9 +189,9 @@ impl State {
         }
     }
 
-    fn times(&mut self, now: Timestamp) -> (Timing, Pace) {
+    fn times(&mut self, now: Timestamp) -> (Timing, HeartbeatRate) {
         let timing = self.context.present_timing();
-        let (quick, follow) = (Pace::of(&self.path, &timing), self.follow());
+        let (quick, follow) = (HeartbeatRate::of(&self.path, &timing), self.follow());
         let pace = self.turn.pace(quick, &timing, follow, now);
         let has_leases = !self.turn.is_slow() && !HeartbeatPath::is_evidence_only(&self.key.1);
         let exchange = self.links.exchange(&self.key.0).filter(|_| has_leases);
@@ -224,7 +224,7 @@ impl State {
         voters.contains(self.context.me()) && voters.contains(&self.key.0)
     }
 
-    fn take(&mut self, event: LinkEvent, timing: &Timing, pace: &Pace, now: Timestamp) {
+    fn on_link_event(&mut self, event: LinkEvent, timing: &Timing, pace: &HeartbeatRate, now: Timestamp) {
         let steady = &self.steady.unwrap_or(*pace);
         if let LinkEvent::Beat { round_trip, .. } = event {
             self.punctuality.heard(timing, steady, now);
@@ -238,10 +238,10 @@ impl State {
             self.counted = self.beat;
             // With automatic `detect`, the operator needs no warning.
             let tight = self.punctuality.judge(timing, pace, now).filter(|_| !timing.automatic);
-            self.tell_tight(timing, tight);
-            self.tell_one_way(one_way);
+            self.report_high_jitter(timing, tight);
+            self.report_one_way(one_way);
             let far = self.distance.judge(timing).filter(|_| self.votes());
-            self.tell_far(timing, far);
+            self.report_high_latency(timing, far);
             let jitter = self.punctuality.jitter();
             let view = PathView { jitter, tight, one_way, far, ..self.link.view() };
             self.links.set_path(&self.context, &self.key, view);
@@ -263,7 +263,7 @@ impl State {
     }
 
     /// Reports when the path becomes one-way, and when it recovers.
-    fn tell_one_way(&mut self, one_way: bool) {
+    fn report_one_way(&mut self, one_way: bool) {
         let before = std::mem::replace(&mut self.one_way, one_way);
         let (server, path) = &self.key;
         let (kind, text) = match (before, one_way) {
@@ -284,7 +284,7 @@ impl State {
     }
 
     /// Reports when the round trip becomes too long for `detect`, and when it recovers.
-    fn tell_far(&mut self, timing: &Timing, far: Option<TooFar>) {
+    fn report_high_latency(&mut self, timing: &Timing, far: Option<RttWarning>) {
         let before = std::mem::replace(&mut self.far, far);
         let (server, path) = &self.key;
         let (kind, text) = match (before, far) {
@@ -296,7 +296,7 @@ impl State {
     }
 
     /// Reports when the jitter becomes too high for `detect`, and when it recovers.
-    fn tell_tight(&mut self, timing: &Timing, tight: Option<TooTight>) {
+    fn report_high_jitter(&mut self, timing: &Timing, tight: Option<JitterWarning>) {
         let before = std::mem::replace(&mut self.tight, tight);
         let (server, path) = &self.key;
         let (kind, text) = match (before, tight) {
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_path_between_two_that_follow_rests_until_somebody_else_leads() {
+    async fn a_path_between_followers_idles_until_the_leader_changes() {
         let machine = Machine::new();
         let context = mock::node(mock::with_a_group(), &machine);
         let level = Item { value: Level::KNOB, created: Revision(1), modified: Revision(1), at: WallTime(0) };

@@ -14,9 +14,9 @@ use tasuki_core::{
     config::{HeartbeatPath, Role},
     ids::{Incarnation, NetworkName, RaftId, ServerName},
     membership::{
-        exchange::Exchange,
-        gate::Standing,
-        lease::{Grant, Request, roll::Call},
+        exchange::LastGrant,
+        gate::MembershipPosition,
+        lease::{Grant, Request, roll::QuorumCheck},
         view::{GossipState, PathView, PeerView},
     },
     planted::{self, Planted},
@@ -42,7 +42,7 @@ pub enum LinkMessage {
         /// so that the grant gets through.
         ask: Option<Request>,
         /// The sender's membership numbers (R15).
-        standing: Standing,
+        standing: MembershipPosition,
     },
     /// A lease grant.
     Granted(Grant),
@@ -78,18 +78,18 @@ pub enum LinkMessage {
         /// The peer's last heartbeat, to measure the round trip.
         echo: Option<Echo>,
         /// The sender's membership numbers (R15).
-        standing: Standing,
+        standing: MembershipPosition,
         grant: Grant,
     },
     /// A leader's quorum check. Needs feature level 10.
     Roll {
-        call: Call,
+        call: QuorumCheck,
         /// The sender's membership numbers (R15).
-        standing: Standing,
+        standing: MembershipPosition,
     },
     /// The acknowledgement of a quorum check.
     Present {
-        call: Call,
+        call: QuorumCheck,
         /// The sender's Raft id (R23).
         me: RaftId,
     },
@@ -122,7 +122,7 @@ pub enum LinkMsg {
 
 /// A path's actor and its wake-up schedule.
 #[derive(Default)]
-struct Reached {
+struct PathActor {
     slot: Slot<LinkMsg>,
     /// The actor needs no tick before this one, unless the leader changes.
     rests_until: u64,
@@ -132,7 +132,7 @@ struct Reached {
 #[derive(Default)]
 pub struct Links {
     pub supervisor: Slot<SupervisorMsg>,
-    slots: Mutex<BTreeMap<PathKey, Reached>>,
+    slots: Mutex<BTreeMap<PathKey, PathActor>>,
     /// The sync service's tick count.
     beats: AtomicU64,
     /// The leader, as last seen by the paths.
@@ -140,11 +140,11 @@ pub struct Links {
     paths: Mutex<BTreeMap<PathKey, PathView>>,
     gossip: Mutex<BTreeMap<ServerName, GossipState>>,
     ask: Mutex<Option<(ServerName, Request)>>,
-    exchanges: Mutex<BTreeMap<ServerName, Exchange>>,
+    exchanges: Mutex<BTreeMap<ServerName, LastGrant>>,
 }
 
 impl Links {
-    fn slots(&self) -> MutexGuard<'_, BTreeMap<PathKey, Reached>> {
+    fn slots(&self) -> MutexGuard<'_, BTreeMap<PathKey, PathActor>> {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -160,7 +160,7 @@ impl Links {
         self.gossip.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn exchanges(&self) -> MutexGuard<'_, BTreeMap<ServerName, Exchange>> {
+    fn exchanges(&self) -> MutexGuard<'_, BTreeMap<ServerName, LastGrant>> {
         self.exchanges.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -199,12 +199,12 @@ impl Links {
 
     /// Records a grant on this path as a heartbeat.
     pub(super) fn exchanged(&self, (peer, over): PathKey, timing: &Timing, at: Timestamp) {
-        let next = Exchange { at, over };
+        let next = LastGrant { at, over };
         self.exchanges().entry(peer).or_insert_with(|| next.clone()).renew(next, timing);
     }
 
     /// The last exchange of a grant with this peer.
-    pub(super) fn exchange(&self, peer: &ServerName) -> Option<Exchange> {
+    pub(super) fn exchange(&self, peer: &ServerName) -> Option<LastGrant> {
         self.exchanges().get(peer).cloned()
     }
 

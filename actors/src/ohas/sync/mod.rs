@@ -25,11 +25,11 @@ use self::{
     links::{Links, PathKey, configured},
     tie_break_watch_actor::TieBreakWatchActor,
     vote_actor::VoteActor,
-    voting_file_actor::VotingDesk,
+    voting_file_actor::VotingFileSet,
 };
 use crate::{
     context::Context,
-    keeper::keeper,
+    keeper::reconciler,
     supervise::{Child, Intensity, Slot, Strategy, SupervisorMsg, SupervisorSpec},
 };
 
@@ -40,13 +40,13 @@ pub struct Parts {
     pub gossip: Slot<GossipMsg>,
     /// Empty on a witness.
     pub lease: Slot<LeaseMsg>,
-    pub voting: Arc<VotingDesk>,
+    pub voting: Arc<VotingFileSet>,
 }
 
 impl Default for Parts {
     fn default() -> Self {
         let (links, lease) = (Arc::new(Links::default()), Slot::default());
-        let voting = Arc::new(VotingDesk::new(links.clone(), lease.clone()));
+        let voting = Arc::new(VotingFileSet::new(links.clone(), lease.clone()));
         Self { links, gossip: Slot::default(), lease, voting }
     }
 }
@@ -73,7 +73,7 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
             Child::worker("arbiter", move || (ArbiterActor, d.clone())),
             Child::worker("lease", move || (LeaseActor, (e.clone(), leases_over.clone(), lease.clone()))),
             Child::supervisor("voting_files", move || voting_files_table(&files, &desk)),
-            keeper("voting_files_keeper", context, &Slot::default(), move || {
+            reconciler("voting_files_keeper", context, &Slot::default(), move || {
                 let (context, voting) = (kept.clone(), voting.clone());
                 move || voting.follow(&context)
             }),
@@ -110,7 +110,7 @@ fn link(context: &Arc<Context>, links: &Arc<Links>, key: PathKey) -> Child {
 /// The reconciler of the link actors.
 pub(super) fn links_keeper(context: &Arc<Context>, links: &Arc<Links>) -> Child {
     let (of, links) = (context.clone(), links.clone());
-    keeper("links_keeper", context, &Slot::default(), move || {
+    reconciler("links_keeper", context, &Slot::default(), move || {
         let (context, links, mut seen) = (of.clone(), links.clone(), None);
         move || {
             let registry = context.state();
@@ -139,7 +139,7 @@ fn follow_links(context: &Arc<Context>, links: &Arc<Links>) {
 }
 
 /// The supervisor spec, with one child per voting file.
-fn voting_files_table(context: &Arc<Context>, voting: &Arc<VotingDesk>) -> SupervisorSpec {
+fn voting_files_table(context: &Arc<Context>, voting: &Arc<VotingFileSet>) -> SupervisorSpec {
     SupervisorSpec {
         name: "voting_files".into(),
         strategy: Strategy::OneForOne,

@@ -19,7 +19,7 @@ use crate::{context::Context, ohas::registry::register, ports::RegisterError};
 const LONGEST: Duration = Duration::from_secs(1);
 
 /// Retries until there is an answer, then caches it: only this server could later make the record name it.
-pub struct Named {
+pub struct StartupRecord {
     asks: bool,
     /// Earliest time of the next read.
     again: Timestamp,
@@ -27,7 +27,7 @@ pub struct Named {
     answer: Option<Option<Record>>,
 }
 
-impl Named {
+impl StartupRecord {
     pub fn new(now: Timestamp) -> Self {
         Self { asks: false, again: now, pause: Duration::ZERO, answer: None }
     }

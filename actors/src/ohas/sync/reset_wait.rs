@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tasuki_core::{
     ids::ServerName,
-    membership::reset::{NoReset, reset_by},
+    membership::reset::{WatchdogFenceError, reset_by},
     time::Timestamp,
 };
 
@@ -13,7 +13,7 @@ use super::lease_actor::LeaseMsg;
 use crate::{context::Context, supervise::Slot};
 
 /// Polling interval while the lease actor has not yet seen the fencing request.
-const AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The lease actor answers at once unless it is restarting.
 const ANSWER: Duration = Duration::from_secs(1);
 
@@ -34,7 +34,9 @@ pub(super) async fn reset_for_certain(
             Ok(by) if by <= now() => return Ok(()),
             // Check again afterwards: the lease must have been withheld throughout.
             Ok(by) => tokio::time::sleep(by.since(now())).await,
-            Err(NoReset::StillGranted(_)) if now() < patience => tokio::time::sleep(AGAIN).await,
+            Err(WatchdogFenceError::StillGranted(_)) if now() < patience => {
+                tokio::time::sleep(POLL_INTERVAL).await
+            }
             Err(error) => return Err(error.to_string()),
         }
     }

@@ -10,7 +10,8 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::membership::tie_break::Record;
 
 use crate::{
-    context::Context, follow::Follow, ohas::registry::register, ports::RegisterError, said::TieBreakSeen,
+    context::Context, follow::TaskGuard, ohas::registry::register, ports::RegisterError,
+    said::TieBreakReading,
 };
 
 #[derive(Debug)]
@@ -26,7 +27,7 @@ pub struct State {
     context: Arc<Context>,
     asks: bool,
     failed: u32,
-    _follow: Follow,
+    _follow: TaskGuard,
 }
 
 /// Consecutive failures before a warning; a single one may be transient.
@@ -42,7 +43,7 @@ impl Actor for TieBreakWatchActor {
         me: ActorRef<WatchMsg>,
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
-        let follow = Follow::beats(context.born, context.timing().detect, me, || WatchMsg::Look);
+        let follow = TaskGuard::beats(context.born, context.timing().detect, me, || WatchMsg::Look);
         Ok(State { context, asks: false, failed: 0, _follow: follow })
     }
 
@@ -53,7 +54,7 @@ impl Actor for TieBreakWatchActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            WatchMsg::Look => state.look(&me),
+            WatchMsg::Look => state.poll_tie_break(&me),
             WatchMsg::Answered(place, answer) => state.answered(place, answer),
         }
         Ok(())
@@ -61,10 +62,10 @@ impl Actor for TieBreakWatchActor {
 }
 
 impl State {
-    fn look(&mut self, me: &ActorRef<WatchMsg>) {
+    fn poll_tie_break(&mut self, me: &ActorRef<WatchMsg>) {
         let Some((name, place)) = register::place(&self.context, &self.context.state()) else {
             self.failed = 0;
-            self.see(None);
+            self.publish_status(None);
             return;
         };
         if self.asks {
@@ -88,7 +89,7 @@ impl State {
                 if was_lost {
                     self.context.tell("tie-break-heard", "cluster", format!("{place} answers again"));
                 }
-                self.see(Some(TieBreakSeen {
+                self.publish_status(Some(TieBreakReading {
                     place,
                     record: record.map(|record| record.to_string()),
                     problem: None,
@@ -106,12 +107,12 @@ impl State {
                     );
                     self.context.tell("tie-break-lost", "cluster", text);
                 }
-                self.see(Some(TieBreakSeen { place, record: None, problem: Some(problem) }));
+                self.publish_status(Some(TieBreakReading { place, record: None, problem: Some(problem) }));
             }
         }
     }
 
-    fn see(&self, seen: Option<TieBreakSeen>) {
+    fn publish_status(&self, seen: Option<TieBreakReading>) {
         self.context.tie_break.seen.send_if_modified(|old| {
             let changed = *old != seen;
             *old = seen;

@@ -11,7 +11,7 @@ use tasuki_core::{
     config::TieBreak,
     ids::{Lineage, RaftId, ServerName},
     membership::{
-        alone::{Beginning, Side, claim_delay, other_of_two, patience, time_to_come_up},
+        alone::{NodeStartKind, TieBreakRank, claim_delay, other_of_two, patience, time_to_come_up},
         tie_break::{OwnLog, Record},
     },
     registry::{State as Registry, state::ServerMode},
@@ -21,11 +21,11 @@ use tasuki_core::{
 use super::{
     claim::{Claim, Outcome},
     lease_actor::LeaseMsg,
-    named::Named,
+    named::StartupRecord,
 };
 use crate::{
     context::Context,
-    follow::{Alarm, Follow, until_beat},
+    follow::{Alarm, TaskGuard, until_beat},
     ohas::registry::{raft_node::RaftNode, register},
     ports::RegisterError,
     supervise::Slot,
@@ -48,13 +48,13 @@ pub struct State {
     lease: Slot<LeaseMsg>,
     /// The exchanges with the other voter.
     other: Option<Exchanges>,
-    named: Named,
+    named: StartupRecord,
     busy: bool,
     /// Earliest time of the next claim.
     again: Timestamp,
     /// Armed only while this server is one of two voters.
     next_look: Alarm,
-    _follow: [Follow; 2],
+    _follow: [TaskGuard; 2],
 }
 
 struct Exchanges {
@@ -79,8 +79,8 @@ impl Actor for VoteActor {
         (context, lease): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
-            Follow::changes(context.raft.subscribe(), me.clone(), || VoteMsg::Voters),
-            Follow::changes(context.raft_status.subscribe(), me.clone(), || VoteMsg::Voters),
+            TaskGuard::changes(context.raft.subscribe(), me.clone(), || VoteMsg::Voters),
+            TaskGuard::changes(context.raft_status.subscribe(), me.clone(), || VoteMsg::Voters),
         ];
         let next_look = Alarm::of(me, || VoteMsg::Beat);
         next_look.set(Some(Duration::ZERO));
@@ -89,7 +89,7 @@ impl Actor for VoteActor {
             context,
             lease,
             other: None,
-            named: Named::new(again),
+            named: StartupRecord::new(again),
             busy: false,
             again,
             next_look,
@@ -105,11 +105,11 @@ impl Actor for VoteActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             VoteMsg::Voters if state.other.is_some() => {}
-            VoteMsg::Beat | VoteMsg::Voters => state.look(&me),
+            VoteMsg::Beat | VoteMsg::Voters => state.reconcile(&me),
             VoteMsg::Claimed(outcome) => state.claimed(outcome),
             VoteMsg::Named(answer) => {
                 state.named.answered(&state.context, answer);
-                state.look(&me);
+                state.reconcile(&me);
             }
         }
         Ok(())
@@ -117,7 +117,7 @@ impl Actor for VoteActor {
 }
 
 impl State {
-    fn look(&mut self, me: &ActorRef<VoteMsg>) {
+    fn reconcile(&mut self, me: &ActorRef<VoteMsg>) {
         self.next_look.set(Some(until_beat(self.context.born, self.context.present_timing().beat)));
         let Some(raft) = self.context.raft.borrow().clone() else { return };
         let registry = self.context.state();
@@ -142,7 +142,7 @@ impl State {
             self.beginning(me, &registry, &own, silent)
         } else {
             self.named.forget(); // from here on the leader maintains the record
-            Beginning::Over
+            NodeStartKind::Over
         };
         let due = since >= self.wait_for(&registry, name.as_ref(), silent, beginning);
         let listens = raft.on_hold() && !silent; // the other server is alive and may be ahead
@@ -218,10 +218,10 @@ impl State {
         registry: &Registry,
         other: Option<&ServerName>,
         silent: bool,
-        beginning: Beginning,
+        beginning: NodeStartKind,
     ) -> Duration {
         let timing = self.context.present_timing();
-        let side = |name: &ServerName| Side {
+        let side = |name: &ServerName| TieBreakRank {
             weight: registry.owned_by(name).count(),
             number: registry.servers.get(name).map_or(u32::MAX, |server| server.config.value.number),
         };
@@ -238,14 +238,14 @@ impl State {
         registry: &Registry,
         own: &OwnLog,
         silent: bool,
-    ) -> Beginning {
+    ) -> NodeStartKind {
         let before = registry.presence(self.context.me()).and_then(|presence| presence.boot.as_ref());
         if self.named.is_so(&self.context, me, own) {
-            Beginning::Named
+            NodeStartKind::Named
         } else if silent && before == Some(&self.context.boot) {
-            Beginning::OfTheNode
+            NodeStartKind::OfTheNode
         } else {
-            Beginning::OfTheMachine
+            NodeStartKind::OfTheMachine
         }
     }
 

@@ -18,7 +18,7 @@ use tasuki_core::{
     ids::{Incarnation, NetworkName, ServerName},
     membership::{
         link::{Link, LinkEvent},
-        pace::Pace,
+        pace::HeartbeatRate,
         view::PathState,
     },
     time::{Timestamp, millis},
@@ -28,7 +28,7 @@ use tasuki_core::{
 use super::{lease_actor::LeaseMsg, links::Links};
 use crate::{
     context::Context,
-    follow::Follow,
+    follow::TaskGuard,
     ports::{DiskBeat, VotingFileError},
     supervise::{Child, Slot, SupervisorMsg},
 };
@@ -64,7 +64,7 @@ impl FileView {
 }
 
 /// The shared state of a node's voting files.
-pub struct VotingDesk {
+pub struct VotingFileSet {
     links: Arc<Links>,
     lease: Slot<LeaseMsg>,
     pub supervisor: Slot<SupervisorMsg>,
@@ -72,7 +72,7 @@ pub struct VotingDesk {
     majority_lost: Mutex<bool>,
 }
 
-impl VotingDesk {
+impl VotingFileSet {
     /// Disk heartbeats are reported to `links`, and reported stops to `lease`.
     #[must_use]
     pub fn new(links: Arc<Links>, lease: Slot<LeaseMsg>) -> Self {
@@ -176,9 +176,9 @@ fn interval(timing: &Timing) -> Duration {
     (timing.detect / 8).max(Duration::from_millis(20))
 }
 
-fn pace(timing: &Timing) -> Pace {
+fn pace(timing: &Timing) -> HeartbeatRate {
     let lost = timing.path_lost.max(interval(timing) * 4);
-    Pace { every: 1, late: lost / 2, lost }
+    HeartbeatRate { every: 1, late: lost / 2, lost }
 }
 
 /// The servers that this leader evicts: those silent on all networks for half a lease and not renewed by RPC,
@@ -225,7 +225,7 @@ pub struct VotingFileActor;
 
 pub struct State {
     context: Arc<Context>,
-    desk: Arc<VotingDesk>,
+    desk: Arc<VotingFileSet>,
     path: PathBuf,
     view: FileView,
     seq: u64,
@@ -233,7 +233,7 @@ pub struct State {
     /// The time of the last success, or of this actor's start.
     failing: Timestamp,
     peers: BTreeMap<ServerName, Peer>,
-    _beats: Follow,
+    _beats: TaskGuard,
 }
 
 /// Another server, as seen in this file.
@@ -246,7 +246,7 @@ struct Peer {
 impl Actor for VotingFileActor {
     type Msg = VotingFileMsg;
     type State = State;
-    type Arguments = (Arc<Context>, Arc<VotingDesk>, PathBuf);
+    type Arguments = (Arc<Context>, Arc<VotingFileSet>, PathBuf);
 
     async fn pre_start(
         &self,
@@ -254,7 +254,7 @@ impl Actor for VotingFileActor {
         (context, desk, path): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let now = context.ports.clock.now();
-        let beats = Follow::beats(context.born, interval(&context.timing()), me, || VotingFileMsg::Beat);
+        let beats = TaskGuard::beats(context.born, interval(&context.timing()), me, || VotingFileMsg::Beat);
         let view = FileView::new(&path, now);
         let peers = BTreeMap::new();
         Ok(State { context, desk, path, view, seq: 0, under_way: false, failing: now, peers, _beats: beats })
@@ -284,7 +284,7 @@ impl State {
                 self.desk.links.set_path(&self.context, &key, peer.link.view());
             }
         }
-        self.look(now);
+        self.check_lost(now);
         if self.under_way {
             return;
         }
@@ -315,19 +315,19 @@ impl State {
         let now = self.context.ports.clock.now();
         let beats = match outcome {
             Ok(beats) => beats,
-            Err(error) => return self.turn(Some(error.to_string()), now),
+            Err(error) => return self.update_state(Some(error.to_string()), now),
         };
         self.view.last = Some(now);
         self.view.latency = took;
         self.failing = now;
-        self.turn(None, now);
+        self.update_state(None, now);
         for beat in beats {
-            self.heard(&beat, now);
+            self.on_disk_heartbeat(&beat, now);
         }
     }
 
     /// Updates the file's state and reports a change.
-    fn turn(&mut self, failed: Option<String>, now: Timestamp) {
+    fn update_state(&mut self, failed: Option<String>, now: Timestamp) {
         let was_online = self.view.is_online();
         let first = self.view.failed.is_none();
         let path = self.path.display();
@@ -341,12 +341,12 @@ impl State {
             }
         }
         self.view.failed = Some(failed);
-        self.look(now);
+        self.check_lost(now);
     }
 
     /// Checks whether the file is lost. `disk_timeout` is separate from the servers' timeout, because shared
     /// storage may fail over slowly.
-    fn look(&mut self, now: Timestamp) {
+    fn check_lost(&mut self, now: Timestamp) {
         let limit = configured(&self.context).disk_timeout;
         let lost = !self.view.is_online() && now.since(self.failing) >= limit
             || self.under_way && now.since(self.failing) >= limit;
@@ -360,7 +360,7 @@ impl State {
         self.desk.set(&self.context, self.view.clone());
     }
 
-    fn heard(&mut self, beat: &DiskBeat, now: Timestamp) {
+    fn on_disk_heartbeat(&mut self, beat: &DiskBeat, now: Timestamp) {
         let context = self.context.clone();
         if beat.server == *context.me() || !context.state().servers.contains_key(&beat.server) {
             return;
@@ -397,6 +397,10 @@ impl State {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::VotingFileSet as VotingDesk;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -421,7 +425,7 @@ mod tests {
         let context = mock::node(mock::with_a_group(), &machine);
         mock::found(&context).await;
         machine.inner().lease = Some(context.ports.clock.now() + Duration::from_secs(3600));
-        let desk = Arc::new(VotingDesk::new(Arc::default(), Slot::default()));
+        let desk = Arc::new(VotingFileSet::new(Arc::default(), Slot::default()));
         mock::start(VotingFileActor, (context.clone(), desk, "/shared/vote".into())).await;
         let read = async |block: DiskBeat| {
             machine.inner().blocks = vec![block];

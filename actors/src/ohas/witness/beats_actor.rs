@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use crate::{context::Context, follow::Follow, ohas::sync::links::Links};
+use crate::{context::Context, follow::TaskGuard, ohas::sync::links::Links};
 
 /// The heartbeat tick.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct BeatsActor;
 pub struct State {
     links: Arc<Links>,
     context: Arc<Context>,
-    beats: (Duration, Follow),
+    beats: (Duration, TaskGuard),
 }
 
 impl Actor for BeatsActor {
@@ -31,7 +31,7 @@ impl Actor for BeatsActor {
         (context, links): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let every = context.timing().beat;
-        let beats = (every, Follow::beats(context.born, every, me, || Beat));
+        let beats = (every, TaskGuard::beats(context.born, every, me, || Beat));
         Ok(State { context, links, beats })
     }
 
@@ -44,7 +44,7 @@ impl Actor for BeatsActor {
         state.links.beat_all(None);
         let every = state.context.timing().beat;
         if every != state.beats.0 {
-            state.beats = (every, Follow::beats(state.context.born, every, me, || Beat));
+            state.beats = (every, TaskGuard::beats(state.context.born, every, me, || Beat));
         }
         Ok(())
     }

@@ -15,11 +15,11 @@ use tasuki_core::{
 };
 
 use super::super::registry::raft_node::RaftNode;
-use crate::{context::Context, follow::Follow};
+use crate::{context::Context, follow::TaskGuard};
 
 /// Raft may have made this witness its leader.
 #[derive(Debug)]
-pub struct Look;
+pub struct CheckLeadership;
 
 pub struct HandoverActor;
 
@@ -27,34 +27,34 @@ pub struct State {
     context: Arc<Context>,
     /// Transfer attempts since this witness became leader.
     tries: usize,
-    _follow: [Follow; 2],
+    _follow: [TaskGuard; 2],
 }
 
 /// Attempts per candidate before the next one is tried.
 const TRIES: usize = 3;
 
 impl Actor for HandoverActor {
-    type Msg = Look;
+    type Msg = CheckLeadership;
     type State = State;
     type Arguments = Arc<Context>;
 
     async fn pre_start(
         &self,
-        me: ActorRef<Look>,
+        me: ActorRef<CheckLeadership>,
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
-            Follow::changes(context.raft_status.subscribe(), me.clone(), || Look),
+            TaskGuard::changes(context.raft_status.subscribe(), me.clone(), || CheckLeadership),
             // Retries until a lagging candidate has caught up.
-            Follow::beats(context.born, context.timing().beat, me, || Look),
+            TaskGuard::beats(context.born, context.timing().beat, me, || CheckLeadership),
         ];
         Ok(State { context, tries: 0, _follow: follow })
     }
 
     async fn handle(
         &self,
-        _me: ActorRef<Look>,
-        Look: Look,
+        _me: ActorRef<CheckLeadership>,
+        CheckLeadership: CheckLeadership,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         let raft = state.context.raft.borrow().clone();
@@ -107,6 +107,10 @@ fn rank(
     ranked.sort();
     ranked.into_iter().map(|(_, id, server)| (id, server)).collect()
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::CheckLeadership as Look;
 
 #[cfg(test)]
 mod tests {

@@ -58,7 +58,7 @@ impl Bench {
         self.folder.path().join("mnt")
     }
 
-    fn order(&self, more: &[(&str, Value)]) -> ResourceOrder {
+    fn order(&self, more: &[(&str, Value)]) -> ResourceRequest {
         let rows = types::find("disk").unwrap().attributes.iter();
         let mut values: BTreeMap<String, Value> =
             rows.filter_map(|row| Some((row.name.to_owned(), row.default.value()?))).collect();
@@ -67,7 +67,7 @@ impl Bench {
         values.insert("mount".into(), text(&self.mount()));
         values.insert("mount_options".into(), Value::String("noatime".into()));
         values.extend(more.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
-        ResourceOrder {
+        ResourceRequest {
             group: "db".into(),
             resource: "data".into(),
             epoch: Epoch(7),
@@ -84,16 +84,16 @@ impl Bench {
 }
 
 #[tokio::test]
-async fn c4_it_is_mounted_adopted_by_the_next_node_and_taken_off() {
+async fn a_disk_is_mounted_adopted_by_the_next_node_and_unmounted() {
     let Some(bench) = bench() else { return };
     let order = bench.order(&[]);
     let mut remarks = Vec::new();
-    assert!(matches!(bench.disks.probe(&order).await.unwrap(), Probe::Stopped));
+    assert!(matches!(bench.disks.probe(&order).await.unwrap(), RunStatus::Stopped));
     let _ended = bench.disks.start(&order, &mut remarks).await.unwrap();
     fs::write(bench.mount().join("kept"), "data").unwrap();
     let next = disks(bench.folder.path());
     assert_eq!(next.running().await.unwrap(), [("db".into(), "data".into())]);
-    assert!(matches!(next.probe(&order).await.unwrap(), Probe::Running(Some(_))));
+    assert!(matches!(next.probe(&order).await.unwrap(), RunStatus::Running(Some(_))));
     let _ended = next.start(&order, &mut remarks).await.unwrap();
     next.stop(&order, &mut remarks).await.unwrap();
     assert!(!bench.mount().join("kept").exists());
@@ -106,7 +106,7 @@ async fn c4_it_is_mounted_adopted_by_the_next_node_and_taken_off() {
 }
 
 #[tokio::test]
-async fn c4_who_is_still_in_it_is_ended_or_keeps_it_as_configured() {
+async fn users_of_a_mount_are_killed_or_keep_it_as_configured() {
     let Some(bench) = bench() else { return };
     let word = |word: &str| ("mount_users", Value::String(word.into()));
     let waits = bench.order(&[word("wait"), ("stop_timeout", Value::Duration(1000))]);
@@ -126,7 +126,7 @@ async fn c4_who_is_still_in_it_is_ended_or_keeps_it_as_configured() {
 }
 
 #[tokio::test]
-async fn c4_what_cannot_be_mounted_leaves_nothing_and_what_is_taken_off_is_noticed() {
+async fn a_failed_mount_leaves_nothing_and_an_unmount_is_noticed() {
     let Some(bench) = bench() else { return };
     let file =
         bench.order(&[("device", Value::String(bench.folder.path().join("data").display().to_string()))]);

@@ -14,8 +14,8 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_app::mirrors::{FileFinder, FilesFound, Look};
-use tasuki_volume::device::apart::apart;
+use tasuki_app::mirrors::{FileFinder, FileSearch, FilesFound};
+use tasuki_volume::device::apart::run_isolated;
 use tokio::{process::Command, task::spawn_blocking, time::timeout};
 
 /// Overall timeout.
@@ -39,7 +39,7 @@ pub struct ExtFiles;
 
 #[async_trait]
 impl FileFinder for ExtFiles {
-    async fn find(&self, look: Look, scratch: &Path) -> FilesFound {
+    async fn find(&self, look: FileSearch, scratch: &Path) -> FilesFound {
         if !["ext2", "ext3", "ext4"].contains(&look.filesystem.as_str()) {
             let note = format!("files can be listed on ext2, ext3 and ext4, not on {}", look.filesystem);
             return FilesFound { note, ..FilesFound::default() };
@@ -60,10 +60,10 @@ impl Drop for Tables {
     }
 }
 
-async fn found(look: &Look, scratch: &Path) -> Result<FilesFound, String> {
+async fn found(look: &FileSearch, scratch: &Path) -> Result<FilesFound, String> {
     if let Some(mount) = look.mounted.clone() {
         let synced = spawn_blocking(move || {
-            apart(&[], move || {
+            run_isolated(&[], move || {
                 let folder = File::open(mount)?;
                 rustix::fs::syncfs(&folder).map_err(io::Error::from)
             })
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_tools_print_is_read() {
+    fn tool_output_is_parsed() {
         let blocks = "Block\tInode number\n1537\t12\n1538\t<block not found>\n9\t8\n";
         assert_eq!(inodes_in(blocks), BTreeSet::from([8, 12]));
         let names = "Inode\tPathname\n12\t//kiki.txt\n13\t/dir/a name\n";
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn many_blocks_are_looked_at_at_equal_distances() {
+    fn many_blocks_are_sampled_at_equal_distances() {
         let all = |_: &u64| true;
         assert_eq!(blocks_of(&[(0, 8192), (40960, 1)], 4096, all), (vec![0, 1, 10], 1));
         for length in [1 << 28, 1 << 31] {
@@ -213,7 +213,7 @@ mod tests {
         let bytes = fs::read(&image).unwrap();
         let at = bytes.windows(4096).step_by(4096).position(|block| block == [0x77; 4096]).unwrap();
         let places = vec![(at as u64 * 4096, 4096)];
-        let look = Look { data: image.clone(), filesystem: "ext4".into(), mounted: None, places };
+        let look = FileSearch { data: image.clone(), filesystem: "ext4".into(), mounted: None, places };
         let found = ExtFiles.find(look, &folder.path().join("scratch")).await;
         assert_eq!(found, FilesFound { files: vec!["/sub/wanted".into()], note: String::new() });
         assert_eq!(fs::read(&image).unwrap(), bytes, "the disk is only read");

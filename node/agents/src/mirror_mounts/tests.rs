@@ -144,8 +144,8 @@ fn disks(folder: &Path, mirror: &Loop) -> MirrorDisks {
     disks
 }
 
-fn order(config: &MirrorDiskConfig) -> ResourceOrder {
-    ResourceOrder {
+fn order(config: &MirrorDiskConfig) -> ResourceRequest {
+    ResourceRequest {
         group: "db".into(),
         resource: "md".into(),
         epoch: Epoch(7),
@@ -157,7 +157,7 @@ fn order(config: &MirrorDiskConfig) -> ResourceOrder {
 }
 
 #[tokio::test]
-async fn c5_the_first_start_makes_a_file_system_and_later_ones_keep_it() {
+async fn the_first_start_makes_a_file_system_and_later_ones_keep_it() {
     let Some(bench) = bench() else { return };
     let (config, order) = (&bench.config, order(&bench.config));
     let mount = config.mount.clone().unwrap();
@@ -177,7 +177,7 @@ async fn c5_the_first_start_makes_a_file_system_and_later_ones_keep_it() {
 }
 
 #[tokio::test]
-async fn c5_a_file_system_that_is_found_is_made_over_only_when_that_is_said_twice() {
+async fn an_existing_file_system_is_overwritten_only_with_confirmation() {
     let Some(bench) = bench() else { return };
     run("mkfs.ext4", &["-q", "-F", bench.config.data.to_str().unwrap()]);
     for _ in 0..2 {
@@ -214,7 +214,7 @@ fn shell_in(mount: &Path) -> std::process::Child {
 }
 
 #[tokio::test]
-async fn who_is_still_in_a_mount_is_named_and_ended() {
+async fn users_of_a_mount_are_named_and_killed() {
     let Some(bench) = bench() else { return };
     let (config, order) = (&bench.config, order(&bench.config));
     let _ended = bench.disks.start(&order, config).await.unwrap();
@@ -235,7 +235,7 @@ async fn who_is_still_in_a_mount_is_named_and_ended() {
 }
 
 #[tokio::test]
-async fn who_is_waited_for_keeps_the_disk_and_is_named() {
+async fn an_awaited_user_keeps_the_disk_and_is_named() {
     let Some(bench) = bench() else { return };
     let config = MirrorDiskConfig {
         mount_users: MountUsers::Wait,

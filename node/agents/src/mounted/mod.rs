@@ -23,7 +23,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use self::{mounts::Mounted, users::User};
+use self::{mounts::UnmountResult, users::User};
 
 /// Retry interval for a busy unmount.
 const TRY_AGAIN: Duration = Duration::from_millis(200);
@@ -106,15 +106,15 @@ impl Mounts {
             let is_last_retry = told.is_some() && until < Instant::now() + SLOW_UNMOUNT;
             let tried = match timeout_at(until, tried).await {
                 Ok(tried) => tried,
-                Err(_) if is_last_retry => Ok(Mounted::InUse),
+                Err(_) if is_last_retry => Ok(UnmountResult::InUse),
                 Err(_) => {
                     let what = format!("TSK-1814: unmounting {}", mount.display());
                     return Err(AgentError::Timeout { what, limit });
                 }
             };
             match tried.map_err(|error| failed("TSK-1814", error.to_string()))? {
-                Mounted::No => return Ok(()),
-                Mounted::InUse if Instant::now() + TRY_AGAIN < until => {
+                UnmountResult::No => return Ok(()),
+                UnmountResult::InUse if Instant::now() + TRY_AGAIN < until => {
                     let kill = told.is_some_and(|told| told.elapsed() >= patience);
                     if told.is_none() || kill {
                         let those = self.to_be_ended(group, in_it(mount).await, users);
@@ -129,13 +129,13 @@ impl Mounts {
                     told.get_or_insert_with(Instant::now);
                     tokio::time::sleep(TRY_AGAIN).await;
                 }
-                Mounted::InUse => {
+                UnmountResult::InUse => {
                     let users: Vec<String> = in_it(mount).await.iter().map(User::to_string).collect();
                     let users =
                         if users.is_empty() { "an unknown process".to_owned() } else { users.join(", ") };
                     return Err(failed("TSK-1814", format!("{} is in use by {users}", mount.display())));
                 }
-                Mounted::Failed(why) => return Err(failed("TSK-1814", why)),
+                UnmountResult::Failed(why) => return Err(failed("TSK-1814", why)),
             }
         }
     }

@@ -9,13 +9,13 @@ use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags},
 };
-use tasuki_volume::device::apart::apart;
+use tasuki_volume::device::apart::run_isolated;
 
 use super::filesystem;
 
 /// The result of an unmount.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Mounted {
+pub enum UnmountResult {
     /// Not mounted, or no longer.
     No,
     InUse,
@@ -66,8 +66,9 @@ pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> 
     let (flags, data) = flags(options);
     let data = (!data.is_empty()).then_some(data);
     let (what, onto, of) = (device.to_owned(), at.to_owned(), filesystem.to_owned());
-    let mounted =
-        apart(&[], move || nix::mount::mount(Some(&what), &onto, Some(of.as_str()), flags, data.as_deref()));
+    let mounted = run_isolated(&[], move || {
+        nix::mount::mount(Some(&what), &onto, Some(of.as_str()), flags, data.as_deref())
+    });
     let mounted = mounted.map_err(|error| format!("{} cannot be mounted: {error}", device.display()))?;
     mounted.map_err(|error| {
         let hint = match error {
@@ -84,18 +85,20 @@ pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> 
 }
 
 /// Unmounts the topmost mount at `at`, if it is of this device.
-pub fn unmount(device: &Path, at: &Path) -> Mounted {
+pub fn unmount(device: &Path, at: &Path) -> UnmountResult {
     match self::at(at) {
         Ok(Some(found)) if found == device => {}
-        Ok(_) => return Mounted::No,
-        Err(error) => return Mounted::Failed(error.to_string()),
+        Ok(_) => return UnmountResult::No,
+        Err(error) => return UnmountResult::Failed(error.to_string()),
     }
     let from = at.to_owned();
-    match apart(&[], move || nix::mount::umount2(&from, MntFlags::UMOUNT_NOFOLLOW)) {
-        Ok(Ok(()) | Err(Errno::EINVAL)) => Mounted::No,
-        Ok(Err(Errno::EBUSY)) => Mounted::InUse,
-        Err(error) => Mounted::Failed(format!("{} cannot be unmounted: {error}", at.display())),
-        Ok(Err(error)) => Mounted::Failed(format!("{} cannot be unmounted: {}", at.display(), error.desc())),
+    match run_isolated(&[], move || nix::mount::umount2(&from, MntFlags::UMOUNT_NOFOLLOW)) {
+        Ok(Ok(()) | Err(Errno::EINVAL)) => UnmountResult::No,
+        Ok(Err(Errno::EBUSY)) => UnmountResult::InUse,
+        Err(error) => UnmountResult::Failed(format!("{} cannot be unmounted: {error}", at.display())),
+        Ok(Err(error)) => {
+            UnmountResult::Failed(format!("{} cannot be unmounted: {}", at.display(), error.desc()))
+        }
     }
 }
 

@@ -28,7 +28,7 @@ impl User {
     /// Warns the process on its terminal, if any, and signals it to exit. SIGHUP is for shells.
     pub(super) fn ask_to_leave(&self, mount: &Path) {
         tracing::warn!(user = %self, mount = %mount.display(), "terminating a process that blocks an unmount");
-        self.tell(&format!(
+        self.write_to_terminal(&format!(
             "\r\ntasuki: {} is being unmounted from this server: terminating {self}\r\n",
             mount.display()
         ));
@@ -42,7 +42,7 @@ impl User {
         self.process.signal(Signal::KILL);
     }
 
-    fn tell(&self, text: &str) {
+    fn write_to_terminal(&self, text: &str) {
         let terminal = PathBuf::from(format!("/proc/{}/fd/2", self.process.pid));
         let is_terminal = fs::read_link(&terminal).is_ok_and(|target| {
             (target.starts_with("/dev/pts") || target.starts_with("/dev/tty"))

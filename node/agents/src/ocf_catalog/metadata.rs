@@ -162,7 +162,7 @@ mod tests {
 "#;
 
     #[test]
-    fn what_an_agent_says_is_read_whatever_stands_around_it() {
+    fn agent_metadata_is_parsed_despite_surrounding_output() {
         let said = read(SAID).unwrap();
         assert_eq!(said.about, "Runs a thing & more");
         let all: Vec<_> = said.parameters.iter().map(|one| (&*one.name, one.required, &*one.kind)).collect();
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_anywhere_is_no_answer_and_no_panic() {
+    fn truncated_metadata_is_rejected_without_panic() {
         let end = SAID.rfind("</resource-agent>").unwrap() + "</resource-agent".len();
         for length in 0..=end {
             assert_eq!(read(&SAID[..length]), None, "{length}");

@@ -23,14 +23,14 @@ use tasuki_core::{
     types::{Call, OcfAgent, OcfCode, PARAMETER, REASON, parameters},
 };
 use tasuki_system::{
-    exec::{ExecError, Look, Seen, read_all, run_look},
+    exec::{CheckOutput, CheckProgram, ExecError, read_all, run_check},
     layout::Layout,
 };
 
 use self::metadata::{Metadata, Parameter};
 
 /// Size limit of an agent's output, and the timeout of a query.
-pub(super) const MOST_SAID: usize = 1 << 20;
+pub(super) const MAX_OUTPUT: usize = 1 << 20;
 const WITHIN: Duration = Duration::from_secs(4);
 /// The variable that names the agents' state directory.
 const NOTES: &str = "HA_RSCTMP";
@@ -41,13 +41,13 @@ const MARK: &str = ".boot";
 
 /// The agents' state directory, and the directory of the cluster command shims.
 #[derive(Clone, Debug)]
-pub struct Notes {
+pub struct AgentDirs {
     folder: PathBuf,
     commands: PathBuf,
     data: PathBuf,
 }
 
-impl Notes {
+impl AgentDirs {
     pub fn of(layout: &Layout) -> Self {
         let (own, commands) = (layout.run_dir().join("agents"), layout.run_dir().join("agents-commands"));
         // Some agents leave files there for programs of other users. An existing directory stays in use,
@@ -90,7 +90,7 @@ impl Notes {
 
     /// Adds these directories to an OCF agent's environment, and leaves other programs' alone. Only
     /// promotable agents get the shims.
-    pub fn tell(&self, environment: &mut BTreeMap<String, String>) {
+    pub fn add_to_environment(&self, environment: &mut BTreeMap<String, String>) {
         if !environment.contains_key("OCF_ROOT") {
             return;
         }
@@ -114,22 +114,22 @@ fn is_open(folder: &Path) -> bool {
 }
 
 /// Runs the agent action in `programs`: its check command, or else its start command.
-pub(super) async fn ask(programs: &ExecConfig, base: &Path) -> Result<Seen, ExecError> {
+pub(super) async fn ask(programs: &ExecConfig, base: &Path) -> Result<CheckOutput, ExecError> {
     let command = programs.check.as_ref().map(|check| (&check.command, check.timeout));
     let (command, limit) = command.unwrap_or((&programs.start, WITHIN));
-    run_look(look(command, limit, &programs.environment), base, ()).await
+    run_check(look(command, limit, &programs.environment), base, ()).await
 }
 
 pub(super) fn look<'a>(
     command: &'a [String],
     limit: Duration,
     environment: &'a BTreeMap<String, String>,
-) -> Look<'a> {
-    Look { command, user: None, directory: None, nice: 0, limit, environment }
+) -> CheckProgram<'a> {
+    CheckProgram { command, user: None, directory: None, nice: 0, limit, environment }
 }
 
 /// Why an agent returned no metadata.
-struct Silence {
+struct MetadataError {
     why: String,
     /// It timed out.
     late: bool,
@@ -138,25 +138,25 @@ struct Silence {
 /// Queries agents before they run any resource.
 #[derive(Debug)]
 pub(super) struct OcfAgents {
-    notes: Notes,
+    notes: AgentDirs,
     base: PathBuf,
 }
 
 impl OcfAgents {
     pub(super) fn new(layout: &Layout) -> Self {
-        Self { notes: Notes::of(layout), base: layout.data_dir().to_owned() }
+        Self { notes: AgentDirs::of(layout), base: layout.data_dir().to_owned() }
     }
 
-    async fn metadata(&self, name: &TypeName) -> Result<Metadata, Silence> {
-        let silence = |why| Silence { why, late: false };
+    async fn metadata(&self, name: &TypeName) -> Result<Metadata, MetadataError> {
+        let silence = |why| MetadataError { why, late: false };
         let agent = OcfAgent::of(name.as_str()).ok_or_else(|| silence(format!("{name} names no agent")))?;
         let typed = TypedConfig { name: name.clone(), values: BTreeMap::new(), per_server: BTreeMap::new() };
         let kind = ResourceKind::Typed(typed);
         let programs = kind.programs(&"metadata".into(), Call::Probe);
         let mut environment = programs.map(|programs| programs.environment.clone()).unwrap_or_default();
-        self.notes.tell(&mut environment);
+        self.notes.add_to_environment(&mut environment);
         let command = [agent.program(), "meta-data".to_owned()];
-        let (code, said) = read_all(look(&command, WITHIN, &environment), &self.base, MOST_SAID)
+        let (code, said) = read_all(look(&command, WITHIN, &environment), &self.base, MAX_OUTPUT)
             .await
             .map_err(|error| match error {
                 ExecError::Missing { path } => silence(format!(
@@ -164,7 +164,7 @@ impl OcfAgents {
                      resource-agents",
                     path.display()
                 )),
-                ExecError::Timeout { .. } => Silence { why: error.to_string(), late: true },
+                ExecError::Timeout { .. } => MetadataError { why: error.to_string(), late: true },
                 other => silence(other.to_string()),
             })?;
         let program = agent.program();
@@ -173,12 +173,12 @@ impl OcfAgents {
     }
 
     /// The agent's objection to a resource, from `validate-all`.
-    async fn refusal(&self, of: &Theirs<'_>) -> Option<String> {
+    async fn refusal(&self, of: &OcfResource<'_>) -> Option<String> {
         let mut programs = of.kind.programs(of.name, Call::Validate)?.into_owned();
-        self.notes.tell(&mut programs.environment);
+        self.notes.add_to_environment(&mut programs.environment);
         let check = programs.check?;
         let look = look(&check.command, check.timeout.min(WITHIN), &programs.environment);
-        match read_all(look, &self.base, MOST_SAID).await {
+        match read_all(look, &self.base, MAX_OUTPUT).await {
             // A busy machine is no reason to refuse a configuration.
             Err(ExecError::Timeout { .. }) => None,
             Ok((code, said)) => match OcfCode::of(code) {
@@ -201,7 +201,8 @@ impl OcfAgents {
         let all: Vec<_> = groups.values().flat_map(theirs).filter(|one| told.insert(one.name)).collect();
         let types: BTreeSet<&TypeName> = all.iter().map(|one| &one.typed.name).collect();
         let said = types.into_iter().map(|name| async move { (name, self.metadata(name).await) });
-        let said: BTreeMap<&TypeName, Result<Metadata, Silence>> = join_all(said).await.into_iter().collect();
+        let said: BTreeMap<&TypeName, Result<Metadata, MetadataError>> =
+            join_all(said).await.into_iter().collect();
         let found = all.iter().map(|one| {
             let found = match said.get(&one.typed.name) {
                 Some(Ok(metadata)) => wrong(metadata, one.typed),
@@ -253,18 +254,18 @@ pub(super) fn complaint(said: &str) -> &str {
 }
 
 /// A resource with an OCF agent.
-struct Theirs<'a> {
+struct OcfResource<'a> {
     name: &'a ResourceName,
     kind: &'a ResourceKind,
     typed: &'a TypedConfig,
     beside_a_disk: bool,
 }
 
-fn theirs(group: &GroupConfig) -> impl Iterator<Item = Theirs<'_>> {
+fn theirs(group: &GroupConfig) -> impl Iterator<Item = OcfResource<'_>> {
     let beside_a_disk = group.resources.values().any(|other| other.kind.is_storage());
     group.resources.iter().filter_map(move |(name, resource)| match &resource.kind {
         ResourceKind::Typed(typed) if OcfAgent::of(typed.name.as_str()).is_some() => {
-            Some(Theirs { name, kind: &resource.kind, typed, beside_a_disk })
+            Some(OcfResource { name, kind: &resource.kind, typed, beside_a_disk })
         }
         _ => None,
     })
@@ -288,9 +289,13 @@ fn wrong(metadata: &Metadata, typed: &TypedConfig) -> Vec<String> {
 pub async fn told_here(name: &TypeName) -> Result<Vec<AttributeView>, String> {
     // `meta-data` writes no state.
     let nowhere = std::env::temp_dir();
-    let notes = Notes { folder: nowhere.clone(), commands: nowhere.clone(), data: nowhere.clone() };
+    let notes = AgentDirs { folder: nowhere.clone(), commands: nowhere.clone(), data: nowhere.clone() };
     Ok(OcfAgents { notes, base: nowhere }.describe(name).await?.1)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::AgentDirs as Notes;
 
 #[cfg(test)]
 mod tests {
@@ -308,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_parameter_is_told_with_what_there_is() {
+    fn each_wrong_parameter_is_reported_with_the_alternatives() {
         let one = |name: &str, required, kind: &str| Parameter {
             name: name.into(),
             required,

@@ -32,10 +32,10 @@ const SIGNALS: [&str; 2] = [
 ];
 
 /// How long to retry while systemd does not respond, as during a re-exec.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RETRY_PERIOD: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// Polling interval, in case a signal is lost.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of units searched for one that starts the given unit.
 const MOST_STARTERS: usize = 200;
 /// The properties that list the units that start a unit.
@@ -50,7 +50,7 @@ pub(super) enum Verb {
 
 /// The state of a unit.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct UnitStatus {
     pub(super) unit: Unit,
     /// The slice of its cgroup.
     pub(super) slice: String,
@@ -100,12 +100,12 @@ impl Bus {
         Ok(Properties(self.connection().await?.call(method, &interface).await?))
     }
 
-    async fn look_once(&self, unit: &str) -> Result<Seen, BusError> {
+    async fn read_state_once(&self, unit: &str) -> Result<UnitStatus, BusError> {
         let path = self.path(unit).await?;
         let mut common = self.properties(&path, UNIT).await?;
         let mut own = self.properties(&path, SERVICE).await?;
         let (_, load_error): (String, String) = common.get("LoadError");
-        Ok(Seen {
+        Ok(UnitStatus {
             unit: Unit {
                 id: common.find("Id").unwrap_or_else(|| unit.to_owned()),
                 loaded: common.get("LoadState"),
@@ -126,10 +126,10 @@ impl Bus {
     }
 
     /// Reads a unit's current state.
-    pub(super) async fn look(&self, unit: &str) -> Result<Seen, BusError> {
-        let mut patience = Patience::default();
+    pub(super) async fn read_state(&self, unit: &str) -> Result<UnitStatus, BusError> {
+        let mut patience = Retrier::default();
         loop {
-            if let Some(seen) = patience.judge(self.look_once(unit).await).await {
+            if let Some(seen) = patience.outcome_or_retry(self.read_state_once(unit).await).await {
                 return seen;
             }
         }
@@ -163,9 +163,9 @@ impl Bus {
 
     /// Runs `daemon-reload`.
     pub(super) async fn reload(&self) -> Result<(), BusError> {
-        let mut patience = Patience::default();
+        let mut patience = Retrier::default();
         loop {
-            if let Some(reloaded) = patience.judge(self.reload_once().await).await {
+            if let Some(reloaded) = patience.outcome_or_retry(self.reload_once().await).await {
                 return reloaded;
             }
         }
@@ -178,9 +178,9 @@ impl Bus {
     /// Starts or stops a unit and waits for the job. Returns systemd's result: `done`, `failed`, `timeout`,
     /// `dependency` and so on. Idempotent.
     pub(super) async fn job(&self, verb: Verb, unit: &str) -> Result<String, BusError> {
-        let mut patience = Patience::default();
+        let mut patience = Retrier::default();
         loop {
-            if let Some(result) = patience.judge(self.job_once(verb, unit).await).await {
+            if let Some(result) = patience.outcome_or_retry(self.job_once(verb, unit).await).await {
                 return result;
             }
         }
@@ -208,7 +208,7 @@ impl Bus {
                     }
                 }
             };
-            if let Ok(result) = timeout(LOOK_EVERY, removed).await {
+            if let Ok(result) = timeout(POLL_INTERVAL, removed).await {
                 return result;
             }
             if !self.has_job(unit).await? {
@@ -239,7 +239,7 @@ impl Bus {
         let mut signals = connection.signals()?;
         let path = self.path(unit).await?;
         loop {
-            let seen = self.look_once(unit).await?;
+            let seen = self.read_state_once(unit).await?;
             if seen.unit.activity() == Activity::Stopped {
                 return Ok(seen.ended);
             }
@@ -248,7 +248,7 @@ impl Bus {
                 Ok::<_, BusError>(())
             };
             // A timeout also triggers a poll.
-            timeout(LOOK_EVERY, changed).await.unwrap_or(Ok(()))?;
+            timeout(POLL_INTERVAL, changed).await.unwrap_or(Ok(()))?;
         }
     }
 }
@@ -262,19 +262,19 @@ fn manager(member: &str) -> Method<'_> {
 
 /// Retries unanswered calls for as long as systemd may need to come back.
 #[derive(Debug, Default)]
-struct Patience {
+struct Retrier {
     last_asked: Option<Instant>,
     ends: Option<Instant>,
 }
 
-impl Patience {
+impl Retrier {
     /// The final outcome, or `None` after a pause if the call should be retried.
-    async fn judge<T>(&mut self, outcome: Result<T, BusError>) -> Option<Result<T, BusError>> {
+    async fn outcome_or_retry<T>(&mut self, outcome: Result<T, BusError>) -> Option<Result<T, BusError>> {
         let Err(BusError::NoAnswer(_)) = &outcome else { return Some(outcome) };
         let now = Instant::now();
         // The first failure after a long time starts a new retry period.
-        let is_new = self.last_asked.is_none_or(|asked| now - asked > PATIENCE);
-        let ends = if is_new { now + PATIENCE } else { self.ends.unwrap_or(now) };
+        let is_new = self.last_asked.is_none_or(|asked| now - asked > RETRY_PERIOD);
+        let ends = if is_new { now + RETRY_PERIOD } else { self.ends.unwrap_or(now) };
         self.ends = Some(ends);
         if now >= ends {
             return Some(outcome);

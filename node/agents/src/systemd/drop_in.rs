@@ -44,7 +44,7 @@ impl DropIns {
         self.units.is_dir()
     }
 
-    pub(super) fn folder(&self) -> &Path {
+    pub(super) fn directory(&self) -> &Path {
         &self.units
     }
 
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_for_everybody_to_read_and_leaves_what_others_wrote() {
+    fn the_drop_in_is_world_readable_and_leaves_other_files_alone() {
         let folder = tempfile::tempdir().unwrap();
         let drop_ins = DropIns::new(folder.path().to_owned(), "/run/50%".into());
         assert!(drop_ins.write("a.service", AtShutdown::Waits).unwrap());

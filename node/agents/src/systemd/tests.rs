@@ -47,8 +47,8 @@ fn typed(more: &[(&str, Value)]) -> TypedConfig {
     TypedConfig { name: "systemd".into(), values, per_server: BTreeMap::new() }
 }
 
-fn order(more: &[(&str, Value)]) -> ResourceOrder {
-    ResourceOrder {
+fn order(more: &[(&str, Value)]) -> ResourceRequest {
+    ResourceRequest {
         group: "db".into(),
         resource: "mysqld".into(),
         epoch: Epoch(7),
@@ -64,9 +64,9 @@ async fn r10_it_is_written_down_and_kept_from_starting_by_itself_before_it_start
     let Some(bench) = bench(Unit::default()).await else { return };
     let (systemd, services) = (&bench.systemd, &bench.services);
     let (order, mut remarks) = (order(&[]), Vec::new());
-    assert!(matches!(services.probe(&order).await.unwrap(), Probe::Stopped));
+    assert!(matches!(services.probe(&order).await.unwrap(), RunStatus::Stopped));
     let _ended = services.start(&order, &mut remarks).await.unwrap();
-    let held = services.held(&order.group, &order.resource).unwrap().unwrap();
+    let held = services.read_record(&order.group, &order.resource).unwrap().unwrap();
     assert!(held.group.path().ends_with("system.slice/tasuki-mock.service"), "{held:?}");
     let asked = systemd.asked();
     let [(verb, drop_in)] = &asked[..] else { panic!("{asked:?}") };
@@ -91,12 +91,12 @@ async fn its_job_may_end_early_late_untold_or_be_asked_for_twice() {
         let started = services.start(&order, &mut Vec::new()).await;
         assert!(matches!(started, Ok(Some(_))), "{jobs:?}: {started:?}");
         services.stop(&order, &mut Vec::new()).await.unwrap();
-        assert!(matches!(services.probe(&order).await.unwrap(), Probe::Stopped), "{jobs:?}");
+        assert!(matches!(services.probe(&order).await.unwrap(), RunStatus::Stopped), "{jobs:?}");
     }
 }
 
 #[tokio::test]
-async fn what_does_not_start_is_said_and_leaves_nothing() {
+async fn a_failed_start_is_reported_and_leaves_nothing() {
     let cases = [
         (Unit { jobs: Jobs::With("failed"), ..Unit::default() }, "TSK-1343", "it ended with exit code 3"),
         (Unit { jobs: Jobs::With("dependency"), ..Unit::default() }, "TSK-1343", "a unit that it needs"),
@@ -124,7 +124,7 @@ async fn the_next_node_adopts_it_and_hears_of_its_end() {
     systemd.asked();
     let next = services_again(services, folder.path());
     assert_eq!(next.running().await.unwrap(), [("db".into(), "mysqld".into())]);
-    let Probe::Running(Some(ended)) = next.probe(&order).await.unwrap() else { panic!("it runs") };
+    let RunStatus::Running(Some(ended)) = next.probe(&order).await.unwrap() else { panic!("it runs") };
     assert_eq!(systemd.asked(), [], "what runs is left as it is");
     systemd.end(UNIT).await;
     let how = ended.await.unwrap();
@@ -139,7 +139,7 @@ fn services_again(before: Services, folder: &std::path::Path) -> Services {
 }
 
 #[tokio::test]
-async fn a_check_says_what_would_start_it_past_the_cluster() {
+async fn a_check_reports_what_would_start_the_unit_outside_the_cluster() {
     let enabled = Unit { file: "enabled", wanted_by: vec!["multi-user.target"], ..Unit::default() };
     let Some(bench) = bench(enabled).await else { return };
     let (systemd, services) = (&bench.systemd, &bench.services);

@@ -6,7 +6,7 @@ use std::{env, mem::discriminant, sync::Arc, time::Duration};
 use tasuki_core::{
     ids::ServerName,
     time::Timestamp,
-    wall_clock::{Clock, Follower, Look, Standing},
+    wall_clock::{Clock, ClockSurvey, ClockSyncState, Follower},
 };
 use tokio::{
     sync::watch,
@@ -15,7 +15,7 @@ use tokio::{
 
 use super::{
     super::{App, ports::WallClock},
-    Seen,
+    ClockSample,
 };
 
 /// Enables slewing. Set in `/etc/default/tasuki`, for example.
@@ -46,28 +46,28 @@ fn parse(text: &str) -> Result<bool, String> {
 }
 
 /// The task that slews the clock and publishes its status.
-pub struct Following {
+pub struct ClockSyncTask {
     app: App,
     clock: Arc<dyn WallClock>,
-    told: watch::Sender<Standing>,
+    told: watch::Sender<ClockSyncState>,
 }
 
 impl App {
-    /// Makes the clock follow the other servers while [`Following::run`] runs.
+    /// Makes the clock follow the other servers while [`ClockSyncTask::run`] runs.
     #[must_use]
-    pub fn with_clock(self, clock: Arc<dyn WallClock>) -> (Self, Following) {
-        let (told, stands) = watch::channel(Standing::Waits);
+    pub fn with_clock(self, clock: Arc<dyn WallClock>) -> (Self, ClockSyncTask) {
+        let (told, stands) = watch::channel(ClockSyncState::Waits);
         let app = Self { clock: Some(stands), ..self };
-        (app.clone(), Following { app, clock, told })
+        (app.clone(), ClockSyncTask { app, clock, told })
     }
 }
 
-impl Following {
+impl ClockSyncTask {
     /// Measures and adjusts the clock periodically.
     pub async fn run(self) {
         let (began, mut follower, mut is_led) = (Instant::now(), Follower::default(), false);
         loop {
-            let look = self.look().await;
+            let look = self.probe_clocks().await;
             let passed = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
             let mut standing = follower.on_look(look, Timestamp(passed));
             let led = match standing.step_us() {
@@ -78,47 +78,49 @@ impl Following {
             match led {
                 Ok(()) => is_led = standing.step_us() != 0,
                 Err(error) => {
-                    standing = Standing::Kept(format!("its host: it cannot be adjusted here ({error})"))
+                    standing = ClockSyncState::Kept(format!("its host: it cannot be adjusted here ({error})"))
                 }
             }
-            self.say(&standing);
+            self.log_status(&standing);
             self.told.send_replace(standing);
             sleep(EVERY).await;
         }
     }
 
-    async fn look(&self) -> Look {
+    async fn probe_clocks(&self) -> ClockSurvey {
         let me = self.app.node.status().server;
-        let keeper = self.app.keeper_beside_us();
-        let clock = |(server, seen): (ServerName, Result<Seen, String>)| {
-            let Seen { ahead_us, error_us, kept_by, follows, .. } = seen.ok()?;
+        let keeper = self.app.other_time_service();
+        let clock = |(server, seen): (ServerName, Result<ClockSample, String>)| {
+            let ClockSample { ahead_us, error_us, kept_by, follows, .. } = seen.ok()?;
             // This round decides the state of this server's own clock.
             let (is_kept, follows) = (!kept_by.is_empty() && follows.is_empty(), !follows.is_empty());
             let is_me = server == me;
             Some(Clock { server, ahead_us, error_us, is_kept: is_kept && !is_me, follows: follows && !is_me })
         };
         let clocks = self.app.seen_clocks().await.into_iter().filter_map(clock).collect();
-        Look { me, keeper, clocks }
+        ClockSurvey { me, keeper, clocks }
     }
 
     /// Logs changes of state.
-    fn say(&self, standing: &Standing) {
+    fn log_status(&self, standing: &ClockSyncState) {
         if discriminant(&*self.told.borrow()) == discriminant(standing) {
             return;
         }
         match standing {
-            Standing::Kept(keeper) => {
+            ClockSyncState::Kept(keeper) => {
                 tracing::info!("the clock is synchronised by {keeper}; not adjusting it")
             }
-            Standing::Waits => tracing::info!("not adjusting the clock: no measurement is precise enough"),
-            Standing::Reference => tracing::info!("this clock is the reference for the other servers"),
-            Standing::Right(server) => tracing::info!("the clock is in sync with {server}"),
-            Standing::Led(server, by_us) => tracing::info!(
+            ClockSyncState::Waits => {
+                tracing::info!("not adjusting the clock: no measurement is precise enough")
+            }
+            ClockSyncState::Reference => tracing::info!("this clock is the reference for the other servers"),
+            ClockSyncState::Right(server) => tracing::info!("the clock is in sync with {server}"),
+            ClockSyncState::Led(server, by_us) => tracing::info!(
                 by_us,
                 takes = ?standing.takes(),
                 "slewing the clock towards that of {server}"
             ),
-            Standing::Far(server, by_us) => tracing::warn!(
+            ClockSyncState::Far(server, by_us) => tracing::warn!(
                 by_us,
                 "the clock is too far from that of {server} to slew: set it once manually, or run a time service"
             ),
@@ -126,13 +128,17 @@ impl Following {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::ClockSyncTask as Following;
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]
-    fn it_is_off_until_the_one_word_is_said() {
+    fn clock_following_is_off_until_enabled() {
         assert_eq!((parse(""), parse("off"), parse(" follow ")), (Ok(false), Ok(false), Ok(true)));
         assert!(parse("on").unwrap_err().contains("write `follow`"));
     }

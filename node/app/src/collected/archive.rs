@@ -30,18 +30,18 @@ pub struct Archive<W> {
     /// The modification time of all files, in seconds.
     at: u64,
     most_kept: usize,
-    open: Option<Open>,
+    open: Option<OpenFile>,
 }
 
 /// The file being written.
-struct Open {
+struct OpenFile {
     name: String,
     part: usize,
     length: u64,
     content: GzEncoder<Vec<u8>>,
 }
 
-impl Open {
+impl OpenFile {
     fn new(name: String, part: usize) -> Self {
         Self { name, part, length: 0, content: packer() }
     }
@@ -66,18 +66,18 @@ impl<W: Write> Archive<W> {
     /// # Errors
     /// When it cannot be written.
     pub fn add(&mut self, folder: &str, file: &str, data: &[u8]) -> io::Result<()> {
-        let name = harmless(&format!("{folder}/{file}"));
+        let name = sanitised_path(&format!("{folder}/{file}"));
         let mut open = match self.open.take() {
             Some(open) if open.name == name => open,
             before => {
                 self.close(before)?;
-                Open::new(name, 1)
+                OpenFile::new(name, 1)
             }
         };
         if open.content.get_ref().len() > self.most_kept || open.length > MOST {
             let (name, next) = (open.name.clone(), open.part + 1);
             self.close(Some(open))?;
-            open = Open::new(name, next);
+            open = OpenFile::new(name, next);
         }
         open.content.write_all(data)?;
         open.length += data.len() as u64;
@@ -99,8 +99,8 @@ impl<W: Write> Archive<W> {
         Ok(self.to)
     }
 
-    fn close(&mut self, open: Option<Open>) -> io::Result<()> {
-        let Some(Open { mut name, part, length, mut content }) = open else { return Ok(()) };
+    fn close(&mut self, open: Option<OpenFile>) -> io::Result<()> {
+        let Some(OpenFile { mut name, part, length, mut content }) = open else { return Ok(()) };
         if part > 1 {
             name = format!("{name}.{part}");
         }
@@ -144,7 +144,7 @@ fn header(name: &str, kind: u8, length: u64, at: u64) -> [u8; BLOCK] {
 }
 
 /// Sanitises an untrusted name, so that it cannot escape the extraction directory.
-fn harmless(name: &str) -> String {
+fn sanitised_path(name: &str) -> String {
     let parts = name.split('/').filter(|part| !matches!(*part, "" | "." | ".."));
     let parts: Vec<String> = parts.map(|part| part.replace(char::is_control, "_")).collect();
     parts.join("/")

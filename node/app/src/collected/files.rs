@@ -15,7 +15,7 @@ use tasuki_core::{
     time::WallTime,
 };
 
-use super::Found;
+use super::FileChunk;
 use crate::{App, AppError, Caller, old::answered, registry, replay, secrets};
 
 /// The number of recent decision rounds to include.
@@ -23,12 +23,12 @@ const DECISIONS: usize = 200;
 /// The number of recent output lines to include for each resource.
 const LINES: usize = 100_000;
 
-fn found(file: impl Into<String>, text: impl Into<Vec<u8>>) -> Found {
-    Found { file: file.into(), data: text.into() }
+fn found(file: impl Into<String>, text: impl Into<Vec<u8>>) -> FileChunk {
+    FileChunk { file: file.into(), data: text.into() }
 }
 
 /// The value as JSON, or the error as text.
-fn json<T: Serialize>(file: &str, value: Result<T, AppError>) -> Found {
+fn json<T: Serialize>(file: &str, value: Result<T, AppError>) -> FileChunk {
     let text = match value {
         Ok(value) => serde_json::to_string_pretty(&value).unwrap_or_else(|error| error.to_string()),
         Err(error) => return found(format!("{file}.txt"), format!("{error}\n")),
@@ -38,12 +38,12 @@ fn json<T: Serialize>(file: &str, value: Result<T, AppError>) -> Found {
 
 impl App {
     /// Produces the files lazily, in order.
-    pub(super) fn files(&self, by: &Caller, since: WallTime) -> BoxStream<'static, Found> {
+    pub(super) fn files(&self, by: &Caller, since: WallTime) -> BoxStream<'static, FileChunk> {
         let state = self.applied();
         let known = {
             let (app, by, state) = (self.clone(), by.clone(), state.clone());
             // Without quorum, use this server's copy.
-            let known = async move { answered(true, app.known(&by, &state)).await.0 };
+            let known = async move { answered(true, app.cluster_view_files(&by, &state)).await.0 };
             stream::once(known).flat_map(stream::iter)
         };
         let printed = self.printed_by_all(&state, since);
@@ -53,7 +53,7 @@ impl App {
     }
 
     /// This server's view of the cluster.
-    async fn known(&self, by: &Caller, state: &State) -> Vec<Found> {
+    async fn cluster_view_files(&self, by: &Caller, state: &State) -> Vec<FileChunk> {
         let mut files = vec![
             json("state/status", self.cluster_status(by).await),
             json("state/what-if", self.plan_matrix(by).await),
@@ -77,13 +77,13 @@ impl App {
     async fn last_decisions(&self) -> Result<Vec<replay::Round>, AppError> {
         let dir: Option<PathBuf> = self.node.journal();
         match dir {
-            Some(dir) => replay::beside(dir, move |dir| replay::list(dir, DECISIONS)).await,
+            Some(dir) => replay::read_blocking(dir, move |dir| replay::list(dir, DECISIONS)).await,
             None => Ok(Vec::new()),
         }
     }
 
     /// The output of each resource's programs on this server.
-    fn printed_by_all(&self, state: &Arc<State>, since: WallTime) -> BoxStream<'static, Found> {
+    fn printed_by_all(&self, state: &Arc<State>, since: WallTime) -> BoxStream<'static, FileChunk> {
         let Some(resources) = self.resources.clone() else { return stream::empty().boxed() };
         let units = state.groups.iter().filter_map(|(unit, entry)| Some((unit, entry.config.as_ref()?)));
         let all: Vec<_> = units

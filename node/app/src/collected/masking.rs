@@ -1,12 +1,12 @@
 //! Redacts passwords from streamed files. A password may span two chunks.
 
-use super::Found;
+use super::FileChunk;
 use crate::secrets::Secrets;
 
 pub(super) struct Masking {
     secrets: Secrets,
     /// The current file, with the trailing bytes that may begin a password.
-    held: Option<Found>,
+    held: Option<FileChunk>,
 }
 
 impl Masking {
@@ -15,23 +15,23 @@ impl Masking {
     }
 
     /// Returns the data that is safe to send after this chunk. `None` flushes the rest.
-    pub(super) fn after(&mut self, next: Option<Found>) -> Vec<Found> {
+    pub(super) fn after(&mut self, next: Option<FileChunk>) -> Vec<FileChunk> {
         let mut out = Vec::new();
         let mut held = self.held.take();
         if held.as_ref().map(|held| &held.file) != next.as_ref().map(|next| &next.file) {
-            out.extend(held.take().map(|Found { file, mut data }| {
+            out.extend(held.take().map(|FileChunk { file, mut data }| {
                 let data = self.secrets.masked(&mut data, true);
-                Found { file, data }
+                FileChunk { file, data }
             }));
         }
-        if let Some(Found { file, data: more }) = next {
+        if let Some(FileChunk { file, data: more }) = next {
             let mut data = held.map_or_else(Vec::new, |held| held.data);
             data.extend(more);
             let sure = self.secrets.masked(&mut data, false);
             if !sure.is_empty() {
-                out.push(Found { file: file.clone(), data: sure });
+                out.push(FileChunk { file: file.clone(), data: sure });
             }
-            self.held = Some(Found { file, data });
+            self.held = Some(FileChunk { file, data });
         }
         out
     }
@@ -47,7 +47,8 @@ mod tests {
     fn masked(secrets: &[&str], pieces: &[(&str, &str)]) -> Vec<(String, String)> {
         let secrets = Secrets::known(secrets.iter().map(|secret| (*secret).to_owned()).collect());
         let mut masking = Masking::new(secrets);
-        let pieces = pieces.iter().map(|(file, data)| Found { file: (*file).into(), data: (*data).into() });
+        let pieces =
+            pieces.iter().map(|(file, data)| FileChunk { file: (*file).into(), data: (*data).into() });
         let mut files: Vec<(String, String)> = Vec::new();
         for found in pieces.map(Some).chain([None]).flat_map(|piece| masking.after(piece)) {
             let data = String::from_utf8_lossy(&found.data).into_owned();

@@ -25,7 +25,7 @@ const SILENCE: Duration = Duration::from_secs(60);
 
 /// A chunk of a file. A name that differs from the previous chunk's begins a new file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct BundleChunk {
     pub server: ServerName,
     /// The relative path.
     pub file: String,
@@ -34,14 +34,14 @@ pub struct Piece {
 
 /// A chunk that is not yet attributed to a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct FileChunk {
     /// The relative path.
     pub file: String,
     pub data: Vec<u8>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct CollectRequest {
     /// Omit older log entries.
     pub since: WallTime,
     /// Only these servers; all if empty.
@@ -51,19 +51,19 @@ pub struct Wanted {
 }
 
 /// The reader has disconnected.
-struct Gone;
+struct ReaderClosed;
 
-struct Reader(mpsc::Sender<Piece>);
+struct Reader(mpsc::Sender<BundleChunk>);
 
 impl Reader {
-    async fn take(&self, piece: Piece) -> Result<(), Gone> {
-        self.0.send(piece).await.map_err(|_| Gone)
+    async fn send_piece(&self, piece: BundleChunk) -> Result<(), ReaderClosed> {
+        self.0.send(piece).await.map_err(|_| ReaderClosed)
     }
 
     /// Records why a server's data is missing.
-    async fn miss(&self, server: &ServerName, why: &str) -> Result<(), Gone> {
+    async fn miss(&self, server: &ServerName, why: &str) -> Result<(), ReaderClosed> {
         let data = format!("{why}\n").into_bytes();
-        self.take(Piece { server: server.clone(), file: MISSING.to_owned(), data }).await
+        self.send_piece(BundleChunk { server: server.clone(), file: MISSING.to_owned(), data }).await
     }
 }
 
@@ -72,7 +72,11 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, or no such server.
-    pub fn log_collect(&self, by: &Caller, wanted: Wanted) -> Result<BoxStream<'static, Piece>, AppError> {
+    pub fn log_collect(
+        &self,
+        by: &Caller,
+        wanted: CollectRequest,
+    ) -> Result<BoxStream<'static, BundleChunk>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.applied();
         if let Some(name) = wanted.servers.iter().find(|name| !state.servers.contains_key(*name)) {
@@ -94,9 +98,9 @@ impl App {
         &self,
         by: &Caller,
         state: &State,
-        wanted: &Wanted,
+        wanted: &CollectRequest,
         reader: &Reader,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), ReaderClosed> {
         let me = self.node.status().server;
         if wanted.here || state.servers.is_empty() {
             return self.collect_here(by, &me, wanted.since, reader).await;
@@ -124,9 +128,9 @@ impl App {
         server: &ServerName,
         since: WallTime,
         reader: &Reader,
-    ) -> Result<Result<(), AppError>, Gone> {
+    ) -> Result<Result<(), AppError>, ReaderClosed> {
         let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
-        let wanted = Wanted { since, servers: BTreeSet::new(), here: true };
+        let wanted = CollectRequest { since, servers: BTreeSet::new(), here: true };
         let mut pieces =
             match self.fleet.logs_there(server, &addresses_of(state, server), port, by, wanted).await {
                 Ok(pieces) => pieces,
@@ -135,7 +139,9 @@ impl App {
         loop {
             match timeout(SILENCE, pieces.next()).await {
                 // Ignore the name that the peer sent: a server may write only to its own directory.
-                Ok(Some(Ok(piece))) => reader.take(Piece { server: server.clone(), ..piece }).await?,
+                Ok(Some(Ok(piece))) => {
+                    reader.send_piece(BundleChunk { server: server.clone(), ..piece }).await?
+                }
                 Ok(Some(Err(why))) => return Ok(Err(why)),
                 Ok(None) => return Ok(Ok(())),
                 Err(_) => {
@@ -152,17 +158,17 @@ impl App {
         me: &ServerName,
         since: WallTime,
         reader: &Reader,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), ReaderClosed> {
         let mut masking = Masking::new(Secrets::of(&self.applied()));
         let mut files = self.files(by, since);
         loop {
             let found = files.next().await;
             let is_last = found.is_none();
-            for Found { file, data } in masking.after(found) {
+            for FileChunk { file, data } in masking.after(found) {
                 // An empty file still needs one chunk.
                 let pieces = data.chunks(PIECE).map(<[u8]>::to_vec).chain(data.is_empty().then(Vec::new));
                 for data in pieces {
-                    reader.take(Piece { server: me.clone(), file: file.clone(), data }).await?;
+                    reader.send_piece(BundleChunk { server: me.clone(), file: file.clone(), data }).await?;
                 }
             }
             if is_last {
@@ -171,3 +177,7 @@ impl App {
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{BundleChunk as Piece, CollectRequest as Wanted, FileChunk as Found};

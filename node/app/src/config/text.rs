@@ -8,7 +8,7 @@ use tasuki_config::{MOST_KEPT, Origin, rewrite, to_toml};
 use tasuki_core::{
     config::ClusterConfig,
     ids::{Revision, ServerName},
-    registry::{Command, Key, Level, State, state::ConfigVersion, wishes::Wishes},
+    registry::{Command, Key, Level, State, state::ConfigVersion, wishes::DesiredState},
 };
 
 use crate::{AppError, Caller, Role, difference::unified, error::Exit, secrets, versions::difference};
@@ -23,7 +23,7 @@ const WRITTEN_ANEW: &str =
 
 /// The source of a new configuration.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wanted<'a> {
+pub(crate) enum ConfigSource<'a> {
     /// An operator's file, with its text.
     File(&'a str),
     /// An edit of the current one.
@@ -31,10 +31,10 @@ pub(crate) enum Wanted<'a> {
     /// An edit that removes a server permanently.
     Without(&'a ServerName),
     /// A backup's file, with the rest of its desired state.
-    Again(&'a str, &'a Wishes),
+    Again(&'a str, &'a DesiredState),
 }
 
-impl Wanted<'_> {
+impl ConfigSource<'_> {
     /// The command that applies the configuration. It includes the operator's text if the feature level
     /// allows.
     pub(crate) fn command(self, state: &State, config: &ClusterConfig) -> Command {
@@ -96,7 +96,7 @@ pub(super) fn undoes_nothing(
     let value = |config: &ClusterConfig| serde_json::to_value(config).unwrap_or_default();
     let (mine, theirs) = (value(config), value(&now.config));
     let loses_nothing = base.map_or(mine == theirs, |base| {
-        !undone(&value(&base.config), &theirs, &mine) && !silenced(words(base), words(now), text)
+        !undone(&value(&base.config), &theirs, &mine) && !drops_comment(words(base), words(now), text)
     });
     if loses_nothing {
         return Ok(read);
@@ -158,7 +158,7 @@ fn words(version: &ConfigVersion) -> &str {
 }
 
 /// Whether `mine` lacks a comment that was added between `base` and `now`.
-fn silenced(base: &str, now: &str, mine: &str) -> bool {
+fn drops_comment(base: &str, now: &str, mine: &str) -> bool {
     fn comments(text: &str) -> BTreeSet<&str> {
         text.lines().map(str::trim).filter(|line| line.starts_with('#') && *line != WRITTEN_ANEW).collect()
     }
@@ -204,9 +204,9 @@ mod tests {
     #[test]
     fn comments_of_others_are_changes_too() {
         let (base, now) = ("# a\nx = 1\n# gone\n", "# a\nx = 1 # 2\n  # new\n");
-        assert!(silenced(base, now, base));
-        assert!(!silenced(base, now, "# mine\n# new\n"));
-        assert!(!silenced(base, base, ""), "what was there before is the operator's to take out");
-        assert!(!silenced(base, &format!("{WRITTEN_ANEW}\n"), ""));
+        assert!(drops_comment(base, now, base));
+        assert!(!drops_comment(base, now, "# mine\n# new\n"));
+        assert!(!drops_comment(base, base, ""), "what was there before is the operator's to take out");
+        assert!(!drops_comment(base, &format!("{WRITTEN_ANEW}\n"), ""));
     }
 }

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_says_something_else_is_refused() {
+    fn a_file_with_other_content_is_refused() {
         for text in ["name = \"bd\"", "[[resource]]\n[[resource]]\n", "load = 1\n[[resource]]\n"] {
             let refused = new(text).snippet("resource", &[("type", "exec")], "");
             assert!(matches!(refused, Err(AppError::Invalid(_))), "{text}");

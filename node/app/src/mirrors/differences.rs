@@ -14,7 +14,7 @@ use super::{disks, failed, place_of};
 use crate::{App, AppError, Caller, Role};
 
 /// The maximum number of extents listed.
-const PLACES: usize = 1000;
+const MAX_EXTENTS: usize = 1000;
 
 /// Data that one replica has and another may lack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub struct FilesFound {
 
 /// A search for the files that occupy some extents.
 #[derive(Clone, Debug)]
-pub struct Look {
+pub struct FileSearch {
     /// The data area.
     pub data: PathBuf,
     /// The name of its file system.
@@ -69,7 +69,7 @@ pub struct Look {
 #[async_trait]
 pub trait FileFinder: Send + Sync + 'static {
     /// Only reads the disk. `scratch` is a directory for temporary files.
-    async fn find(&self, look: Look, scratch: &Path) -> FilesFound;
+    async fn find(&self, look: FileSearch, scratch: &Path) -> FilesFound;
 }
 
 impl App {
@@ -124,7 +124,7 @@ impl App {
             }
             let found = match (&disk.mount, &self.files) {
                 (Some(mount), Some(files)) => {
-                    let look = Look {
+                    let look = FileSearch {
                         data: disk.areas(&me).data,
                         filesystem: disk.filesystem.clone(),
                         mounted: is_open.then(|| mount.clone()),
@@ -142,7 +142,7 @@ impl App {
                 lacks: Some(peer),
                 bytes: places.iter().map(|(_, length)| length).sum(),
                 places_in_all: places.len() as u64,
-                places: places.into_iter().take(PLACES).collect(),
+                places: places.into_iter().take(MAX_EXTENTS).collect(),
                 filesystem: disk.mount.as_ref().map(|_| disk.filesystem.clone()).unwrap_or_default(),
                 files: found.files,
                 note: found.note,

@@ -5,11 +5,11 @@ use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::GroupConfig,
     ids::{GroupName, Revision, ServerName, VolumeName},
-    mirror::{DiskState, state::Wish},
+    mirror::{DiskState, state::ResyncRequest},
     registry::{Command, Key, State, mirror::VolumeCommand},
 };
 
-use super::{CopyHere, coded, disk_of, failed, place_of};
+use super::{LocalReplica, coded, disk_of, failed, place_of};
 use crate::{App, AppError, Caller, Role, config::Push, error::Exit};
 
 /// The phrase that confirms possible data loss.
@@ -18,7 +18,7 @@ pub const CONFIRM: &str = "may lose data";
 /// A request to the data path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Order {
+pub enum MirrorRequest {
     /// Brings replicas up to date.
     Rebuild {
         /// Only this server's.
@@ -50,7 +50,7 @@ pub enum Order {
 
 /// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OrderDone {
+pub struct MirrorRequestResult {
     /// The server that carries it out.
     pub server: ServerName,
     /// The affected replicas.
@@ -68,14 +68,14 @@ impl App {
         &self,
         by: &Caller,
         volume: &VolumeName,
-        order: Order,
+        order: MirrorRequest,
         here: bool,
-    ) -> Result<OrderDone, AppError> {
+    ) -> Result<MirrorRequestResult, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.applied();
         let (group_name, group) = disk_of(&state, volume)?;
-        if order == Order::Mend {
-            return self.mend_here(volume).await;
+        if order == MirrorRequest::Mend {
+            return self.repair_local_replica(volume).await;
         }
         let facts = state.volumes.get(volume).map(|item| &item.value).filter(|facts| state.is_open(facts));
         let owner = facts.and_then(|facts| facts.owner.clone());
@@ -94,18 +94,18 @@ impl App {
         self.fleet.mirror_order_there(&owner, &addresses, port, by, volume, &order).await
     }
 
-    async fn mend_here(&self, volume: &VolumeName) -> Result<OrderDone, AppError> {
+    async fn repair_local_replica(&self, volume: &VolumeName) -> Result<MirrorRequestResult, AppError> {
         let server = self.node.status().server;
         let Some(mirrors) = &self.mirrors else {
             let why = format!("{server} has no replica of {volume}");
             return Err(cannot(why, "`tasuki mirror status` shows the servers that have one"));
         };
         mirrors.mend(volume).await.map_err(failed)?;
-        Ok(OrderDone { copies: vec![server.clone()], server, size: 0 })
+        Ok(MirrorRequestResult { copies: vec![server.clone()], server, size: 0 })
     }
 
     /// Puts a replica with a failed disk back in use before its full resync.
-    async fn mend_failed(
+    async fn repair_failed_replica(
         &self,
         by: &Caller,
         state: &State,
@@ -113,10 +113,10 @@ impl App {
         copy: &ServerName,
     ) -> Result<(), AppError> {
         let said = self.copies_of(by, state, copy).await.unwrap_or_default();
-        let is_failed = |here: &CopyHere| here.volume == *volume && here.disk == DiskState::Failed;
+        let is_failed = |here: &LocalReplica| here.volume == *volume && here.disk == DiskState::Failed;
         if said.iter().any(is_failed) {
             let (addresses, port) = place_of(state, copy);
-            self.fleet.mirror_order_there(copy, &addresses, port, by, volume, &Order::Mend).await?;
+            self.fleet.mirror_order_there(copy, &addresses, port, by, volume, &MirrorRequest::Mend).await?;
         }
         Ok(())
     }
@@ -127,9 +127,9 @@ impl App {
         state: &State,
         volume: &VolumeName,
         group: &GroupConfig,
-        order: Order,
+        order: MirrorRequest,
         me: ServerName,
-    ) -> Result<OrderDone, AppError> {
+    ) -> Result<MirrorRequestResult, AppError> {
         let mirrors = self.mirrors.as_ref().ok_or_else(|| {
             cannot(
                 format!("this server has no replica of {volume}"),
@@ -148,9 +148,9 @@ impl App {
                 None => Ok(peers().cloned().collect()),
             }
         };
-        let mut done = OrderDone { server: me.clone(), copies: Vec::new(), size: 0 };
+        let mut done = MirrorRequestResult { server: me.clone(), copies: Vec::new(), size: 0 };
         match order {
-            Order::Rebuild { server, full, discard } => {
+            MirrorRequest::Rebuild { server, full, discard } => {
                 let failed_here = mirrors.list().into_iter().any(|own| {
                     own.volume == *volume
                         && own.disk == DiskState::Failed
@@ -174,16 +174,16 @@ impl App {
                     ));
                 }
                 if copies.is_empty() {
-                    return Err(alike(volume));
+                    return Err(already_in_sync(volume));
                 }
                 for peer in &copies {
-                    self.mend_failed(by, state, volume, peer).await?;
-                    let wish = Wish::Rebuild { peer: peer.clone(), full, discard };
+                    self.repair_failed_replica(by, state, volume, peer).await?;
+                    let wish = ResyncRequest::Rebuild { peer: peer.clone(), full, discard };
                     mirrors.wish(volume, wish).map_err(failed)?;
                 }
                 done.copies = copies;
             }
-            Order::Verify { server, repair } => {
+            MirrorRequest::Verify { server, repair } => {
                 let mut copies = chosen(server.as_ref())?;
                 copies.retain(|copy| good.contains(copy));
                 let Some(peer) = copies.first().cloned() else {
@@ -194,11 +194,11 @@ impl App {
                 mirrors.verify(volume, &peer, repair).map_err(failed)?;
                 done.copies = vec![peer];
             }
-            Order::Stop => mirrors.stop(volume).map_err(failed)?,
-            Order::Pause => mirrors.wish(volume, Wish::Pause).map_err(failed)?,
-            Order::Resume => mirrors.wish(volume, Wish::Resume).map_err(failed)?,
-            Order::Resize => done.size = mirrors.resize(volume).await.map_err(failed)?,
-            Order::Mend => return self.mend_here(volume).await,
+            MirrorRequest::Stop => mirrors.stop(volume).map_err(failed)?,
+            MirrorRequest::Pause => mirrors.wish(volume, ResyncRequest::Pause).map_err(failed)?,
+            MirrorRequest::Resume => mirrors.wish(volume, ResyncRequest::Resume).map_err(failed)?,
+            MirrorRequest::Resize => done.size = mirrors.resize(volume).await.map_err(failed)?,
+            MirrorRequest::Mend => return self.repair_local_replica(volume).await,
         }
         Ok(done)
     }
@@ -274,7 +274,7 @@ pub fn not_open(volume: &VolumeName, group: &GroupName) -> AppError {
 }
 
 /// The error for a rebuild of replicas that are in sync.
-pub fn alike(volume: &VolumeName) -> AppError {
+pub fn already_in_sync(volume: &VolumeName) -> AppError {
     coded(
         "TSK-1817",
         format!("the replicas of {volume} do not differ"),

@@ -8,8 +8,8 @@ use tasuki_core::config::MirrorDiskConfig;
 
 use super::*;
 
-fn here(role: CopyRole, disk: DiskState, peers: Vec<PeerStatus>) -> CopyHere {
-    CopyHere {
+fn here(role: CopyRole, disk: DiskState, peers: Vec<PeerStatus>) -> LocalReplica {
+    LocalReplica {
         volume: "md".into(),
         role,
         disk,
@@ -31,16 +31,16 @@ fn peer(server: &str, link: LinkState, dirty: u64) -> PeerStatus {
     PeerStatus { server: server.into(), link, mode: PeerMode::Syncing, dirty, progress }
 }
 
-fn put_together(said: Vec<(&str, Result<Vec<CopyHere>, String>)>) -> VolumeStatus {
+fn put_together(said: Vec<(&str, Result<Vec<LocalReplica>, String>)>) -> VolumeStatus {
     let servers = vec!["kiki".into(), "lala".into()];
     let group = GroupConfig { servers, ..GroupConfig::default() };
     let disk = MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into());
     let said: Vec<_> = said.into_iter().map(|(server, said)| (ServerName::new(server), said)).collect();
-    together(&State::default(), "md".into(), "db".into(), &group, &disk, &said)
+    merged_status(&State::default(), "md".into(), "db".into(), &group, &disk, &said)
 }
 
 #[test]
-fn the_copy_that_is_copied_to_shows_what_the_other_side_knows_of_it() {
+fn the_resync_target_shows_what_the_source_knows_of_it() {
     let source =
         here(CopyRole::Primary, DiskState::UpToDate, vec![peer("lala", LinkState::SyncSource, 4096)]);
     let target = here(CopyRole::Secondary, DiskState::Inconsistent, Vec::new());
@@ -74,7 +74,7 @@ fn a_disk_that_is_not_there_is_named_with_the_one_that_was_meant() {
 
 /// C21: each side's state at a glance, in every situation that there is.
 #[test]
-fn c21_the_colour_of_a_copy_says_whether_it_can_be_used() {
+fn the_colour_of_a_replica_shows_whether_it_is_usable() {
     use DiskState::{Consistent, Diskless, Failed, Inconsistent, Outdated, UpToDate};
     use LinkState::{Connected, Disconnected, Diverged, Handshaking, Paused, SyncSource, SyncTarget};
     let links = [Disconnected, Handshaking, Connected, SyncSource, SyncTarget, Paused, Diverged];
@@ -91,8 +91,10 @@ fn c21_the_colour_of_a_copy_says_whether_it_can_be_used() {
         assert_eq!(found.join(" "), row, "{disk}");
     }
     // A copy that its server cannot open is no mere absence.
-    let shut =
-        CopyHere { problem: "TSK-1821: in use".into(), ..here(CopyRole::Secondary, Diskless, Vec::new()) };
+    let shut = LocalReplica {
+        problem: "TSK-1821: in use".into(),
+        ..here(CopyRole::Secondary, Diskless, Vec::new())
+    };
     let status = put_together(vec![("kiki", Ok(vec![shut])), ("lala", Err("the server is down".into()))]);
     let colours: Vec<Colour> = status.copies.iter().map(|copy| copy.colour).collect();
     assert_eq!(colours, [Colour::Red, Colour::Grey]);

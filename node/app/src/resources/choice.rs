@@ -29,7 +29,7 @@ pub struct Unit {
 
 /// An instance that was chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chosen {
+pub struct ChosenInstance {
     pub unit: GroupName,
     /// The destination, if one was given.
     pub to: Option<ServerName>,
@@ -56,8 +56,8 @@ impl Unit {
         })
     }
 
-    fn chosen(&self, to: Option<&ServerName>) -> Chosen {
-        Chosen {
+    fn chosen(&self, to: Option<&ServerName>) -> ChosenInstance {
+        ChosenInstance {
             unit: self.name.clone(),
             to: to.cloned(),
             from: self.owner.clone(),
@@ -82,7 +82,7 @@ pub fn to_start(
     resource: &ResourceName,
     units: &[Unit],
     on: Option<&ServerName>,
-) -> Result<Vec<Chosen>, AppError> {
+) -> Result<Vec<ChosenInstance>, AppError> {
     let Some(on) = on else {
         let idle: Vec<&Unit> = units.iter().filter(|unit| unit.startable()).collect();
         // An instance that is stopping cannot start yet. Select it, so that the registry gives the reason.
@@ -93,7 +93,7 @@ pub fn to_start(
         }
         return Ok(meant.into_iter().map(|unit| unit.chosen(None)).collect());
     };
-    refuse_company(units, None, on)?;
+    refuse_second_instance(units, None, on)?;
     let belongs = units.iter().find(|unit| unit.is_on(on));
     let free = || units.iter().find(|unit| unit.bound.is_none() && unit.startable());
     match belongs.or_else(free) {
@@ -113,13 +113,13 @@ pub fn to_stop(
     resource: &ResourceName,
     units: &[Unit],
     on: Option<&ServerName>,
-) -> Result<Vec<Chosen>, AppError> {
+) -> Result<Vec<ChosenInstance>, AppError> {
     let there: Vec<&Unit> = units.iter().filter(|unit| on.is_none_or(|server| unit.is_on(server))).collect();
     if let (Some(server), true) = (on, there.is_empty()) {
         return Err(ResourceError::NotOn { resource: resource.clone(), server: server.clone() }.into());
     }
     let wanted = |unit: &&Unit| unit.target == Target::Online || unit.owner.is_some();
-    let meant: Vec<Chosen> = there.into_iter().filter(wanted).map(|unit| unit.chosen(None)).collect();
+    let meant: Vec<ChosenInstance> = there.into_iter().filter(wanted).map(|unit| unit.chosen(None)).collect();
     if meant.is_empty() {
         return Err(ResourceError::NothingToStop(resource.clone()).into());
     }
@@ -135,7 +135,7 @@ pub fn to_relocate(
     units: &[Unit],
     from: Option<&ServerName>,
     to: Option<&ServerName>,
-) -> Result<Chosen, AppError> {
+) -> Result<ChosenInstance, AppError> {
     if !units.is_empty() && units.iter().all(|unit| unit.bound.is_some()) {
         return Err(ResourceError::Bound(resource.clone()).into());
     }
@@ -147,7 +147,7 @@ pub fn to_relocate(
     match (&running[..], from) {
         ([only], _) => {
             if let Some(to) = to {
-                refuse_company(units, Some(only), to)?;
+                refuse_second_instance(units, Some(only), to)?;
             }
             Ok(only.chosen(to))
         }
@@ -164,7 +164,7 @@ pub fn to_relocate(
 }
 
 /// Two instances of one resource never share a server.
-fn refuse_company(units: &[Unit], but: Option<&Unit>, on: &ServerName) -> Result<(), AppError> {
+fn refuse_second_instance(units: &[Unit], but: Option<&Unit>, on: &ServerName) -> Result<(), AppError> {
     let there = |unit: &&Unit| {
         unit.owner.as_ref() == Some(on) && !unit.startable() && but.is_none_or(|but| but.name != unit.name)
     };
@@ -173,6 +173,10 @@ fn refuse_company(units: &[Unit], but: Option<&Unit>, on: &ServerName) -> Result
         None => Ok(()),
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ChosenInstance as Chosen;
 
 #[cfg(test)]
 mod tests {
@@ -195,7 +199,7 @@ mod tests {
         Unit { bound: Some(server.into()), ..unit(number, runs.then_some(server)) }
     }
 
-    fn names(chosen: &[Chosen]) -> Vec<&str> {
+    fn names(chosen: &[ChosenInstance]) -> Vec<&str> {
         chosen.iter().map(|chosen| chosen.unit.as_str()).collect()
     }
 

@@ -19,15 +19,15 @@ const MOST_BYTES: usize = 2 << 20;
 
 /// A resource's output, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Printed {
-    pub lines: Vec<PrintedLine>,
+pub struct ResourceOutput {
+    pub lines: Vec<OutputLine>,
     /// Notes on missing output, one sentence each.
     pub notes: Vec<String>,
 }
 
 /// One line of output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PrintedLine {
+pub struct OutputLine {
     /// When it began.
     pub at: WallTime,
     pub server: ServerName,
@@ -39,7 +39,7 @@ pub struct PrintedLine {
 
 /// A request for a resource's output.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct OutputRequest {
     pub name: ResourceName,
     /// Only this server's output; all if `None`.
     pub server: Option<ServerName>,
@@ -56,9 +56,9 @@ impl App {
     ///
     /// # Errors
     /// Not allowed, no such resource or server, or the server that was named does not answer.
-    pub async fn resource_log(&self, by: &Caller, asked: Asked) -> Result<Printed, AppError> {
+    pub async fn resource_log(&self, by: &Caller, asked: OutputRequest) -> Result<ResourceOutput, AppError> {
         by.must_be(Role::Viewer)?;
-        let state = self.seen();
+        let state = self.state_for_display();
         if asked.here {
             return self.printed_here(by, &state, &asked).await;
         }
@@ -77,7 +77,7 @@ impl App {
         let (known, wanted) = (&state, &asked);
         let ask = |(server, _)| async move { (server, self.printed_on(by, known, server, wanted).await) };
         let said = join_all(up.into_iter().map(ask)).await;
-        let mut all = Printed::default();
+        let mut all = ResourceOutput::default();
         for (server, printed) in said {
             match printed {
                 Ok(printed) => {
@@ -102,27 +102,32 @@ impl App {
         by: &Caller,
         state: &State,
         server: &ServerName,
-        asked: &Asked,
-    ) -> Result<Printed, AppError> {
+        asked: &OutputRequest,
+    ) -> Result<ResourceOutput, AppError> {
         if *server == self.node.status().server {
             return self.printed_here(by, state, asked).await;
         }
         let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
-        let asked = Asked { here: true, server: None, ..asked.clone() };
+        let asked = OutputRequest { here: true, server: None, ..asked.clone() };
         self.fleet.printed_there(server, &addresses_of(state, server), port, by, asked).await
     }
 
-    async fn printed_here(&self, by: &Caller, state: &State, asked: &Asked) -> Result<Printed, AppError> {
-        let Some(resources) = &self.resources else { return Ok(Printed::default()) };
+    async fn printed_here(
+        &self,
+        by: &Caller,
+        state: &State,
+        asked: &OutputRequest,
+    ) -> Result<ResourceOutput, AppError> {
+        let Some(resources) = &self.resources else { return Ok(ResourceOutput::default()) };
         let units = view::one(state, &asked.name, wall_now()).map_or_else(Vec::new, |view| view.instances);
         let (server, secrets) = (self.node.status().server, Secrets::of(state));
-        let mut all = Printed::default();
+        let mut all = ResourceOutput::default();
         for unit in units.into_iter().map(|instance| instance.unit) {
             let printed = resources.printed(&unit, &asked.name, asked.most(), asked.since).await;
             let printed = printed.map_err(|why| {
                 AppError::File(format!("{server} cannot read the output of {}: {why}", asked.name))
             })?;
-            all.lines.extend(printed.into_iter().map(|(at, text)| PrintedLine {
+            all.lines.extend(printed.into_iter().map(|(at, text)| OutputLine {
                 at,
                 server: server.clone(),
                 unit: unit.clone(),
@@ -134,13 +139,13 @@ impl App {
     }
 }
 
-impl Asked {
+impl OutputRequest {
     fn most(&self) -> usize {
         self.lines.unwrap_or(LINES_SHOWN)
     }
 }
 
-impl Printed {
+impl ResourceOutput {
     /// Keeps the last `most` lines, or fewer if the reply would be too large.
     fn shortened(mut self, most: usize) -> Self {
         self.lines.drain(..self.lines.len().saturating_sub(most));
@@ -158,21 +163,25 @@ impl Printed {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{OutputLine as PrintedLine, OutputRequest as Asked, ResourceOutput as Printed};
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn line(at: u64, text: &str) -> PrintedLine {
-        PrintedLine { at: WallTime(at), server: "kiki".into(), unit: "web".into(), text: text.to_owned() }
+    fn line(at: u64, text: &str) -> OutputLine {
+        OutputLine { at: WallTime(at), server: "kiki".into(), unit: "web".into(), text: text.to_owned() }
     }
 
     #[test]
-    fn an_answer_has_the_last_lines_and_says_what_does_not_fit() {
-        let all = Printed { lines: (0..10).map(|at| line(at, "x")).collect(), notes: Vec::new() };
+    fn an_answer_has_the_last_lines_and_reports_truncation() {
+        let all = ResourceOutput { lines: (0..10).map(|at| line(at, "x")).collect(), notes: Vec::new() };
         let last = all.clone().shortened(3);
         assert_eq!((last.lines[0].at, last.lines.len(), last.notes.len()), (WallTime(7), 3, 0));
         let long = "x".repeat(MOST_BYTES / 2);
-        let all = Printed { lines: (0..5).map(|at| line(at, &long)).collect(), notes: Vec::new() };
+        let all = ResourceOutput { lines: (0..5).map(|at| line(at, &long)).collect(), notes: Vec::new() };
         let last = all.shortened(5);
         assert_eq!((last.lines[0].at, last.lines.len()), (WallTime(4), 1));
         assert_eq!(last.notes, ["4 older lines do not fit into one answer"]);

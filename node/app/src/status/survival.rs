@@ -40,29 +40,29 @@ pub struct Survival {
 }
 
 /// The lifetime of a cached result, which also depends on the age of past failures.
-const FOUND_FOR: Duration = Duration::from_secs(10);
+const CACHE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Caches the stranded groups. Computing them simulates the loss of each server, and status is polled often.
 #[derive(Debug, Default)]
-pub struct Stranded(Mutex<Option<Found>>);
+pub struct StrandedCache(Mutex<Option<CachedStranded>>);
 
 #[derive(Debug)]
-struct Found {
-    from: Circumstances,
+struct CachedStranded {
+    from: StrandedCacheKey,
     at: Timestamp,
     groups: Vec<GroupName>,
 }
 
 /// The cache key: every input of the result.
 #[derive(Debug, PartialEq, Eq)]
-struct Circumstances {
+struct StrandedCacheKey {
     registry: (Option<Lineage>, Revision),
     heard: BTreeMap<ServerName, (GossipState, BTreeMap<NetworkName, PathState>)>,
     voters: BTreeSet<ServerName>,
     tie_break: (Option<String>, Option<String>),
 }
 
-impl Circumstances {
+impl StrandedCacheKey {
     fn of(state: &State, view: &View, node: &NodeStatus) -> Self {
         let heard = view.peers.iter().map(|(server, peer)| {
             let paths = peer.paths.iter().map(|(network, path)| (network.clone(), path.state));
@@ -78,19 +78,19 @@ impl Circumstances {
     }
 }
 
-impl Stranded {
+impl StrandedCache {
     /// Runs the simulation of `plan --matrix`, unless the cached result is valid.
     fn groups(&self, state: &State, view: &View, node: &NodeStatus) -> Vec<GroupName> {
-        let from = Circumstances::of(state, view, node);
+        let from = StrandedCacheKey::of(state, view, node);
         let last = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = &*last()
             && found.from == from
-            && node.now.since(found.at) < FOUND_FOR
+            && node.now.since(found.at) < CACHE_LIFETIME
         {
             return found.groups.clone();
         }
         let groups = matrix::stranded(&plan::picture(state, view, node), &plan::broken(&node.server, view));
-        *last() = Some(Found { from, at: node.now, groups: groups.clone() });
+        *last() = Some(CachedStranded { from, at: node.now, groups: groups.clone() });
         groups
     }
 }
@@ -100,7 +100,7 @@ pub(super) fn survival(
     view: &View,
     node: &NodeStatus,
     servers: &[ServerStatus],
-    last: Option<&Stranded>,
+    last: Option<&StrandedCache>,
 ) -> Survival {
     let confirmed = last.is_some();
     let up = |server: &&ServerStatus| is_there(server);

@@ -9,12 +9,12 @@ use std::{
 use serde::Serialize;
 use tasuki_app::AppError;
 
-use super::FACES;
+use super::COMPAT_COMMANDS;
 use crate::Context;
 
 /// The outcome for each command name.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
-struct Done {
+struct LinkReport {
     /// Links that were created or removed.
     done: Vec<&'static str>,
     /// Links that already existed.
@@ -43,10 +43,10 @@ fn at(folder: &Path, error: &io::Error) -> AppError {
     AppError::File(format!("{}: {error}", folder.display()))
 }
 
-fn make(folder: &Path, program: &Path, elsewhere: &[PathBuf]) -> io::Result<Done> {
+fn make(folder: &Path, program: &Path, elsewhere: &[PathBuf]) -> io::Result<LinkReport> {
     fs::create_dir_all(folder)?;
-    let mut done = Done::default();
-    for name in FACES.iter().map(|face| face.name) {
+    let mut done = LinkReport::default();
+    for name in COMPAT_COMMANDS.iter().map(|face| face.name) {
         let link = folder.join(name);
         if fs::read_link(&link).is_ok_and(|to| to == program) {
             done.there.push(name);
@@ -66,10 +66,10 @@ fn make(folder: &Path, program: &Path, elsewhere: &[PathBuf]) -> io::Result<Done
     Ok(done)
 }
 
-fn take_away(folder: &Path) -> io::Result<Done> {
+fn take_away(folder: &Path) -> io::Result<LinkReport> {
     fs::metadata(folder)?;
-    let mut done = Done::default();
-    for name in FACES.iter().map(|face| face.name) {
+    let mut done = LinkReport::default();
+    for name in COMPAT_COMMANDS.iter().map(|face| face.name) {
         let link = folder.join(name);
         if is_ours(&link) {
             fs::remove_file(&link)?;
@@ -97,7 +97,7 @@ fn other(name: &str, folder: &Path, elsewhere: &[PathBuf]) -> Option<PathBuf> {
     found.filter(runs).find(|file| !is_ours(file))
 }
 
-fn said(done: &Done, what: &str, folder: &Path) -> String {
+fn said(done: &LinkReport, what: &str, folder: &Path) -> String {
     let mut lines = Vec::new();
     if !done.done.is_empty() {
         lines.push(format!("{what} in {}: {}", folder.display(), done.done.join(", ")));
@@ -130,17 +130,17 @@ mod tests {
         let elsewhere = [links.clone(), real];
 
         let made = make(&links, &program, &elsewhere).unwrap();
-        assert_eq!(made.done.len(), FACES.len() - 2, "{made:?}");
+        assert_eq!(made.done.len(), COMPAT_COMMANDS.len() - 2, "{made:?}");
         let left: Vec<&str> = made.left.iter().map(|(name, _)| *name).collect();
         assert_eq!(left, ["clpcl", "clpgrp"]);
         assert_eq!(fs::read_link(links.join("clpstat")).unwrap(), program);
         let again = make(&links, &program, &elsewhere).unwrap();
-        assert_eq!((again.done.len(), again.there.len()), (0, FACES.len() - 2));
+        assert_eq!((again.done.len(), again.there.len()), (0, COMPAT_COMMANDS.len() - 2));
         let moved = make(&links, Path::new("/elsewhere/tasuki"), &elsewhere).unwrap();
-        assert_eq!(moved.done.len(), FACES.len() - 2, "links follow the program");
+        assert_eq!(moved.done.len(), COMPAT_COMMANDS.len() - 2, "links follow the program");
 
         let gone = take_away(&links).unwrap();
-        assert_eq!(gone.done.len(), FACES.len() - 2);
+        assert_eq!(gone.done.len(), COMPAT_COMMANDS.len() - 2);
         let names: Vec<_> = fs::read_dir(&links).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(names, ["clpcl"]);
         assert_eq!(fs::read_to_string(links.join("clpcl")).unwrap(), "somebody's");

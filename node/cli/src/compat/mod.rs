@@ -21,7 +21,7 @@ use super::{
 
 /// `tasuki faces …`
 #[derive(Debug, Subcommand)]
-pub enum FacesVerb {
+pub enum CompatVerb {
     /// Create a symlink to this program for each compatibility command
     Install {
         /// Directory for the links; it is created if necessary
@@ -69,21 +69,21 @@ impl Family {
 
 /// A compatibility command.
 #[derive(Clone, Copy, Debug, Serialize)]
-struct Face {
+struct CompatCommand {
     name: &'static str,
     family: Family,
     about: &'static str,
 }
 
-const fn clp(name: &'static str, about: &'static str) -> Face {
-    Face { name, family: Family::Clusterpro, about }
+const fn clp(name: &'static str, about: &'static str) -> CompatCommand {
+    CompatCommand { name, family: Family::Clusterpro, about }
 }
 
-const fn crs(name: &'static str, about: &'static str) -> Face {
-    Face { name, family: Family::Oracle, about }
+const fn crs(name: &'static str, about: &'static str) -> CompatCommand {
+    CompatCommand { name, family: Family::Oracle, about }
 }
 
-const FACES: &[Face] = &[
+const COMPAT_COMMANDS: &[CompatCommand] = &[
     clp("clpstat", "show the status of servers, heartbeats, groups and monitors"),
     clp("clpcl", "start, stop, suspend and resume the cluster"),
     clp("clpgrp", "start, stop and move groups"),
@@ -112,26 +112,26 @@ const FACES: &[Face] = &[
 /// Whether `name` is a compatibility command.
 #[must_use]
 pub fn knows(name: &str) -> bool {
-    FACES.iter().any(|face| face.name == name)
+    COMPAT_COMMANDS.iter().any(|face| face.name == name)
 }
 
-pub(super) async fn perform(context: &Context, verb: FacesVerb) -> Result<ExitCode, AppError> {
+pub(super) async fn perform(context: &Context, verb: CompatVerb) -> Result<ExitCode, AppError> {
     match verb {
-        FacesVerb::Install { folder, program } => links::install(context, &folder, program)?,
-        FacesVerb::Remove { folder } => links::remove(context, &folder)?,
-        FacesVerb::List => context.out.show(&FACES, |faces| {
-            let row = |face: &Face| vec![Cell::new(face.name, Style::Bold), face.about.into()];
+        CompatVerb::Install { folder, program } => links::install(context, &folder, program)?,
+        CompatVerb::Remove { folder } => links::remove(context, &folder)?,
+        CompatVerb::List => context.out.show(&COMPAT_COMMANDS, |faces| {
+            let row = |face: &CompatCommand| vec![Cell::new(face.name, Style::Bold), face.about.into()];
             let rows: Vec<Vec<Cell>> = faces.iter().map(row).collect();
             table(&["COMMAND", "DESCRIPTION"], &rows, context.out.color)
         })?,
-        FacesVerb::Run { name, words } => return run(context, &name, &words).await,
+        CompatVerb::Run { name, words } => return run(context, &name, &words).await,
     }
     Ok(ExitCode::SUCCESS)
 }
 
 async fn run(context: &Context, name: &str, words: &[String]) -> Result<ExitCode, AppError> {
-    let Some(face) = FACES.iter().find(|face| face.name == name) else {
-        let known: Vec<&str> = FACES.iter().map(|face| face.name).collect();
+    let Some(face) = COMPAT_COMMANDS.iter().find(|face| face.name == name) else {
+        let known: Vec<&str> = COMPAT_COMMANDS.iter().map(|face| face.name).collect();
         return Err(AppError::Invalid(format!("{name} is not one of {}", known.join(", "))));
     };
     if words.first().is_some_and(|word| word == "--help" || word == "-help") {
@@ -156,17 +156,21 @@ fn instead(said: &str, remedy: &str) -> AppError {
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::CompatVerb as FacesVerb;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn every_command_has_a_name_of_its_own_and_one_line() {
-        let mut names: Vec<&str> = FACES.iter().map(|face| face.name).collect();
+        let mut names: Vec<&str> = COMPAT_COMMANDS.iter().map(|face| face.name).collect();
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), FACES.len());
-        assert!(FACES.iter().all(|face| !face.about.contains('\n') && face.about.len() < 80));
+        assert_eq!(names.len(), COMPAT_COMMANDS.len());
+        assert!(COMPAT_COMMANDS.iter().all(|face| !face.about.contains('\n') && face.about.len() < 80));
         assert!(knows("clpstat") && !knows("tasuki") && !knows("ls"));
     }
 }

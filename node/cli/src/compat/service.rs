@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::Context;
 
 /// Polling interval.
-const BEAT: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Connects to the node, starting it first if necessary; the flag tells whether it was started.
 ///
@@ -36,7 +36,7 @@ pub(super) async fn begin(context: &Context) -> Result<(Client, bool), AppError>
         };
         match answer.await {
             Err(error) if error.exit() == Exit::Unreachable && began.elapsed() < NODE_GONE => {
-                sleep(BEAT).await
+                sleep(POLL_INTERVAL).await
             }
             answer => return answer.map(|client| (client, true)),
         }

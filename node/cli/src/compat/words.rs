@@ -6,7 +6,7 @@ use tasuki_app::AppError;
 use super::instead;
 
 /// The options that a command accepts.
-pub(super) struct Known {
+pub(super) struct CommandSpec {
     pub command: &'static str,
     /// `-f|--force` takes no value, `-h=` requires one, and `-a?` takes an optional one.
     pub flags: &'static [&'static str],
@@ -16,7 +16,7 @@ pub(super) struct Known {
 
 /// Parsed arguments.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Given {
+pub(super) struct ParsedArgs {
     flags: Vec<(&'static str, Option<String>)>,
     /// Positional arguments.
     pub rest: Vec<String>,
@@ -24,19 +24,19 @@ pub(super) struct Given {
 
 /// Whether a flag takes a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Follows {
+enum FlagArity {
     Nothing,
     Perhaps,
     Value,
 }
 
-impl Known {
+impl CommandSpec {
     /// Parses the arguments.
     ///
     /// # Errors
     /// On an unknown flag, or a missing value.
-    pub fn read(&self, words: &[String]) -> Result<Given, AppError> {
-        let mut given = Given::default();
+    pub fn read(&self, words: &[String]) -> Result<ParsedArgs, AppError> {
+        let mut given = ParsedArgs::default();
         let mut words = words.iter().peekable();
         while let Some(word) = words.next() {
             if !word.starts_with('-') || word == "-" {
@@ -46,11 +46,11 @@ impl Known {
             if let Some((flag, follows)) = self.find(word) {
                 let next_is_value = words.peek().is_some_and(|next| !next.starts_with('-'));
                 let value = match follows {
-                    Follows::Nothing => None,
-                    Follows::Perhaps if !next_is_value => None,
+                    FlagArity::Nothing => None,
+                    FlagArity::Perhaps if !next_is_value => None,
                     _ => words.next().cloned(),
                 };
-                if value.is_none() && follows == Follows::Value {
+                if value.is_none() && follows == FlagArity::Value {
                     return Err(AppError::Invalid(format!("{} {word} needs a value", self.command)));
                 }
                 given.flags.push((flag, value));
@@ -63,12 +63,12 @@ impl Known {
         Ok(given)
     }
 
-    fn find(&self, word: &str) -> Option<(&'static str, Follows)> {
+    fn find(&self, word: &str) -> Option<(&'static str, FlagArity)> {
         self.flags.iter().find_map(|flag| {
             let (names, follows) = match (flag.strip_suffix('='), flag.strip_suffix('?')) {
-                (Some(names), _) => (names, Follows::Value),
-                (None, Some(names)) => (names, Follows::Perhaps),
-                (None, None) => (*flag, Follows::Nothing),
+                (Some(names), _) => (names, FlagArity::Value),
+                (None, Some(names)) => (names, FlagArity::Perhaps),
+                (None, None) => (*flag, FlagArity::Nothing),
             };
             let first = names.split('|').next()?;
             names.split('|').any(|name| name == word).then_some((first, follows))
@@ -80,7 +80,7 @@ impl Known {
         let letters = word.strip_prefix('-').filter(|letters| !letters.starts_with('-'))?;
         let flag = |letter: char| {
             let (flag, follows) = self.find(&format!("-{letter}"))?;
-            (follows != Follows::Value).then_some(flag)
+            (follows != FlagArity::Value).then_some(flag)
         };
         letters.chars().map(flag).collect()
     }
@@ -95,7 +95,7 @@ impl Known {
     }
 }
 
-impl Given {
+impl ParsedArgs {
     /// Whether a flag, by its first name, is given.
     pub fn has(&self, flag: &str) -> bool {
         self.flags.iter().any(|(given, _)| *given == flag)
@@ -129,13 +129,13 @@ impl Given {
 mod tests {
     use super::*;
 
-    const KNOWN: Known = Known {
+    const KNOWN: CommandSpec = CommandSpec {
         command: "clpgrp",
         flags: &["-s?", "-t?", "-h=", "-f|--force", "-all", "-a"],
         instead: &[("--sync", "leave it out")],
     };
 
-    fn read(line: &str) -> Result<Given, AppError> {
+    fn read(line: &str) -> Result<ParsedArgs, AppError> {
         KNOWN.read(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
     }
 
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_named_with_what_is() {
+    fn unknown_words_are_reported_with_the_known_ones() {
         let said = |line: &str| read(line).unwrap_err().to_string();
         assert_eq!(said("-x"), "clpgrp does not know -x; it knows -s, -t, -h, -f|--force, -all, -a");
         assert_eq!(said("-s web -h"), "clpgrp -h needs a value");

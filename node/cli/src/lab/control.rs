@@ -27,7 +27,7 @@ use super::{
 };
 
 /// Timeout for the main process's response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for reading a request and for writing the response.
 const REQUEST_WITHIN: Duration = Duration::from_secs(1);
 const LONGEST_REQUEST: u64 = 4096;
@@ -58,7 +58,7 @@ pub(super) enum Response {
 }
 
 /// The result of a request, as JSON and as text.
-pub(super) struct Done {
+pub(super) struct RequestOutcome {
     pub(super) event: Value,
     pub(super) text: String,
 }
@@ -68,8 +68,8 @@ pub(super) fn perform(
     lab: &mut Lab,
     request: &Request,
     ends: &mpsc::UnboundedSender<form::GuardEnded>,
-) -> Result<Done, LabError> {
-    let done = |event: &str, server: &str, text: String| Done {
+) -> Result<RequestOutcome, LabError> {
+    let done = |event: &str, server: &str, text: String| RequestOutcome {
         event: json!({ "at": wall_now(), "event": event, "server": server }),
         text,
     };
@@ -119,9 +119,12 @@ pub(super) fn perform(
                 [] => "no link was cut".to_owned(),
                 healed => format!("all links of {} are restored", healed.join(" and ")),
             };
-            Ok(Done { event: json!({ "at": wall_now(), "event": "healed", "servers": healed }), text })
+            Ok(RequestOutcome {
+                event: json!({ "at": wall_now(), "event": "healed", "servers": healed }),
+                text,
+            })
         }
-        Request::Service => Ok(Done { event: Value::Null, text: String::new() }),
+        Request::Service => Ok(RequestOutcome { event: Value::Null, text: String::new() }),
     }
 }
 
@@ -153,14 +156,14 @@ impl From<LabError> for Response {
 }
 
 /// Subcommand: sends the request to the main process, or performs it directly if there is none.
-pub(super) fn request(lab: &mut Lab, request: &Request) -> Result<Done, LabError> {
-    if let Some(_held) = Lock::take(&lab.folder)? {
+pub(super) fn request(lab: &mut Lab, request: &Request) -> Result<RequestOutcome, LabError> {
+    if let Some(_held) = Lock::try_acquire(&lab.folder)? {
         let (ends, _nobody) = mpsc::unbounded_channel();
         return perform(lab, request, &ends);
     }
     match ask(lab, request)? {
-        Response::Done { event, text } => Ok(Done { event, text }),
-        Response::Service(_) => Ok(Done { event: Value::Null, text: String::new() }),
+        Response::Done { event, text } => Ok(RequestOutcome { event, text }),
+        Response::Service(_) => Ok(RequestOutcome { event: Value::Null, text: String::new() }),
         Response::Failed { code, message, remedy, exit } => {
             Err(LabError::Told { code, message, remedy, exit })
         }
@@ -180,8 +183,8 @@ fn ask(lab: &Lab, request: &Request) -> Result<Response, LabError> {
     let silent = |why: String| LabError::Silent { pid, why };
     let talk = || -> std::io::Result<String> {
         let mut stream = StdStream::connect(lab.socket())?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+        stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
         let mut line = serde_json::to_vec(request)?;
         line.push(b'\n');
         stream.write_all(&line)?;
@@ -191,7 +194,9 @@ fn ask(lab: &Lab, request: &Request) -> Result<Response, LabError> {
     };
     let answer = talk().map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => silent("it is still starting the servers".to_owned()),
-        std::io::ErrorKind::WouldBlock => silent(format!("no response within {} s", PATIENCE.as_secs())),
+        std::io::ErrorKind::WouldBlock => {
+            silent(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()))
+        }
         _ => silent(error.to_string()),
     })?;
     serde_json::from_str(&answer).map_err(|error| silent(error.to_string()))

@@ -121,7 +121,7 @@ impl Lock {
     }
 
     /// Takes the lock for a subcommand. `None` when the main process holds it.
-    pub(super) fn take(folder: &Path) -> Result<Option<Self>, LabError> {
+    pub(super) fn try_acquire(folder: &Path) -> Result<Option<Self>, LabError> {
         Self::open(folder, false)
     }
 
@@ -148,7 +148,7 @@ impl Lock {
     pub(super) fn take_within(folder: &Path, patience: Duration) -> Result<Option<Self>, LabError> {
         let end = Instant::now() + patience;
         loop {
-            match Self::take(folder) {
+            match Self::try_acquire(folder) {
                 Ok(None) if Instant::now() < end => std::thread::sleep(Duration::from_millis(20)),
                 Err(LabError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                     return Ok(None);
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_a_folder_is_refused() {
+    fn an_unusable_directory_is_refused() {
         let outer = tempfile::tempdir().unwrap();
         let link = outer.path().join("link");
         std::os::unix::fs::symlink(outer.path(), &link).unwrap();
@@ -198,9 +198,9 @@ mod tests {
     fn one_process_holds_the_lock() {
         let folder = tempfile::tempdir().unwrap();
         let held = Lock::make(folder.path()).unwrap();
-        assert!(held.is_some() && Lock::take(folder.path()).unwrap().is_none());
+        assert!(held.is_some() && Lock::try_acquire(folder.path()).unwrap().is_none());
         drop(held);
-        assert!(Lock::take(folder.path()).unwrap().is_some());
+        assert!(Lock::try_acquire(folder.path()).unwrap().is_some());
     }
 
     #[test]

@@ -20,9 +20,9 @@ use super::{
 };
 
 /// Timeout of each step; generous, for heavily loaded machines.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Notification that a guard has exited.
 #[derive(Debug)]
@@ -118,12 +118,12 @@ async fn until<F: Future<Output = bool>>(
     otherwise: &str,
     so: impl Fn() -> F,
 ) -> Result<(), LabError> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + STEP_TIMEOUT;
     while !so().await {
         if Instant::now() >= end {
-            return Err(failed(lab, server, otherwise, format!("not within {} s", PATIENCE.as_secs())));
+            return Err(failed(lab, server, otherwise, format!("not within {} s", STEP_TIMEOUT.as_secs())));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

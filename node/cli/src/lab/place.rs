@@ -12,7 +12,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::{
     error::LabError,
-    state::{NETWORKS, Place, SERVERS},
+    state::{LabAddresses, NETWORKS, SERVERS},
 };
 
 /// Candidates for the second octet.
@@ -30,7 +30,7 @@ const RESERVATION_PORT: u16 = 29000;
 /// Reserves a lab's addresses until it is dropped.
 #[derive(Debug)]
 pub(super) struct Reservation {
-    pub(super) place: Place,
+    pub(super) place: LabAddresses,
     _held: TcpListener,
 }
 
@@ -47,7 +47,8 @@ pub(super) fn reserve() -> Result<Reservation, LabError> {
                     continue;
                 }
             };
-            let place = Place { octet, port: PORT + step * PORT_STEP, service_port: SERVICE_PORT + step };
+            let place =
+                LabAddresses { octet, port: PORT + step * PORT_STEP, service_port: SERVICE_PORT + step };
             match all_free(place) {
                 Ok(()) => return Ok(Reservation { place, _held: held }),
                 Err(why) => last = why,
@@ -57,7 +58,7 @@ pub(super) fn reserve() -> Result<Reservation, LabError> {
     Err(LabError::NoPlace(last))
 }
 
-fn all_free(place: Place) -> Result<(), String> {
+fn all_free(place: LabAddresses) -> Result<(), String> {
     let told = |at: SocketAddr| move |error: io::Error| format!("{at}: {error}");
     for (_, network) in NETWORKS {
         for server in 0..SERVERS.len() {
@@ -81,8 +82,8 @@ fn free(at: SocketAddr) -> io::Result<()> {
 }
 
 /// The lab's cluster configuration. `program` is the path of this executable.
-pub(super) fn configuration(place: Place, program: &Path) -> String {
-    let Place { octet, port, .. } = place;
+pub(super) fn configuration(place: LabAddresses, program: &Path) -> String {
+    let LabAddresses { octet, port, .. } = place;
     let service = place.service();
     let mut text = format!(
         "# The lab's cluster. Change it, then: tasuki --data DIR/kiki config push THIS_FILE\n\n\
@@ -127,7 +128,7 @@ mod tests {
 
     #[test]
     fn the_configuration_is_a_right_one() {
-        let place = Place { octet: 78, port: 29011, service_port: 8081 };
+        let place = LabAddresses { octet: 78, port: 29011, service_port: 8081 };
         let text = configuration(place, Path::new("/opt/my \"tools\"/tasuki"));
         let config = tasuki_config::parse(&text, "cluster.toml").map_err(|e| e.to_string()).unwrap().config;
         assert_eq!((config.settings.port, config.settings.heartbeat_port), (29011, 29012));

@@ -28,9 +28,9 @@ use super::{
 };
 
 /// How long to wait for killed processes, which may be blocked on disk I/O.
-const PATIENCE: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two process scans.
-const BETWEEN_LOOKS_MS: u16 = 1;
+const SCAN_INTERVAL_MS: u16 = 1;
 /// Variables that may refer to another cluster, and are removed from the lab's environment.
 pub(super) const FOREIGN: [&str; 5] =
     ["TASUKI_DATA", "TASUKI_ADDRESS", "TASUKI_IDENTITY", "TASUKI_RUN", "TASUKI_TOKEN"];
@@ -68,8 +68,8 @@ pub(super) fn on(lab: &mut Lab, server: &str) -> Result<Child, LabError> {
 
 /// Kills all processes of a server at once. Idempotent.
 pub(super) fn off(lab: &Lab, server: &str) -> Result<(), LabError> {
-    let deadline = clock::now() + PATIENCE;
-    let mut doomed = Doomed::default();
+    let deadline = clock::now() + KILL_TIMEOUT;
+    let mut doomed = KillSet::default();
     let guard = lab.state.servers.get(server).and_then(|power| power.guard);
     let marker = marker(&lab.cuts(server));
     // Require two scans without new processes: one may fork between a scan and the kill.
@@ -79,7 +79,7 @@ pub(super) fn off(lab: &Lab, server: &str) -> Result<(), LabError> {
         quiet_looks = if new { 0 } else { quiet_looks + 1 };
         doomed.kill();
         // A process in the middle of an exec briefly has no environment, and so no marker.
-        process::wait_for_an_end(&[], BETWEEN_LOOKS_MS);
+        process::wait_for_an_end(&[], SCAN_INTERVAL_MS);
     }
     let failed = |error: io::Error| LabError::io(format!("ending {server}"))(error);
     let data = lab.data(server);
@@ -114,9 +114,9 @@ fn marker(cuts: &Path) -> Vec<u8> {
 
 /// The processes of one server, by pid.
 #[derive(Debug, Default)]
-struct Doomed(BTreeMap<i32, ProcessId>);
+struct KillSet(BTreeMap<i32, ProcessId>);
 
-impl Doomed {
+impl KillSet {
     /// Adds the guard, all marked processes and their descendants; returns whether any was new.
     fn find(&mut self, guard: Option<ProcessId>, marker: &[u8]) -> io::Result<bool> {
         let processes = process::all()?;

@@ -28,7 +28,7 @@ impl Screen {
     }
 
     /// Prints text, except with `--json`.
-    pub(super) fn say(&mut self, text: &str) {
+    pub(super) fn print_text(&mut self, text: &str) {
         if !self.out.json {
             self.print(text);
         }

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 /// Polling interval.
 const EVERY: Duration = Duration::from_millis(10);
 /// Timeout of one request.
-const PATIENCE: Duration = Duration::from_millis(200);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Maximum size of a response, in bytes.
 const LONGEST_ANSWER: u64 = 4096;
 
@@ -82,7 +82,12 @@ pub(super) struct Tracker {
 
 impl Tracker {
     /// Processes the result of one probe, which completed at `now`.
-    pub(super) fn on(&mut self, outcome: Option<Answer>, now: Instant, wall: WallTime) -> Option<Change> {
+    pub(super) fn on_probe_result(
+        &mut self,
+        outcome: Option<Answer>,
+        now: Instant,
+        wall: WallTime,
+    ) -> Option<Change> {
         let Some(answer) = outcome else {
             if !self.service.up {
                 return None;
@@ -110,11 +115,11 @@ impl Tracker {
 }
 
 /// The service's current status, and the stream of its changes.
-pub(super) type Watched = (watch::Receiver<Service>, mpsc::UnboundedReceiver<(WallTime, Change)>);
+pub(super) type ServiceFeed = (watch::Receiver<Service>, mpsc::UnboundedReceiver<(WallTime, Change)>);
 
 /// Polls until the receiver is dropped. Each probe uses a new connection, because an old one would not reach
 /// a new owner.
-pub(super) fn watch(at: SocketAddr) -> io::Result<Watched> {
+pub(super) fn watch(at: SocketAddr) -> io::Result<ServiceFeed> {
     let (view, seen) = watch::channel(Service::default());
     let (tell, changes) = mpsc::unbounded_channel();
     std::thread::Builder::new().name("client".to_owned()).spawn(move || {
@@ -124,7 +129,7 @@ pub(super) fn watch(at: SocketAddr) -> io::Result<Watched> {
             let asked = Instant::now();
             let outcome = ask(at).ok();
             let wall = wall_now();
-            if let Some(change) = tracker.on(outcome, Instant::now(), wall) {
+            if let Some(change) = tracker.on_probe_result(outcome, Instant::now(), wall) {
                 let _nobody_listens = tell.send((wall, change));
                 view.send_replace(tracker.service.clone());
             }
@@ -136,9 +141,9 @@ pub(super) fn watch(at: SocketAddr) -> io::Result<Watched> {
 
 /// Probes the service once.
 pub(super) fn ask(at: SocketAddr) -> io::Result<Answer> {
-    let mut connection = TcpStream::connect_timeout(&at, PATIENCE)?;
-    connection.set_read_timeout(Some(PATIENCE))?;
-    connection.set_write_timeout(Some(PATIENCE))?;
+    let mut connection = TcpStream::connect_timeout(&at, PROBE_TIMEOUT)?;
+    connection.set_read_timeout(Some(PROBE_TIMEOUT))?;
+    connection.set_write_timeout(Some(PROBE_TIMEOUT))?;
     write!(connection, "GET / HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n")?;
     let mut text = String::new();
     (&connection).take(LONGEST_ANSWER).read_to_string(&mut text)?;
@@ -162,7 +167,7 @@ mod tests {
         let start = Instant::now();
         let mut at = |ms: u64, who: Option<(&str, u32)>| {
             let answer = who.map(|(server, pid)| Answer { server: server.to_owned(), pid });
-            tracker.on(answer, start + Duration::from_millis(ms), WallTime(ms))
+            tracker.on_probe_result(answer, start + Duration::from_millis(ms), WallTime(ms))
         };
         assert_eq!(at(0, None), None);
         assert_eq!(at(5, Some(("kiki", 1))), Some(Change::Up { server: "kiki".into() }));

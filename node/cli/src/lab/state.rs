@@ -22,7 +22,7 @@ const FLOATING: u8 = 100;
 
 /// Addresses and ports of a lab: 127.OCTET.NETWORK.SERVER.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct LabAddresses {
     /// The second octet of all addresses.
     pub(super) octet: u8,
     /// The gRPC port; heartbeats use the next one.
@@ -31,7 +31,7 @@ pub(super) struct Place {
     pub(super) service_port: u16,
 }
 
-impl Place {
+impl LabAddresses {
     /// A server's address on a network; servers count from 0.
     pub(super) fn address(self, network: u8, server: usize) -> Ipv4Addr {
         let last = u8::try_from(server + 1).unwrap_or(u8::MAX);
@@ -55,7 +55,7 @@ pub(super) struct LabState {
     /// The main process, which is the guards' parent.
     pub(super) process: ProcessId,
     pub(super) began: WallTime,
-    pub(super) place: Place,
+    pub(super) place: LabAddresses,
     /// Keep the directory when the lab ends.
     #[serde(default)]
     pub(super) keep: bool,
@@ -166,11 +166,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_saved_is_loaded() {
+    fn saved_state_is_loaded() {
         let folder = tempfile::tempdir().unwrap();
         assert!(Lab::load(folder.path()).unwrap().is_none());
         let process = ProcessId { pid: 7, start_time: 9 };
-        let place = Place { octet: 77, port: 29001, service_port: 8080 };
+        let place = LabAddresses { octet: 77, port: 29001, service_port: 8080 };
         let power = ServerPower { guard: Some(process), since: WallTime(5) };
         let servers = BTreeMap::from([("kiki".to_owned(), power)]);
         let state = LabState { process, began: WallTime(3), place, keep: true, kept: false, servers };

@@ -164,7 +164,7 @@ async fn live(
             why = signals.next() => return Ok(why),
             Some((at, change)) = changes.recv() => {
                 let text = screen::change(at, &change, screen.color());
-                screen.event(&Seen { at, change }, &text);
+                screen.event(&ServiceEvent { at, change }, &text);
             }
             Some(guard) = ended.recv() => tell_end(lab, screen, &guard)?,
             Ok((stream, _)) = requests.accept() => serve(lab, screen, stream, &seen, &ends).await,
@@ -177,7 +177,7 @@ async fn live(
 
 /// A change of the service, as a JSON event.
 #[derive(Serialize)]
-struct Seen {
+struct ServiceEvent {
     at: WallTime,
     #[serde(flatten)]
     change: service::Change,
@@ -295,5 +295,5 @@ fn suggest(lab: &Lab, screen: &mut Screen, hints: &Hints, server: &str) {
         "Every other command works with a server's data directory:\n  {program} --data {data} group move demo\n\
          and this prints a link for your browser:\n  {program} --data {data} web login\n"
     ));
-    screen.say(&text);
+    screen.print_text(&text);
 }

@@ -60,7 +60,7 @@ pub(super) fn status(folder: &Path, out: Output) -> Result<(), AppError> {
         let mut text =
             format!("Lab in {}, for {}\n", lab.folder.display(), screen::span(since_ms(lab.state.began)));
         for server in SERVERS {
-            if let Some(line) = deed(&lab, server) {
+            if let Some(line) = describe_fault(&lab, server) {
                 text.push_str(&format!("  {}\n", Style::Warn.paint(&line, out.color)));
             }
         }
@@ -79,7 +79,7 @@ pub(super) fn status(folder: &Path, out: Output) -> Result<(), AppError> {
 }
 
 /// Describes a server's fault, if it has one.
-fn deed(lab: &Lab, server: &str) -> Option<String> {
+fn describe_fault(lab: &Lab, server: &str) -> Option<String> {
     let power = lab.state.servers.get(server)?;
     if !lab.is_on(server) {
         return Some(match power.guard {

@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use super::*;
 
-fn before(who: Who, guard: Option<ProcessId>) -> Before {
+fn before(who: ShutdownTarget, guard: Option<ProcessId>) -> ShutdownWatch {
     let incarnations = ["kiki", "lala"].map(|name| (ServerName::from(name), Incarnation(3)));
-    Before { who, incarnations: incarnations.into(), here: "kiki".into(), guard }
+    ShutdownWatch { who, incarnations: incarnations.into(), here: "kiki".into(), guard }
 }
 
 fn server(name: &str, state: &str, incarnation: u64, silent: bool) -> Value {
@@ -44,7 +44,7 @@ fn underway(progress: Progress) -> String {
 
 #[test]
 fn one_server_has_stopped_when_it_is_down_and_silent_or_a_new_one() {
-    let kiki = before(Who::Server("kiki".into()), None);
+    let kiki = before(ShutdownTarget::Server("kiki".into()), None);
     let says = |server, web| kiki.progress(&seen("running", server, web));
     let stopping = says(server("kiki", "leaving", 3, false), Some(("kiki", "offline_pending")));
     assert_eq!(underway(stopping), "kiki is stopping, waiting for web");
@@ -58,7 +58,7 @@ fn one_server_has_stopped_when_it_is_down_and_silent_or_a_new_one() {
 
 #[test]
 fn a_cluster_stops_as_a_whole_and_can_be_called_back() {
-    let all = before(Who::Cluster, None);
+    let all = before(ShutdownTarget::Cluster, None);
     let says = |mode, kiki, web| all.progress(&seen(mode, kiki, web));
     let stopping = says("stopping", server("kiki", "up", 3, false), Some(("lala", "offline_pending")));
     assert_eq!(underway(stopping), "the cluster is stopping, waiting for web");
@@ -70,11 +70,14 @@ fn a_node_that_does_not_answer_has_left_when_its_guard_has_ended() {
     let me = ProcessId::of(i32::try_from(std::process::id()).unwrap()).unwrap();
     let gone = ProcessId { start_time: me.start_time + 1, ..me };
     let long = Duration::from_secs(60);
-    let kiki = |guard| before(Who::Server("kiki".into()), guard);
+    let kiki = |guard| before(ShutdownTarget::Server("kiki".into()), guard);
     assert!(!kiki(Some(me)).is_over(long, false), "it stops what is left");
     assert!(kiki(Some(gone)).is_over(Duration::ZERO, true));
     // From elsewhere only the node can be asked.
     assert!(!kiki(None).is_over(long, true), "it crashed, or cannot be reached");
     assert!(!kiki(None).is_over(Duration::ZERO, false) && kiki(None).is_over(long, false));
-    assert!(!before(Who::Server("lala".into()), None).is_over(long, false), "another one has ended");
+    assert!(
+        !before(ShutdownTarget::Server("lala".into()), None).is_over(long, false),
+        "another one has ended"
+    );
 }

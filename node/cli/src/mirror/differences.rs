@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_side_says_what_only_it_has() {
+    fn each_side_lists_its_exclusive_changes() {
         let kiki = Difference {
             server: "kiki".into(),
             lacks: Some("lala".into()),

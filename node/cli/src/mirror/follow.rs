@@ -5,7 +5,7 @@ use std::{process::ExitCode, time::Duration};
 use tasuki_app::{
     AppError,
     error::Exit,
-    mirrors::{CopyHere, OrderDone, Verified, VolumeStatus},
+    mirrors::{LocalReplica, MirrorRequestResult, VerifyResult, VolumeStatus},
 };
 use tasuki_core::{
     ids::{ServerName, VolumeName},
@@ -14,15 +14,15 @@ use tasuki_core::{
 use tasuki_rpc::client::Client;
 use tokio::time::{Instant, timeout};
 
-use super::{Ordered, tables};
+use super::{RequestResult, tables};
 use crate::{
     Context,
-    args::Waiting,
+    args::WaitOptions,
     wait::{ProgressLine, interrupted},
 };
 
 /// Polling interval.
-const BEAT: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// A request takes effect within this time: a resync that is not seen by then has already finished, or never
 /// started.
 const BEGINS_WITHIN: Duration = Duration::from_secs(10);
@@ -37,11 +37,11 @@ enum Step {
 }
 
 /// A volume's status before a request: a short resync can finish before the first poll.
-pub(super) struct Before(Option<VolumeStatus>);
+pub(super) struct VolumeBaseline(Option<VolumeStatus>);
 
-impl Before {
+impl VolumeBaseline {
     /// Fetches the current status.
-    pub(super) async fn look(client: &Client, volume: &VolumeName) -> Result<Self, AppError> {
+    pub(super) async fn capture(client: &Client, volume: &VolumeName) -> Result<Self, AppError> {
         Ok(Self(client.mirror_status(Some(volume.clone())).await?.into_iter().next()))
     }
 
@@ -60,14 +60,14 @@ pub(super) async fn rebuild(
     context: &Context,
     client: &Client,
     volume: &VolumeName,
-    (before, done): (Before, OrderDone),
-    wait: Waiting,
+    (before, done): (VolumeBaseline, MirrorRequestResult),
+    wait: WaitOptions,
 ) -> Result<ExitCode, AppError> {
     let copies = done.copies.clone();
     let begun =
         |copies: &[ServerName]| copies.iter().map(|copy| copy.as_str()).collect::<Vec<_>>().join(", ");
     let text = format!("{volume} is resyncing from {} to {}", done.server, begun(&copies));
-    let ordered = Ordered { volume: volume.clone(), done };
+    let ordered = RequestResult { volume: volume.clone(), done };
     if wait.no_wait {
         context.out.show(&ordered, |_| text)?;
         return Ok(ExitCode::SUCCESS);
@@ -81,7 +81,7 @@ pub(super) async fn rebuild(
 
 fn rebuilt(
     status: &VolumeStatus,
-    before: &Before,
+    before: &VolumeBaseline,
     copies: &[ServerName],
     moved: &mut Vec<ServerName>,
 ) -> Step {
@@ -114,7 +114,11 @@ fn rebuilt(
 
 /// Waits until a requested resync has visibly started, so that a later wait for its end does not return
 /// early.
-pub(super) async fn begun(client: &Client, volume: &VolumeName, before: &Before) -> Result<(), AppError> {
+pub(super) async fn begun(
+    client: &Client,
+    volume: &VolumeName,
+    before: &VolumeBaseline,
+) -> Result<(), AppError> {
     let ordered = Instant::now();
     while ordered.elapsed() < BEGINS_WITHIN {
         let found = client.mirror_status(Some(volume.clone())).await?;
@@ -128,7 +132,7 @@ pub(super) async fn begun(client: &Client, volume: &VolumeName, before: &Before)
         if has_begun {
             break;
         }
-        tokio::time::sleep(BEAT / 3).await;
+        tokio::time::sleep(POLL_INTERVAL / 3).await;
     }
     Ok(())
 }
@@ -138,7 +142,7 @@ pub(super) async fn until_good(
     context: &Context,
     client: &Client,
     volume: &VolumeName,
-    wait: Waiting,
+    wait: WaitOptions,
 ) -> Result<ExitCode, AppError> {
     // Fail at once for an unknown disk.
     client.mirror_status(Some(volume.clone())).await?;
@@ -161,11 +165,11 @@ pub(super) async fn verify(
     context: &Context,
     client: &Client,
     volume: &VolumeName,
-    done: OrderDone,
-    wait: Waiting,
+    done: MirrorRequestResult,
+    wait: WaitOptions,
 ) -> Result<ExitCode, AppError> {
     let server = done.server.clone();
-    let ordered = Ordered { volume: volume.clone(), done };
+    let ordered = RequestResult { volume: volume.clone(), done };
     if wait.no_wait {
         context
             .out
@@ -176,7 +180,7 @@ pub(super) async fn verify(
         let here =
             status.copies.iter().find(|copy| copy.server == server).and_then(|copy| copy.here.as_ref());
         match here {
-            Some(CopyHere { verified: Some(verified), .. }) => judged(verified),
+            Some(LocalReplica { verified: Some(verified), .. }) => judged(verified),
             Some(here) => {
                 let progress = here.peers.iter().find_map(|peer| peer.progress.as_ref());
                 progress.map_or(Step::Idle, |far| {
@@ -189,7 +193,7 @@ pub(super) async fn verify(
     watch(context, client, volume, wait, look).await
 }
 
-fn judged(verified: &Verified) -> Step {
+fn judged(verified: &VerifyResult) -> Step {
     let verdict = tables::verdict(verified);
     let sound = verified.problem.is_empty() && (verified.different.is_empty() || verified.repaired);
     if sound { Step::Done(verdict) } else { Step::Failed(verdict) }
@@ -199,7 +203,7 @@ async fn watch(
     context: &Context,
     client: &Client,
     volume: &VolumeName,
-    wait: Waiting,
+    wait: WaitOptions,
     mut look: impl FnMut(&VolumeStatus) -> Step,
 ) -> Result<ExitCode, AppError> {
     let mut line = ProgressLine::new(context.out.json);
@@ -219,7 +223,7 @@ async fn watch(
                     Step::Failed(why) => return Err(AppError::Failed(why)),
                     Step::Underway(text) => {
                         idle_since = Instant::now();
-                        line.say(&text);
+                        line.show(&text);
                     }
                     Step::Idle if idle_since.elapsed() >= BEGINS_WITHIN => {
                         return Err(AppError::Failed(format!(
@@ -229,7 +233,7 @@ async fn watch(
                     Step::Idle => {}
                 }
             }
-            tokio::time::sleep(BEAT).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     let limited = async {
@@ -259,12 +263,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn differences_that_nobody_mended_are_a_failure() {
-        let clean = Verified { compared: 4096, ..Verified::default() };
+    fn unrepaired_differences_are_a_failure() {
+        let clean = VerifyResult { compared: 4096, ..VerifyResult::default() };
         assert!(matches!(judged(&clean), Step::Done(_)));
-        let differs = Verified { different: vec![(0, 4096)], ..clean.clone() };
+        let differs = VerifyResult { different: vec![(0, 4096)], ..clean.clone() };
         assert!(matches!(judged(&differs), Step::Failed(_)));
-        assert!(matches!(judged(&Verified { repaired: true, ..differs }), Step::Done(_)));
-        assert!(matches!(judged(&Verified { problem: "cut".into(), ..clean }), Step::Failed(_)));
+        assert!(matches!(judged(&VerifyResult { repaired: true, ..differs }), Step::Done(_)));
+        assert!(matches!(judged(&VerifyResult { problem: "cut".into(), ..clean }), Step::Failed(_)));
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 
 /// The owner of an address.
 #[derive(Clone)]
-struct User {
+struct AddressOwner {
     /// As an error names it: `server kiki`, `floating address web-ip`.
     label: String,
     span: Span,
@@ -23,7 +23,7 @@ struct User {
 }
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
-    let mut users: BTreeMap<IpAddr, User> = BTreeMap::new();
+    let mut users: BTreeMap<IpAddr, AddressOwner> = BTreeMap::new();
     for server in &draft.servers {
         let name = label(server.name.as_ref());
         for (network, address) in &server.addresses {
@@ -59,14 +59,14 @@ fn named(network: &NetworkDraft, name: &str) -> bool {
 
 fn claim(
     reading: &Reading,
-    users: &mut BTreeMap<IpAddr, User>,
+    users: &mut BTreeMap<IpAddr, AddressOwner>,
     address: &Spanned<IpAddr>,
     label: String,
     resource: Option<usize>,
 ) {
     let ip = *address.get_ref();
     let Some(first) = users.get(&ip) else {
-        users.insert(ip, User { label, span: address.span(), resource });
+        users.insert(ip, AddressOwner { label, span: address.span(), resource });
         return;
     };
     if resource.is_some() && first.resource == resource {

@@ -3,16 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use super::references::Known;
+use super::references::DefinedNames;
 use crate::{
-    draft::{Draft, FenceDraft, Name, ServerDraft, TieBreakWord, label},
+    draft::{Draft, FenceDraft, Name, ServerDraft, TieBreakKeyword, label},
     problem::{Code, Problem},
     source::{Reading, Span},
 };
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
-    let fences = Known::new("fencing device", draft.fences.iter().map(|fence| fence.name.as_ref()));
-    let servers = Known::new("server", draft.servers.iter().map(|server| server.name.as_ref()));
+    let fences = DefinedNames::new("fencing device", draft.fences.iter().map(|fence| fence.name.as_ref()));
+    let servers = DefinedNames::new("server", draft.servers.iter().map(|server| server.name.as_ref()));
     for fence in &draft.fences {
         for (server, _) in &fence.ports {
             let user = format!("`ports` of fencing device {} names", label(fence.name.as_ref()));
@@ -123,7 +123,7 @@ fn tie_break(reading: &Reading, draft: &Draft) {
 /// The span of the key that makes fencing the tie-break.
 fn breaks_tie(draft: &Draft) -> Option<Span> {
     match draft.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) {
-        Some(word) => (*word.get_ref() == TieBreakWord::Fence).then(|| word.span()),
+        Some(word) => (*word.get_ref() == TieBreakKeyword::Fence).then(|| word.span()),
         None if draft.fence_is_tie_break() => {
             draft.cluster.as_ref().and_then(|cluster| cluster.fence.as_ref()).map(Name::span)
         }

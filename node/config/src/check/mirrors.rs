@@ -8,7 +8,7 @@ use std::{
 
 use toml::Spanned;
 
-use super::references::Known;
+use super::references::DefinedNames;
 use crate::{
     draft::{Draft, GroupDraft, KindDraft, MirrorDraft, Name, label},
     problem::{Code, Problem},
@@ -65,12 +65,12 @@ fn copies(reading: &Reading, group: &GroupDraft, name: &str, disk: &MirrorDraft)
 }
 
 /// One use of a path on one server.
-struct Use {
+struct AreaUse {
     what: String,
     span: Span,
 }
 
-type Taken = BTreeMap<(String, PathBuf), Use>;
+type UsedAreas = BTreeMap<(String, PathBuf), AreaUse>;
 
 fn areas(
     reading: &Reading,
@@ -78,7 +78,7 @@ fn areas(
     group: &GroupDraft,
     name: &str,
     disk: &MirrorDraft,
-    taken: &mut Taken,
+    taken: &mut UsedAreas,
 ) {
     per_server(reading, draft, group, name, disk);
     let mut told: Vec<Span> = Vec::new();
@@ -104,12 +104,12 @@ fn areas(
                 told.push(path.span());
                 on_itself(reading, path, &this, mount.get_ref());
             }
-            taken.insert(key, Use { what: this, span: path.span() });
+            taken.insert(key, AreaUse { what: this, span: path.span() });
         }
     }
 }
 
-fn twice(reading: &Reading, path: &Spanned<PathBuf>, this: &str, first: &Use, server: &Name) {
+fn twice(reading: &Reading, path: &Spanned<PathBuf>, this: &str, first: &AreaUse, server: &Name) {
     let message = format!("{this} is also {} on {}", first.what, server.get_ref());
     let problem = reading
         .problem(Code::MirrorArea, &path.span(), message)
@@ -133,7 +133,7 @@ fn on_itself(reading: &Reading, path: &Spanned<PathBuf>, this: &str, mount: &Pat
 }
 
 fn per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
-    let servers = Known::new("server", draft.servers.iter().map(|server| server.name.as_ref()))
+    let servers = DefinedNames::new("server", draft.servers.iter().map(|server| server.name.as_ref()))
         .but(draft.witnesses.iter().filter_map(|witness| witness.name.as_ref()));
     let own: Vec<&str> = group.servers.iter().map(|server| server.get_ref().as_str()).collect();
     for (server, _) in &disk.per_server {
@@ -155,7 +155,7 @@ fn per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, 
 /// The replication network must exist, and every server with a replica must have an address on it.
 fn network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
     let Some(network) = &disk.network else { return };
-    let networks = Known::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
+    let networks = DefinedNames::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
     networks.look_up(reading, network, &format!("`network` of {name} names"));
     if !networks.has(network) {
         return;

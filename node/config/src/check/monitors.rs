@@ -10,7 +10,7 @@ use tasuki_core::{
 };
 use toml::Spanned;
 
-use super::references::Known;
+use super::references::DefinedNames;
 use crate::{
     assemble::CLUSTER,
     draft::{Draft, KindDraft, MonitorDraft, MonitorKindDraft, Name, RecoveryDraft, ResourceDraft, label},
@@ -19,7 +19,8 @@ use crate::{
 };
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
-    let resources = Known::new("resource", draft.resources().map(|(_, resource)| resource.name.as_ref()));
+    let resources =
+        DefinedNames::new("resource", draft.resources().map(|(_, resource)| resource.name.as_ref()));
     for monitor in &draft.monitors {
         let name = label(monitor.name.as_ref());
         if let Some(target) = &monitor.target {
@@ -135,7 +136,7 @@ pub(crate) fn check_counted(reading: &Reading, places: &BTreeMap<String, Span>, 
         config.monitors.get(name).is_some_and(|monitor| counted(&monitor.kind).next().is_some())
     };
     let looking = config.monitors.keys().filter(|name| !counts(name)).map(MonitorName::as_str);
-    let known = Known::all("monitor with its own health check", looking);
+    let known = DefinedNames::all("monitor with its own health check", looking);
     for (name, monitor) in &config.monitors {
         let span = places.get(name.as_str()).cloned().unwrap_or(0..0);
         for other in counted(&monitor.kind) {
@@ -194,7 +195,7 @@ fn recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &R
     if meanings == 0 {
         let groups = draft.groups.iter().map(|group| group.name.as_ref());
         let resources = draft.resources().map(|(_, resource)| resource.name.as_ref());
-        let known = Known::new("resource or group", groups.chain(resources)).with(CLUSTER);
+        let known = DefinedNames::new("resource or group", groups.chain(resources)).with(CLUSTER);
         known.look_up(reading, &recovery.target, &format!("monitor {monitor} recovers"));
     }
 }

@@ -10,12 +10,12 @@ use crate::{
 };
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
-    let networks = Known::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
+    let networks = DefinedNames::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
     // A witness in place of a server is reported by `witnesses`.
-    let servers = Known::new("server", draft.servers.iter().map(|server| server.name.as_ref()))
+    let servers = DefinedNames::new("server", draft.servers.iter().map(|server| server.name.as_ref()))
         .but(draft.witnesses.iter().filter_map(|witness| witness.name.as_ref()));
     let pools = draft.pools.iter().map(|pool| pool.name.as_ref());
-    let pools = Known::new("server pool", pools).with(FREE).with(GENERIC);
+    let pools = DefinedNames::new("server pool", pools).with(FREE).with(GENERIC);
     for server in &draft.servers {
         for (network, _) in &server.addresses {
             networks.look_up(
@@ -57,7 +57,12 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     }
 }
 
-fn alone(reading: &Reading, servers: &Known<'_>, pools: &Known<'_>, definition: &DefinitionDraft) {
+fn alone(
+    reading: &Reading,
+    servers: &DefinedNames<'_>,
+    pools: &DefinedNames<'_>,
+    definition: &DefinitionDraft,
+) {
     let name = label(definition.resource.name.as_ref());
     let key = definition.resource.home().map_or("hosting_members", |_| "home");
     for server in &definition.hosting_members {
@@ -71,9 +76,9 @@ fn alone(reading: &Reading, servers: &Known<'_>, pools: &Known<'_>, definition: 
     }
 }
 
-fn in_group(reading: &Reading, servers: &Known<'_>, group: &GroupDraft) {
+fn in_group(reading: &Reading, servers: &DefinedNames<'_>, group: &GroupDraft) {
     let names = group.resources.iter().map(|resource| resource.name.as_ref());
-    let resources = Known::new("resource in its group", names);
+    let resources = DefinedNames::new("resource in its group", names);
     let own: Vec<&str> = group.servers.iter().map(|server| server.get_ref().as_str()).collect();
     for resource in &group.resources {
         let name = label(resource.name.as_ref());
@@ -98,7 +103,7 @@ fn in_group(reading: &Reading, servers: &Known<'_>, group: &GroupDraft) {
 }
 
 /// The defined names of one kind.
-pub(super) struct Known<'a> {
+pub(super) struct DefinedNames<'a> {
     kind: &'static str,
     names: Vec<&'a str>,
     /// False if a name failed to parse or there are none. That has been reported, and an unknown name may be
@@ -108,7 +113,7 @@ pub(super) struct Known<'a> {
     others: Vec<&'a str>,
 }
 
-impl<'a> Known<'a> {
+impl<'a> DefinedNames<'a> {
     pub(super) fn new(kind: &'static str, names: impl Iterator<Item = Option<&'a Name>>) -> Self {
         let all: Vec<Option<&Name>> = names.collect();
         let names: Vec<&str> = all.iter().flatten().map(|name| name.get_ref().as_str()).collect();
@@ -154,7 +159,7 @@ impl<'a> Known<'a> {
 }
 
 /// Without an address on a heartbeat network, a server would always appear down on that path.
-fn heartbeat_addresses(reading: &Reading, draft: &Draft, networks: &Known<'_>, network: &Name) {
+fn heartbeat_addresses(reading: &Reading, draft: &Draft, networks: &DefinedNames<'_>, network: &Name) {
     let word = network.get_ref();
     for server in &draft.servers {
         let Some(name) = &server.name else { continue };

@@ -6,8 +6,8 @@ use tasuki_core::{
     config::{ClusterConfig, GroupConfig, ResourceDefinition, ResourceKind, instances::units},
     ids::ResourceName,
     types::{
-        END_POINTS_FILE, END_POINTS_RELOAD, END_POINTS_TEMPLATE, Fault, Given, NETWORK, address_faults,
-        end_points_faults,
+        END_POINTS_FILE, END_POINTS_RELOAD, END_POINTS_TEMPLATE, Fault, NETWORK, ValidationContext,
+        address_faults, end_points_faults,
     },
 };
 
@@ -18,10 +18,10 @@ use crate::{
 };
 
 /// The span of each value, by resource and attribute.
-pub(crate) type Values = BTreeMap<(String, &'static str), Span>;
+pub(crate) type ValueSpans = BTreeMap<(String, &'static str), Span>;
 
-pub(crate) fn places(draft: &Draft) -> Values {
-    let mut values = Values::new();
+pub(crate) fn places(draft: &Draft) -> ValueSpans {
+    let mut values = ValueSpans::new();
     for (_, resource) in draft.resources() {
         let Some(name) = &resource.name else { continue };
         let own: Vec<(&'static str, Span)> = match &resource.kind {
@@ -44,7 +44,7 @@ pub(crate) fn places(draft: &Draft) -> Values {
     values
 }
 
-pub(crate) fn check(reading: &Reading, values: &Values, config: &ClusterConfig) {
+pub(crate) fn check(reading: &Reading, values: &ValueSpans, config: &ClusterConfig) {
     let report = |resource: &ResourceName, fault: Fault| {
         let span = values.get(&(resource.to_string(), fault.attribute)).cloned().unwrap_or(0..0);
         let problem = reading
@@ -69,7 +69,7 @@ pub(crate) fn check(reading: &Reading, values: &Values, config: &ClusterConfig) 
     for (group, (name, resource)) in members {
         let ResourceKind::Typed(typed) = &resource.kind else { continue };
         let Some(of) = resource.kind.resource_type() else { continue };
-        let faults = (of.check)(&Given { config, group, name, typed });
+        let faults = (of.check)(&ValidationContext { config, group, name, typed });
         faults.into_iter().for_each(|fault| report(name, fault));
     }
 }

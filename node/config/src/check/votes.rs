@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use toml::Spanned;
 
 use crate::{
-    draft::{Draft, TieBreakWord},
+    draft::{Draft, TieBreakKeyword},
     problem::{Code, Problem},
     source::{Reading, Span},
 };
@@ -86,11 +86,11 @@ fn files(reading: &Reading, draft: &Draft) {
 fn tie_break(reading: &Reading, draft: &Draft) {
     let Some(word) = draft.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) else { return };
     let (lacks, remedy) = match word.get_ref() {
-        TieBreakWord::Witness if draft.registers().next().is_none() => (
+        TieBreakKeyword::Witness if draft.registers().next().is_none() => (
             "a [[witness]] that stores the tie-break record",
             "add a [[witness]] with kind = \"register\" on a third machine, or remove `tie_break`",
         ),
-        TieBreakWord::VotingFiles if draft.voting_files().is_empty() => (
+        TieBreakKeyword::VotingFiles if draft.voting_files().is_empty() => (
             "`files` with an odd number of voting files",
             "add files = [\"/shared/vote\"] to [votes], or remove `tie_break`",
         ),
@@ -111,7 +111,7 @@ fn tie_break(reading: &Reading, draft: &Draft) {
 /// Warns that `unsafe_ping` allows split brain.
 pub(crate) fn unsafe_ping(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let word = draft.voting.as_ref()?.tie_break.as_ref()?;
-    if *word.get_ref() != TieBreakWord::UnsafePing {
+    if *word.get_ref() != TieBreakKeyword::UnsafePing {
         return None;
     }
     Some(
@@ -138,7 +138,7 @@ impl Draft {
     /// Whether one of two partitioned servers can continue.
     pub(crate) fn has_tie_break(&self) -> bool {
         match self.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) {
-            Some(word) => *word.get_ref() != TieBreakWord::None,
+            Some(word) => *word.get_ref() != TieBreakKeyword::None,
             None => {
                 let record = self.registers().next().is_some() || !self.voting_files().is_empty();
                 record || self.fence_is_tie_break()

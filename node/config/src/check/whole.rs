@@ -6,33 +6,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use tasuki_core::config::{
     ClusterConfig,
     dependency_syntax::Side,
-    graph::{GraphFault, GraphProblem, Owner, Place, PoolFault, PoolProblem, pool_problems, problems},
+    graph::{
+        DependencyLocation, GraphFault, GraphProblem, Owner, PoolFault, PoolProblem, pool_problems, problems,
+    },
 };
 
 use super::{monitors, typed, witnesses};
 use crate::{
-    draft::{Draft, Name, Placed},
+    draft::{Draft, Name, WithSpan},
     problem::{Code, Problem},
     source::{Reading, Span},
 };
 
 /// The spans of dependencies and pools.
-pub(crate) struct Places {
-    dependencies: BTreeMap<Place, Span>,
+pub(crate) struct ConfigSpans {
+    dependencies: BTreeMap<DependencyLocation, Span>,
     /// The spans of each pool's name and `min`.
     pools: BTreeMap<String, (Span, Option<Span>)>,
-    typed: typed::Values,
+    typed: typed::ValueSpans,
     /// The span of `monitors` in each `multi` monitor.
     counted: BTreeMap<String, Span>,
     voting_witness: Option<(String, Span)>,
 }
 
-impl Places {
+impl ConfigSpans {
     pub(crate) fn of(draft: &Draft) -> Self {
         let mut dependencies = BTreeMap::new();
         let mut note = |owner: &Owner, side, spans: Vec<Span>| {
             for (index, span) in spans.into_iter().enumerate() {
-                dependencies.insert(Place { owner: owner.clone(), side, index }, span);
+                dependencies.insert(DependencyLocation { owner: owner.clone(), side, index }, span);
             }
         };
         for group in &draft.groups {
@@ -57,12 +59,12 @@ impl Places {
     }
 }
 
-fn spans<T>(placed: &[Placed<T>]) -> Vec<Span> {
+fn spans<T>(placed: &[WithSpan<T>]) -> Vec<Span> {
     placed.iter().map(|(_, span)| span.clone()).collect()
 }
 
 /// Reports errors and returns warnings.
-pub(crate) fn check(reading: &Reading, places: &Places, config: &ClusterConfig) -> Vec<Problem> {
+pub(crate) fn check(reading: &Reading, places: &ConfigSpans, config: &ClusterConfig) -> Vec<Problem> {
     typed::check(reading, &places.typed, config);
     monitors::check_counted(reading, &places.counted, config);
     for problem in pool_problems(config) {
@@ -89,7 +91,7 @@ pub(crate) fn check(reading: &Reading, places: &Places, config: &ClusterConfig) 
     warnings
 }
 
-fn dependency(reading: &Reading, places: &Places, found: &GraphProblem) -> Problem {
+fn dependency(reading: &Reading, places: &ConfigSpans, found: &GraphProblem) -> Problem {
     let code = match &found.fault {
         GraphFault::NoResource { .. } | GraphFault::NoType { .. } => Code::UnknownName,
         GraphFault::Circle { .. } => Code::DependencyCycle,
@@ -109,7 +111,7 @@ fn dependency(reading: &Reading, places: &Places, found: &GraphProblem) -> Probl
 }
 
 /// The key that a dependency comes from: a dependency list, or the key of an address that implies it.
-fn config_word(places: &Places, found: &GraphProblem, span: &Span) -> &'static str {
+fn config_word(places: &ConfigSpans, found: &GraphProblem, span: &Span) -> &'static str {
     if let Some(((_, key), _)) = places.typed.iter().find(|(_, own)| *own == span) {
         return key;
     }
@@ -124,7 +126,7 @@ fn written(list: &str, reading: &Reading, span: &Span) -> String {
     format!("`{text}` in `{list}`")
 }
 
-fn pool(reading: &Reading, places: &Places, found: &PoolProblem) {
+fn pool(reading: &Reading, places: &ConfigSpans, found: &PoolProblem) {
     let Some((name, min)) = places.pools.get(found.pool.as_str()) else { return };
     let span = match &found.fault {
         PoolFault::Reserved(_) => name,

@@ -7,7 +7,7 @@ use crate::{
     parse_unnumbered,
     problem::{Code, ConfigErrors, Problem},
     spell::{did_you_mean, nearest, one_of},
-    write::{Sheet, render, sheets},
+    write::{TomlSection, render, sheets},
 };
 
 /// Adds a resource to a group. Attributes are given as text, as for [`edit_define`](super::edit_define).
@@ -30,7 +30,7 @@ pub fn edit_member_add(
             .remedy(did_you_mean(nearest(group, names()), "see `tasuki group status`"));
         return Err(ConfigErrors::one(problem));
     };
-    let mut sheet = Sheet::named(MEMBER, name);
+    let mut sheet = TomlSection::named(MEMBER, name);
     change(config, Kind::Resource, &mut sheet, attributes, source)?;
     let members = all.iter().skip(at + 1).take_while(|sheet| sheet.header == MEMBER).count();
     all.insert(at + 1 + members, sheet);

@@ -27,7 +27,7 @@ use crate::{
     parse_unnumbered,
     problem::{Code, ConfigErrors, Problem},
     spell::{did_you_mean, nearest, one_of},
-    write::{Item, Sheet, render, sheets},
+    write::{Item, TomlSection, render, sheets},
 };
 
 /// The kinds of definition that can be added, changed and deleted individually.
@@ -64,7 +64,7 @@ impl Kind {
         }
     }
 
-    fn is_of(self, sheet: &Sheet) -> bool {
+    fn is_of(self, sheet: &TomlSection) -> bool {
         sheet.header == self.header() || (self == Self::Resource && sheet.header == MEMBER)
     }
 }
@@ -96,7 +96,7 @@ pub fn edit_define(
 ) -> Result<ClusterConfig, ConfigErrors> {
     let source = format!("{} add", kind.word());
     let mut all = sheets(config);
-    let mut sheet = Sheet::named(kind.header(), name);
+    let mut sheet = TomlSection::named(kind.header(), name);
     change(config, kind, &mut sheet, attributes, &source)?;
     all.push(sheet);
     let edited = parse_unnumbered(&render(&all), &source, config)?.config;
@@ -165,7 +165,7 @@ pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<Clu
     Ok(parse_unnumbered(&render(&all), &source, config)?.config)
 }
 
-fn find(all: &[Sheet], kind: Kind, name: &str, source: &str) -> Result<usize, ConfigErrors> {
+fn find(all: &[TomlSection], kind: Kind, name: &str, source: &str) -> Result<usize, ConfigErrors> {
     if let Some(at) = all.iter().position(|sheet| kind.is_of(sheet) && sheet.name == name) {
         return Ok(at);
     }
@@ -182,7 +182,7 @@ fn find(all: &[Sheet], kind: Kind, name: &str, source: &str) -> Result<usize, Co
 fn change(
     config: &ClusterConfig,
     kind: Kind,
-    sheet: &mut Sheet,
+    sheet: &mut TomlSection,
     changes: &[(String, String)],
     source: &str,
 ) -> Result<(), ConfigErrors> {
@@ -255,7 +255,7 @@ fn only(
     Err(ConfigErrors::one(problem))
 }
 
-impl Sheet {
+impl TomlSection {
     /// The value of a key as text.
     fn text_of(&self, key: &str) -> Option<String> {
         let (_, item) = self.lines.iter().find(|(line, _)| line == key)?;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use tasuki_core::{
-    config::{ClusterConfig, Role, ServerConfig, WEB_GROUP, removal::Needs, web_address},
+    config::{ClusterConfig, Role, ServerConfig, WEB_GROUP, removal::RemovalBlocker, web_address},
     ids::{NetworkName, ServerName},
 };
 
@@ -71,7 +71,7 @@ pub fn edit_server_remove(config: &ClusterConfig, gone: &ServerName) -> Result<C
     Ok(parse_unnumbered(&to_toml(&edited), source, config)?.config)
 }
 
-fn needed(server: &ServerName, needs: &[Needs]) -> Problem {
+fn needed(server: &ServerName, needs: &[RemovalBlocker]) -> Problem {
     let all: Vec<String> = needs.iter().map(ToString::to_string).collect();
     Problem::nowhere(Code::StillNeeded, "server remove", format!("server {server} is still in use"))
         .found(all.join("; "))

@@ -84,7 +84,7 @@ fn shape(kind: Kind, tree: &TypeTree, type_name: &str, key: &str) -> Shape {
         (Kind::Pool | Kind::Monitor, "servers" | "addresses", "") => Shape::List,
         (Kind::Monitor, "interval" | "timeout" | "start_delay", "") => Shape::Duration,
         (Kind::Monitor, _, "") => {
-            let keys = tasuki_probes::look(type_name).map(|look| look.keys).unwrap_or_default();
+            let keys = tasuki_probes::probe_type(type_name).map(|look| look.keys).unwrap_or_default();
             keys.iter().find(|row| row.name == key).map_or(Shape::Text, |row| of_kind(row.kind))
         }
         _ => Shape::Text,

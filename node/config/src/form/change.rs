@@ -2,35 +2,35 @@
 
 use std::ops::Range;
 
-use super::{Field, Input, Part, Place, Written, input::read_pairs};
+use super::{Field, FormDocument, Input, SectionKind, SectionRef, input::read_pairs};
 use crate::{
     layout::{Edit, Value, apply, end},
     write::text::{inline, quoted, quoted_key},
 };
 
-impl Written<'_> {
+impl FormDocument<'_> {
     /// The text with a field set to `typed`. An empty value removes the key.
     #[must_use]
-    pub fn set(&self, place: Place, field: &Field, typed: &str) -> String {
+    pub fn set(&self, place: SectionRef, field: &Field, typed: &str) -> String {
         let was = self.behind(place, &field.key);
         match was.filter(|was| was.get_ref().is_table() && field.input == Input::Pairs) {
             Some(was) if !typed.trim().is_empty() => {
                 self.set_pairs(place, &field.key, &field.input.shown(was), typed)
             }
-            _ => self.put(place, &field.key, field.input.written(typed, was)),
+            _ => self.with_value(place, &field.key, field.input.written(typed, was)),
         }
     }
 
     /// The text with the section's name emptied, but its key kept in position.
     #[must_use]
-    pub fn unnamed(&self, place: Place) -> String {
-        self.put(place, "name", Some(quoted("")))
+    pub fn unnamed(&self, place: SectionRef) -> String {
+        self.with_value(place, "name", Some(quoted("")))
     }
 
     /// The text with a new section, and that section's place.
     #[must_use]
-    pub fn add(&self, part: Part, group: usize) -> (String, Place) {
-        let place = Place { part, group, number: self.count(part, group) };
+    pub fn add(&self, part: SectionKind, group: usize) -> (String, SectionRef) {
+        let place = SectionRef { part, group, number: self.count(part, group) };
         let header = format!("{}\n", part.header());
         let list = self.list(part, group);
         let last = list.and_then(|list| list.get_ref().as_array()?.last());
@@ -41,8 +41,8 @@ impl Written<'_> {
                 None => (list.span(), "[{}]".to_owned()),
             },
             (_, Some(last)) => self.layout.insert(self.layout.whole_end(last), &format!("\n{header}")),
-            _ if part == Part::Member => {
-                let group = self.find(Place::of(Part::Group, group));
+            _ if part == SectionKind::Member => {
+                let group = self.find(SectionRef::of(SectionKind::Group, group));
                 let at = group.map_or(self.layout.text.len(), |group| self.layout.whole_end(group));
                 self.layout.insert(at, &format!("\n{header}"))
             }
@@ -54,7 +54,7 @@ impl Written<'_> {
 
     /// The text without a section and its subsections.
     #[must_use]
-    pub fn remove(&self, place: Place) -> String {
+    pub fn remove(&self, place: SectionRef) -> String {
         self.find(place).map_or_else(
             || self.layout.text.to_owned(),
             |section| self.changed(vec![(self.all_of(section), String::new())]),
@@ -63,14 +63,14 @@ impl Written<'_> {
 
     /// The text without a key, which need not have a field.
     #[must_use]
-    pub fn without(&self, place: Place, key: &str) -> String {
-        self.put(place, key, None)
+    pub fn without(&self, place: SectionRef, key: &str) -> String {
+        self.with_value(place, key, None)
     }
 
     /// The text with a section moved before its predecessor.
     #[must_use]
-    pub fn earlier(&self, place: Place) -> String {
-        let before = place.number.checked_sub(1).and_then(|number| self.find(Place { number, ..place }));
+    pub fn earlier(&self, place: SectionRef) -> String {
+        let before = place.number.checked_sub(1).and_then(|number| self.find(SectionRef { number, ..place }));
         let (Some(first), Some(second)) = (before, self.find(place)) else {
             return self.layout.text.to_owned();
         };
@@ -90,12 +90,12 @@ impl Written<'_> {
     }
 
     /// The text with a key, or an entry of its table, set to a TOML value.
-    fn put(&self, place: Place, key: &str, new: Option<String>) -> String {
+    fn with_value(&self, place: SectionRef, key: &str, new: Option<String>) -> String {
         let edits = match (self.find(place), new) {
             // A section without keys would be invalid.
             (Some(section), None)
                 if place.part.is_single()
-                    && place.part != Part::Cluster
+                    && place.part != SectionKind::Cluster
                     && super::inside(section).count() == 1
                     && self.has(place, key) =>
             {
@@ -192,7 +192,7 @@ impl Written<'_> {
     }
 
     /// Rewrites only the entries that changed, so that the others keep their formatting.
-    fn set_pairs(&self, place: Place, key: &str, was: &str, typed: &str) -> String {
+    fn set_pairs(&self, place: SectionRef, key: &str, was: &str, typed: &str) -> String {
         let (old, new) = (read_pairs(was), read_pairs(typed));
         let gone = old.iter().filter(|(name, _)| new.iter().all(|(other, _)| other != name));
         let gone = gone.map(|(name, _)| (name, None));
@@ -200,7 +200,8 @@ impl Written<'_> {
             new.iter().filter(|pair| !old.contains(pair)).map(|(name, value)| (name, Some(quoted(value))));
         // Add before removing: a table disappears with its last entry.
         other.chain(gone).fold(self.layout.text.to_owned(), |text, (name, value)| {
-            Written::read(&text).map_or(text.clone(), |now| now.put(place, &format!("{key}.{name}"), value))
+            FormDocument::read(&text)
+                .map_or(text.clone(), |now| now.with_value(place, &format!("{key}.{name}"), value))
         })
     }
 }

@@ -4,7 +4,7 @@ use tasuki_core::{
     config::type_tree::{Scope, TypeTree},
     types::{OCF, TYPES, VIP},
 };
-use tasuki_probes::LOOKS;
+use tasuki_probes::PROBE_TYPES;
 
 use super::{Choice, Input};
 
@@ -52,6 +52,6 @@ pub(super) fn about_monitor(name: &str) -> String {
         "mirror_link" => "the replication link of a mirrored disk is up",
         _ => "",
     };
-    let table = LOOKS.iter().find(|look| look.name == name).map_or("", |look| look.doc);
+    let table = PROBE_TYPES.iter().find(|look| look.name == name).map_or("", |look| look.doc);
     if own.is_empty() { table.to_owned() } else { own.to_owned() }
 }

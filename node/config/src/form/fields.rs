@@ -6,10 +6,10 @@ use tasuki_core::{
     ids::TypeName,
     types::{self, AttributeKind, BuiltIn, MIRROR_DISK, ROOT, ResourceType},
 };
-use tasuki_probes::look;
+use tasuki_probes::probe_type;
 
 use super::{
-    Choice, Input, Part, Place, Written,
+    Choice, FormDocument, Input, SectionKind, SectionRef,
     choices::{about_monitor, choices, one, type_choices, words},
     manual::{Row, row},
 };
@@ -23,7 +23,7 @@ use crate::{
 
 /// The part of a form in which a field is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Shelf {
+pub enum FieldGroup {
     /// Always visible.
     Front,
     /// Optional parameters of an OCF agent.
@@ -50,7 +50,7 @@ pub struct Field {
     /// The key is required.
     pub needed: bool,
     /// The part of the form that shows it.
-    pub shelf: Shelf,
+    pub shelf: FieldGroup,
 }
 
 /// Optional keys that are always visible.
@@ -73,13 +73,13 @@ const FRONT: [&str; 14] = [
 /// The attributes that belong to failure handling.
 const FAILURE: [&str; 4] = ["restart_attempts", "uptime_threshold", "failure_threshold", "failure_interval"];
 
-impl Written<'_> {
+impl FormDocument<'_> {
     /// The fields of a section, in the order in which they are filled in.
     #[must_use]
-    pub fn fields(&self, place: Place) -> Vec<Field> {
+    pub fn fields(&self, place: SectionRef) -> Vec<Field> {
         let mut fields = match place.part {
-            Part::Cluster => cluster_fields(),
-            Part::Network => of(
+            SectionKind::Cluster => cluster_fields(),
+            SectionKind::Network => of(
                 "[[network]]",
                 [
                     ("name", Input::Text),
@@ -87,9 +87,9 @@ impl Written<'_> {
                     ("use", Input::Several(words(&network::USES))),
                 ],
             ),
-            Part::Server => self.server_fields(),
-            Part::Heartbeat => self.heartbeat_fields(place),
-            Part::Witness => of(
+            SectionKind::Server => self.server_fields(),
+            SectionKind::Heartbeat => self.heartbeat_fields(place),
+            SectionKind::Witness => of(
                 "[[witness]]",
                 [
                     ("name", Input::Text),
@@ -100,7 +100,7 @@ impl Written<'_> {
                     ("domain", Input::Text),
                 ],
             ),
-            Part::Votes => of(
+            SectionKind::Votes => of(
                 "[votes]",
                 [
                     ("tie_break", one(&votes::TIE_BREAKS)),
@@ -109,12 +109,12 @@ impl Written<'_> {
                     ("addresses", Input::Names(Vec::new())),
                 ],
             ),
-            Part::Web => {
+            SectionKind::Web => {
                 let mut fields = of("[web]", [("floating_ip", Input::Text), ("port", Input::Number)]);
-                fields[1].shelf = Shelf::More;
+                fields[1].shelf = FieldGroup::More;
                 fields
             }
-            Part::Fence => of(
+            SectionKind::Fence => of(
                 "[[fence]]",
                 [
                     ("name", Input::Text),
@@ -129,7 +129,7 @@ impl Written<'_> {
                     ("delay", Input::Time),
                 ],
             ),
-            Part::Pool => of(
+            SectionKind::Pool => of(
                 "[[pool]]",
                 [
                     ("name", Input::Text),
@@ -137,12 +137,12 @@ impl Written<'_> {
                     ("min", Input::Number),
                     ("max", Input::Number),
                     ("importance", Input::Number),
-                    ("servers", Input::Several(self.names(Part::Server))),
+                    ("servers", Input::Several(self.names(SectionKind::Server))),
                 ],
             ),
-            Part::Group => self.group_fields(),
-            Part::Member | Part::Resource => self.resource_fields(place),
-            Part::Monitor => self.monitor_fields(place),
+            SectionKind::Group => self.group_fields(),
+            SectionKind::Member | SectionKind::Resource => self.resource_fields(place),
+            SectionKind::Monitor => self.monitor_fields(place),
         };
         for field in fields.iter_mut().filter(|field| field.about.is_empty()) {
             field.about = match field.key.as_str() {
@@ -157,7 +157,7 @@ impl Written<'_> {
     fn server_fields(&self) -> Vec<Field> {
         let mut fields = of("[[server]]", [("name", Input::Text), ("comment", Input::Text)]);
         fields.extend(
-            self.places(Part::Network).into_iter().filter(|place| !self.name(*place).is_empty()).map(
+            self.places(SectionKind::Network).into_iter().filter(|place| !self.name(*place).is_empty()).map(
                 |place| Field {
                     key: format!("addresses.{}", self.name(place)),
                     input: Input::Text,
@@ -167,17 +167,19 @@ impl Written<'_> {
                     ),
                     default: String::new(),
                     needed: false,
-                    shelf: Shelf::Front,
+                    shelf: FieldGroup::Front,
                 },
             ),
         );
         let more = [("number", Input::Number), ("domain", Input::Text), ("fence", Input::Any)];
-        fields.extend(of("[[server]]", more).into_iter().map(|field| Field { shelf: Shelf::More, ..field }));
+        fields.extend(
+            of("[[server]]", more).into_iter().map(|field| Field { shelf: FieldGroup::More, ..field }),
+        );
         fields
     }
 
-    fn heartbeat_fields(&self, place: Place) -> Vec<Field> {
-        let networks = choices(self.names(Part::Network));
+    fn heartbeat_fields(&self, place: SectionRef) -> Vec<Field> {
+        let networks = choices(self.names(SectionKind::Network));
         let mut fields = of(
             "[[heartbeat]]",
             [("kind", one(&heartbeat::KINDS)), ("network", Input::Word(networks)), ("device", Input::Text)],
@@ -195,7 +197,7 @@ impl Written<'_> {
             [
                 ("name", Input::Text),
                 ("comment", Input::Text),
-                ("servers", Input::Names(self.names(Part::Server))),
+                ("servers", Input::Names(self.names(SectionKind::Server))),
                 ("startup", one(&group::STARTUP)),
                 ("failover", one(&group::AUTOMATIC)),
                 ("failback", one(&group::AUTOMATIC)),
@@ -206,7 +208,7 @@ impl Written<'_> {
             [
                 ("exclusive", one(&group::EXCLUSIVE)),
                 ("placement", one(&group::PLACEMENT)),
-                ("server_pools", Input::Several(self.names(Part::Pool))),
+                ("server_pools", Input::Several(self.names(SectionKind::Pool))),
                 ("load", Input::Number),
                 ("enabled", Input::Flag),
                 ("on_quorum_loss", one(&group::QUORUM_LOSS)),
@@ -214,16 +216,16 @@ impl Written<'_> {
                 ("stop_dependencies", Input::Any),
             ],
         );
-        fields.extend(more.into_iter().map(|field| Field { shelf: Shelf::More, ..field }));
+        fields.extend(more.into_iter().map(|field| Field { shelf: FieldGroup::More, ..field }));
         fields
     }
 
-    fn resource_fields(&self, place: Place) -> Vec<Field> {
+    fn resource_fields(&self, place: SectionRef) -> Vec<Field> {
         let tree = self.types();
         let type_name = self.text_of(place, "type");
         let of_type = TypeName::from(type_name.as_str());
         let root = tree.root_of(&of_type);
-        let member = place.part == Part::Member;
+        let member = place.part == SectionKind::Member;
         let mut fields = vec![
             field("name", Input::Text, "The resource's name, unique in the cluster.").needed(),
             field("type", Input::Proposed(type_choices(&tree, member)), "The resource type.").needed(),
@@ -240,7 +242,7 @@ impl Written<'_> {
                 ("resync", AttributeKind::Table) => {
                     for (key, about) in [("resync.floor", "minimum"), ("resync.ceiling", "maximum")] {
                         let about = format!("The {about} resync rate per second, such as `10 MiB`.");
-                        fields.push(field(key, Input::Text, &about).on(Shelf::More));
+                        fields.push(field(key, Input::Text, &about).on_shelf(FieldGroup::More));
                     }
                 }
                 _ => fields.push(self.attribute_field(root, attribute)),
@@ -254,7 +256,7 @@ impl Written<'_> {
                 .map(|row| format!("`{}`", row.name))
                 .collect();
             let about = format!("Per-server overrides of {}: `{{ SERVER = {{ … }} }}`.", own.join(", "));
-            fields.push(field("per_server", Input::Any, &about).on(Shelf::More));
+            fields.push(field("per_server", Input::Any, &about).on_shelf(FieldGroup::More));
         }
         if !root.facts.by_table && !root.is_address() && root.name != MIRROR_DISK {
             // Attributes of the type have their fields already.
@@ -264,19 +266,21 @@ impl Written<'_> {
         }
         if member {
             let others = self
-                .places(Part::Member)
+                .places(SectionKind::Member)
                 .into_iter()
                 .filter(|other| other.group == place.group && *other != place);
             let others = others.map(|other| self.name(other)).filter(|name| !name.is_empty()).collect();
-            fields
-                .push(described("[[group.resource]]", "depends_on", Input::Several(others)).on(Shelf::Front));
+            fields.push(
+                described("[[group.resource]]", "depends_on", Input::Several(others))
+                    .on_shelf(FieldGroup::Front),
+            );
         }
         fields.extend(self.failure_fields(place));
         fields
     }
 
     /// The failure policy fields that are not attributes of a type.
-    fn failure_fields(&self, place: Place) -> Vec<Field> {
+    fn failure_fields(&self, place: SectionRef) -> Vec<Field> {
         let last = || one(&policies::FINAL_ACTIONS);
         let mut keys = vec![
             ("on_start_failure.retries", Input::Number, "The number of retries on the same server."),
@@ -304,7 +308,10 @@ impl Written<'_> {
                 "on_stop_failure.final" => "stop",
                 _ => "0",
             };
-            Field { default: format!("`{default}`"), ..field(key, input, about).on(Shelf::Failure) }
+            Field {
+                default: format!("`{default}`"),
+                ..field(key, input, about).on_shelf(FieldGroup::Failure)
+            }
         });
         fields.collect()
     }
@@ -313,10 +320,10 @@ impl Written<'_> {
         let own = attribute.defined_by.as_str() == root.name && root.name != ROOT;
         let name = attribute.name.as_str();
         let shelf = match name {
-            name if FAILURE.contains(&name) => Shelf::Failure,
-            _ if attribute.required || FRONT.contains(&name) => Shelf::Front,
-            "prefix" | "mount_options" | "promotable" if own => Shelf::Front,
-            _ => Shelf::More,
+            name if FAILURE.contains(&name) => FieldGroup::Failure,
+            _ if attribute.required || FRONT.contains(&name) => FieldGroup::Front,
+            "prefix" | "mount_options" | "promotable" if own => FieldGroup::Front,
+            _ => FieldGroup::More,
         };
         let nested = name == "per_server" && root.name == MIRROR_DISK;
         let input = match attribute.kind {
@@ -333,7 +340,7 @@ impl Written<'_> {
         }
     }
 
-    fn monitor_fields(&self, place: Place) -> Vec<Field> {
+    fn monitor_fields(&self, place: SectionRef) -> Vec<Field> {
         let title = "[[monitor]]";
         let type_name = self.text_of(place, "type");
         let mut kinds: Vec<Choice> = monitor::types()
@@ -341,8 +348,8 @@ impl Written<'_> {
             .map(|(name, _)| Choice { word: name.to_owned(), about: about_monitor(name) })
             .collect();
         kinds.sort_by(|one, other| one.word.cmp(&other.word));
-        let resources = [self.names(Part::Member), self.names(Part::Resource)].concat();
-        let mends = [vec!["cluster".to_owned()], self.names(Part::Group), resources.clone()].concat();
+        let resources = [self.names(SectionKind::Member), self.names(SectionKind::Resource)].concat();
+        let mends = [vec!["cluster".to_owned()], self.names(SectionKind::Group), resources.clone()].concat();
         let front = of(
             title,
             [
@@ -358,7 +365,7 @@ impl Written<'_> {
                 of(title, [("command", Input::Command), ("user", Input::Text), ("directory", Input::Text)])
             }
             name => {
-                let keys = look(name).map(|look| look.keys).unwrap_or_default();
+                let keys = probe_type(name).map(|look| look.keys).unwrap_or_default();
                 keys.iter().map(|row| row_field(row, self.input(row.kind))).collect()
             }
         };
@@ -386,7 +393,7 @@ impl Written<'_> {
         ];
         let recovery = recovery.into_iter().map(|(key, input, default, about)| Field {
             default: default.to_owned(),
-            ..field(key, input, about).on(Shelf::Failure)
+            ..field(key, input, about).on_shelf(FieldGroup::Failure)
         });
         let more = of(
             title,
@@ -397,10 +404,10 @@ impl Written<'_> {
                 ("start_delay", Input::Time),
                 ("timing", one(&monitor::TIMINGS)),
                 ("nice", Input::Number),
-                ("servers", Input::Several(self.names(Part::Server))),
+                ("servers", Input::Several(self.names(SectionKind::Server))),
             ],
         );
-        let more = more.into_iter().map(|field| field.on(Shelf::More));
+        let more = more.into_iter().map(|field| field.on_shelf(FieldGroup::More));
         front.into_iter().chain(own).chain(recovery).chain(more).collect()
     }
 
@@ -415,9 +422,9 @@ impl Written<'_> {
             | AttributeKind::Path
             | AttributeKind::Size => Input::Text,
             AttributeKind::Word(words) => Input::Word(choices(words.iter().map(ToString::to_string))),
-            AttributeKind::Names("servers") => Input::Names(self.names(Part::Server)),
-            AttributeKind::Names("server pools") => Input::Several(self.names(Part::Pool)),
-            AttributeKind::Names("monitors") => Input::Several(self.names(Part::Monitor)),
+            AttributeKind::Names("servers") => Input::Names(self.names(SectionKind::Server)),
+            AttributeKind::Names("server pools") => Input::Several(self.names(SectionKind::Pool)),
+            AttributeKind::Names("monitors") => Input::Several(self.names(SectionKind::Monitor)),
             AttributeKind::Names(_) => Input::Names(Vec::new()),
             AttributeKind::Command => Input::Command,
             AttributeKind::Parameters => Input::Pairs,
@@ -437,14 +444,14 @@ impl Field {
         Self { needed: true, ..self }
     }
 
-    fn on(self, shelf: Shelf) -> Self {
+    fn on_shelf(self, shelf: FieldGroup) -> Self {
         Self { shelf, ..self }
     }
 }
 
 fn field(key: &str, input: Input, about: &str) -> Field {
     let (key, about) = (key.to_owned(), about.to_owned());
-    Field { key, input, about, default: String::new(), needed: false, shelf: Shelf::Front }
+    Field { key, input, about, default: String::new(), needed: false, shelf: FieldGroup::Front }
 }
 
 /// A field with its description from the manual.
@@ -471,11 +478,11 @@ fn of<const N: usize>(title: &str, keys: [(&str, Input); N]) -> Vec<Field> {
 pub fn cluster_fields() -> Vec<Field> {
     let defaults = ClusterSettings::new("");
     let own = cluster::KEYS.iter().map(|key| match key.name {
-        "name" => key_field("", key, &defaults).on(Shelf::Front).needed(),
-        "comment" | "detect" => key_field("", key, &defaults).on(Shelf::Front),
+        "name" => key_field("", key, &defaults).on_shelf(FieldGroup::Front).needed(),
+        "comment" | "detect" => key_field("", key, &defaults).on_shelf(FieldGroup::Front),
         _ => key_field("", key, &defaults),
     });
-    let timing = |key| key_field("timing.", key, &defaults.timing).on(Shelf::Times);
+    let timing = |key| key_field("timing.", key, &defaults.timing).on_shelf(FieldGroup::Times);
     own.chain(cluster::TIMING_KEYS.iter().map(timing)).collect()
 }
 
@@ -496,13 +503,16 @@ pub fn exec_fields() -> Vec<Field> {
 fn key_field<T>(prefix: &str, key: &Key<T>, defaults: &T) -> Field {
     let default =
         if key.default.is_empty() { as_code(&key.literal(defaults)) } else { key.default.to_owned() };
-    Field { default, ..field(&format!("{prefix}{}", key.name), key.input.clone(), key.doc).on(Shelf::More) }
+    Field {
+        default,
+        ..field(&format!("{prefix}{}", key.name), key.input.clone(), key.doc).on_shelf(FieldGroup::More)
+    }
 }
 
 fn row_field(row: &BuiltIn, input: Input) -> Field {
-    let shelf = if row.required || FRONT.contains(&row.name) { Shelf::Front } else { Shelf::More };
+    let shelf = if row.required || FRONT.contains(&row.name) { FieldGroup::Front } else { FieldGroup::More };
     let default = row.default.value().as_ref().map(told).unwrap_or_default();
-    Field { default, needed: row.required, ..field(row.name, input, row.doc).on(shelf) }
+    Field { default, needed: row.required, ..field(row.name, input, row.doc).on_shelf(shelf) }
 }
 
 /// A default as the manual writes it.
@@ -542,11 +552,14 @@ mod tests {
     #[test]
     fn every_key_of_the_manual_has_a_field() {
         let text = "[[monitor]]\ntype = \"ip\"\n[[monitor]]\ntype = \"exec\"\n[[heartbeat]]\n";
-        let written = Written::read(text).into_iter().next();
-        for part in Part::ALL.into_iter().filter(|part| ![Part::Member, Part::Resource].contains(part)) {
+        let written = FormDocument::read(text).into_iter().next();
+        for part in SectionKind::ALL
+            .into_iter()
+            .filter(|part| ![SectionKind::Member, SectionKind::Resource].contains(part))
+        {
             let fields: Vec<String> = written
                 .iter()
-                .flat_map(|text| (0..2).flat_map(|number| text.fields(Place::of(part, number))))
+                .flat_map(|text| (0..2).flat_map(|number| text.fields(SectionRef::of(part, number))))
                 .map(|field| field.key)
                 .collect();
             let title = part.header();

@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_in_one_text_are_told_apart() {
+    fn names_in_one_text_are_distinguished() {
         assert_eq!(names("kiki, lala momo,,"), ["kiki", "lala", "momo"]);
         for odd in [&["a b", "c,d", "\"e\"", "", "名前"][..], &["\\", "\"", "x"], &["a\nb"]] {
             assert_eq!(names(&listed(odd.iter().copied())), odd);

@@ -25,9 +25,9 @@ use tasuki_core::config::type_tree::TypeTree;
 use toml::{Spanned, de::DeTable};
 
 pub use self::{
-    fields::{Field, Shelf, cluster_fields, exec_fields},
+    fields::{Field, FieldGroup, cluster_fields, exec_fields},
     input::{Choice, Input, listed, names, program},
-    place::{Part, Place},
+    place::{SectionKind, SectionRef},
 };
 use crate::{
     layout::{Layout, Value, end, inside},
@@ -38,12 +38,12 @@ use crate::{
 };
 
 /// A file that is valid TOML, though not necessarily a valid configuration.
-pub struct Written<'a> {
+pub struct FormDocument<'a> {
     layout: Layout<'a>,
     root: Spanned<DeTable<'a>>,
 }
 
-impl<'a> Written<'a> {
+impl<'a> FormDocument<'a> {
     /// `None` if the text is not valid TOML.
     #[must_use]
     pub fn read(text: &'a str) -> Option<Self> {
@@ -52,47 +52,47 @@ impl<'a> Written<'a> {
 
     /// The number of sections of a kind. `group` applies to members only.
     #[must_use]
-    pub fn count(&self, part: Part, group: usize) -> usize {
+    pub fn count(&self, part: SectionKind, group: usize) -> usize {
         let list = self.list(part, group);
         list.map_or(0, |list| list.get_ref().as_array().map_or(1, |list| list.len()))
     }
 
     /// Every section of a kind.
     #[must_use]
-    pub fn places(&self, part: Part) -> Vec<Place> {
-        let groups = if part == Part::Member { self.count(Part::Group, 0) } else { 1 };
-        let of = |group| (0..self.count(part, group)).map(move |number| Place { part, group, number });
+    pub fn places(&self, part: SectionKind) -> Vec<SectionRef> {
+        let groups = if part == SectionKind::Member { self.count(SectionKind::Group, 0) } else { 1 };
+        let of = |group| (0..self.count(part, group)).map(move |number| SectionRef { part, group, number });
         (0..groups).flat_map(of).collect()
     }
 
     /// The name that a section gives to what it defines.
     #[must_use]
-    pub fn name(&self, place: Place) -> String {
+    pub fn name(&self, place: SectionRef) -> String {
         self.text_of(place, "name")
     }
 
     /// The string value of a key; empty if there is none.
     #[must_use]
-    pub fn text_of(&self, place: Place, key: &str) -> String {
+    pub fn text_of(&self, place: SectionRef, key: &str) -> String {
         let value = self.find(place).and_then(|section| section.get_ref().as_table()?.get(key));
         value.and_then(|value| value.get_ref().as_str()).unwrap_or_default().to_owned()
     }
 
     /// The value of a field as its form shows it; empty if the key is absent.
     #[must_use]
-    pub fn value(&self, place: Place, field: &Field) -> String {
+    pub fn value(&self, place: SectionRef, field: &Field) -> String {
         self.behind(place, &field.key).map_or_else(String::new, |value| field.input.shown(value))
     }
 
     /// Whether the key is set.
     #[must_use]
-    pub fn has(&self, place: Place, key: &str) -> bool {
+    pub fn has(&self, place: SectionRef, key: &str) -> bool {
         self.behind(place, key).is_some()
     }
 
     /// The keys of the table at `key`, in file order.
     #[must_use]
-    pub fn entries(&self, place: Place, key: &str) -> Vec<String> {
+    pub fn entries(&self, place: SectionRef, key: &str) -> Vec<String> {
         let table = self.behind(place, key).and_then(|value| value.get_ref().as_table());
         let mut keys: Vec<_> = table.into_iter().flat_map(|table| table.keys()).collect();
         keys.sort_by_key(|key| key.span().start);
@@ -101,19 +101,21 @@ impl<'a> Written<'a> {
 
     /// Whether a field's value has the wrong TOML type, such as a number in quotes.
     #[must_use]
-    pub fn is_misspelt(&self, place: Place, field: &Field) -> bool {
+    pub fn is_misspelt(&self, place: SectionRef, field: &Field) -> bool {
         self.behind(place, &field.key).is_some_and(|value| !field.input.fits(value))
     }
 
     /// The section and key that a problem belongs to.
     #[must_use]
-    pub fn belongs(&self, problem: &Problem) -> Option<(Place, String)> {
+    pub fn belongs(&self, problem: &Problem) -> Option<(SectionRef, String)> {
         if let Some(section) = problem.missing.as_deref().and_then(|missing| missing.strip_prefix('/')) {
-            let part = Part::ALL.into_iter().find(|part| *part != Part::Member && part.word() == section)?;
-            return Some((Place::of(part, 0), String::new()));
+            let part = SectionKind::ALL
+                .into_iter()
+                .find(|part| *part != SectionKind::Member && part.word() == section)?;
+            return Some((SectionRef::of(part, 0), String::new()));
         }
         let at = self.offset(problem.line?, problem.column?);
-        let (_, place, section) = Part::ALL
+        let (_, place, section) = SectionKind::ALL
             .into_iter()
             .flat_map(|part| self.places(part))
             .filter_map(|place| Some((place, self.find(place)?)))
@@ -135,7 +137,7 @@ impl<'a> Written<'a> {
     }
 
     /// The section that a place names.
-    fn find(&self, place: Place) -> Option<&Value<'a>> {
+    fn find(&self, place: SectionRef) -> Option<&Value<'a>> {
         let list = self.list(place.part, place.group)?;
         match list.get_ref().as_array() {
             Some(list) => list.get(place.number),
@@ -143,16 +145,16 @@ impl<'a> Written<'a> {
         }
     }
 
-    fn list(&self, part: Part, group: usize) -> Option<&Value<'a>> {
-        if part != Part::Member {
+    fn list(&self, part: SectionKind, group: usize) -> Option<&Value<'a>> {
+        if part != SectionKind::Member {
             return self.root.get_ref().get(part.word());
         }
-        let group = Place { part: Part::Group, group: 0, number: group };
+        let group = SectionRef { part: SectionKind::Group, group: 0, number: group };
         self.find(group)?.get_ref().as_table()?.get("resource")
     }
 
     /// The value of a key, or of an entry of its table: `addresses.public`.
-    fn behind(&self, place: Place, key: &str) -> Option<&Value<'a>> {
+    fn behind(&self, place: SectionRef, key: &str) -> Option<&Value<'a>> {
         let table = self.find(place)?.get_ref().as_table()?;
         match key.split_once('.') {
             Some((outer, entry)) => table.get(outer)?.get_ref().as_table()?.get(entry),
@@ -176,8 +178,12 @@ impl<'a> Written<'a> {
     }
 
     /// The names of all sections of a kind.
-    fn names(&self, part: Part) -> Vec<String> {
+    fn names(&self, part: SectionKind) -> Vec<String> {
         let names = self.places(part).into_iter().map(|place| self.name(place));
         names.filter(|name| !name.is_empty()).collect()
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{FieldGroup as Shelf, FormDocument as Written, SectionKind as Part, SectionRef as Place};

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 /// A kind of section that has a form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum SectionKind {
     /// `[cluster]`
     Cluster,
     /// `[[network]]`
@@ -33,7 +33,7 @@ pub enum Part {
     Monitor,
 }
 
-impl Part {
+impl SectionKind {
     /// Every kind.
     pub const ALL: [Self; 13] = [
         Self::Cluster,
@@ -86,49 +86,49 @@ impl Part {
         }
     }
 
-    /// Its name in the text form of a [`Place`].
-    fn sign(self) -> &'static str {
+    /// Its name in the text form of a [`SectionRef`].
+    fn path_keyword(self) -> &'static str {
         if self == Self::Member { "member" } else { self.word() }
     }
 }
 
 /// One section: `server/1` is the second server, `member/0/2` the third resource of the first group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct SectionRef {
     /// Its kind.
-    pub part: Part,
+    pub part: SectionKind,
     /// For a member, the index of its group.
     pub group: usize,
     /// The index among the sections of its kind.
     pub number: usize,
 }
 
-impl Place {
+impl SectionRef {
     /// A top-level section.
     #[must_use]
-    pub fn of(part: Part, number: usize) -> Self {
+    pub fn of(part: SectionKind, number: usize) -> Self {
         Self { part, group: 0, number }
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SectionRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.part {
-            Part::Member => write!(f, "{}/{}/{}", self.part.sign(), self.group, self.number),
-            part => write!(f, "{}/{}", part.sign(), self.number),
+            SectionKind::Member => write!(f, "{}/{}/{}", self.part.path_keyword(), self.group, self.number),
+            part => write!(f, "{}/{}", part.path_keyword(), self.number),
         }
     }
 }
 
-impl FromStr for Place {
+impl FromStr for SectionRef {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
         let mut words = text.split('/');
         let sign = words.next().unwrap_or_default();
-        let part = Part::ALL.into_iter().find(|part| part.sign() == sign).ok_or(())?;
+        let part = SectionKind::ALL.into_iter().find(|part| part.path_keyword() == sign).ok_or(())?;
         let mut number = || words.next().and_then(|word| word.parse().ok()).ok_or(());
-        let group = if part == Part::Member { number()? } else { 0 };
+        let group = if part == SectionKind::Member { number()? } else { 0 };
         Ok(Self { part, group, number: number()? })
     }
 }
@@ -139,12 +139,13 @@ mod tests {
 
     #[test]
     fn a_place_is_read_as_it_is_written() {
-        for part in Part::ALL {
-            let place = Place { part, group: if part == Part::Member { 3 } else { 0 }, number: 12 };
+        for part in SectionKind::ALL {
+            let place =
+                SectionRef { part, group: if part == SectionKind::Member { 3 } else { 0 }, number: 12 };
             assert_eq!(place.to_string().parse(), Ok(place));
         }
         for wrong in ["", "server", "server/x", "member/1", "rack/1"] {
-            assert_eq!(wrong.parse::<Place>(), Err(()), "{wrong}");
+            assert_eq!(wrong.parse::<SectionRef>(), Err(()), "{wrong}");
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use tasuki_core::{
     config::{
-        Named,
+        DependencyTarget,
         dependency_syntax::{parse_start, parse_stop},
     },
     types::MIRROR_DISK,
 };
 use toml::de::DeValue;
 
-use super::{Part, Place, Written};
+use super::{FormDocument, SectionKind, SectionRef};
 use crate::{
     layout::{Edit, Value, apply},
     write::text::{quoted, quoted_key},
@@ -17,7 +17,7 @@ use crate::{
 
 /// How a key's value refers to a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Said {
+enum ReferenceForm {
     /// As a string, or in a list of strings.
     Name,
     /// As the key of a table.
@@ -27,9 +27,9 @@ enum Said {
 }
 
 /// The kind of definition, the sections that refer to it, and the key and form of the reference.
-const SPEAKS: [(Part, &[Part], &str, Said); 20] = {
-    use Part::{Cluster, Fence, Group, Heartbeat, Member, Monitor, Network, Pool, Resource, Server};
-    use Said::{Dependency, Key, Name};
+const REFERENCES: [(SectionKind, &[SectionKind], &str, ReferenceForm); 20] = {
+    use ReferenceForm::{Dependency, Key, Name};
+    use SectionKind::{Cluster, Fence, Group, Heartbeat, Member, Monitor, Network, Pool, Resource, Server};
     [
         (Network, &[Server], "addresses", Key),
         (Network, &[Heartbeat, Member], "network", Name),
@@ -54,15 +54,15 @@ const SPEAKS: [(Part, &[Part], &str, Said); 20] = {
     ]
 };
 
-impl Written<'_> {
+impl FormDocument<'_> {
     /// The text with every reference to `old` replaced by the current name of the section at `place`. `None`
     /// while that name is empty or ambiguous.
     #[must_use]
-    pub fn followed(&self, place: Place, old: &str) -> Option<String> {
+    pub fn followed(&self, place: SectionRef, old: &str) -> Option<String> {
         let new = self.name(place);
         // Group members and standalone resources share one namespace.
-        let alike: &[Part] = match place.part {
-            Part::Member | Part::Resource => &[Part::Member, Part::Resource],
+        let alike: &[SectionKind] = match place.part {
+            SectionKind::Member | SectionKind::Resource => &[SectionKind::Member, SectionKind::Resource],
             _ => std::slice::from_ref(&place.part),
         };
         let others = alike.iter().flat_map(|part| self.places(*part)).filter(|other| *other != place);
@@ -72,14 +72,14 @@ impl Written<'_> {
             return None;
         }
         let mut edits = Vec::new();
-        for (_, holders, key, said) in SPEAKS.iter().filter(|(of, ..)| *of == place.part) {
+        for (_, holders, key, said) in REFERENCES.iter().filter(|(of, ..)| *of == place.part) {
             for holder in holders.iter().flat_map(|part| self.places(*part)) {
                 let elsewhere = match *key {
                     // Members depend on those of their own group.
                     "depends_on" => holder.group != place.group,
                     // Mirror data goes over a `[[network]]`; addresses need a resource of that type.
-                    "network" if holder.part == Part::Member => {
-                        (self.text_of(holder, "type") == MIRROR_DISK) != (place.part == Part::Network)
+                    "network" if holder.part == SectionKind::Member => {
+                        (self.text_of(holder, "type") == MIRROR_DISK) != (place.part == SectionKind::Network)
                     }
                     _ => false,
                 };
@@ -92,22 +92,24 @@ impl Written<'_> {
     }
 }
 
-fn speak(value: &Value<'_>, said: Said, old: &str, new: &str, edits: &mut Vec<Edit>) {
+fn speak(value: &Value<'_>, said: ReferenceForm, old: &str, new: &str, edits: &mut Vec<Edit>) {
     match (value.get_ref(), said) {
-        (DeValue::String(text), Said::Name) if text == old => edits.push((value.span(), quoted(new))),
-        (DeValue::String(text), Said::Dependency) => {
+        (DeValue::String(text), ReferenceForm::Name) if text == old => {
+            edits.push((value.span(), quoted(new)))
+        }
+        (DeValue::String(text), ReferenceForm::Dependency) => {
             if let Some(line) = in_line(text, old, new) {
                 edits.push((value.span(), quoted(&line)));
             }
         }
         (DeValue::Array(list), _) => list.iter().for_each(|one| speak(one, said, old, new, edits)),
-        (DeValue::Table(table), Said::Key) => {
+        (DeValue::Table(table), ReferenceForm::Key) => {
             let keys = table.keys().filter(|key| key.get_ref() == old);
             edits.extend(keys.map(|key| (key.span(), quoted_key(new))));
         }
         // `{ hard = "db", global = true }`
-        (DeValue::Table(table), Said::Dependency) => {
-            table.values().for_each(|one| speak(one, Said::Name, old, new, edits));
+        (DeValue::Table(table), ReferenceForm::Dependency) => {
+            table.values().for_each(|one| speak(one, ReferenceForm::Name, old, new, edits));
         }
         _ => {}
     }
@@ -115,8 +117,9 @@ fn speak(value: &Value<'_>, said: Said, old: &str, new: &str, edits: &mut Vec<Ed
 
 /// Renames a resource in a dependency line; `None` if the line does not mention it or does not parse.
 fn in_line(line: &str, old: &str, new: &str) -> Option<String> {
-    let end =
-        |on: &Named, end: usize| matches!(on, Named::Resource(name) if name.as_str() == old).then_some(end);
+    let end = |on: &DependencyTarget, end: usize| {
+        matches!(on, DependencyTarget::Resource(name) if name.as_str() == old).then_some(end)
+    };
     let ends: Vec<usize> = match parse_start(line) {
         Ok(all) => all.iter().filter_map(|one| end(&one.value.on, one.span.end)).collect(),
         Err(_) => parse_stop(line).ok()?.iter().filter_map(|one| end(&one.value.on, one.span.end)).collect(),
@@ -181,20 +184,20 @@ monitors = ["m"]
 
     /// What differs after something is called `new`, line by line.
     fn renamed(place: &str, new: &str) -> Vec<String> {
-        let place: Place = place.parse().unwrap();
-        let before = Written::read(TEXT).unwrap();
+        let place: SectionRef = place.parse().unwrap();
+        let before = FormDocument::read(TEXT).unwrap();
         let old = before.name(place);
         let field = before.fields(place).into_iter().find(|field| field.key == "name").unwrap();
         let named = before.set(place, &field, new);
-        let after = Written::read(&named).unwrap().followed(place, &old).unwrap();
-        assert!(Written::read(&after).is_some(), "{after}");
+        let after = FormDocument::read(&named).unwrap().followed(place, &old).unwrap();
+        assert!(FormDocument::read(&after).is_some(), "{after}");
         assert_eq!(after.lines().count(), TEXT.lines().count());
         let changed = TEXT.lines().zip(after.lines()).filter(|(was, is)| was != is);
         changed.map(|(_, is)| is.to_owned()).collect()
     }
 
     #[test]
-    fn whoever_speaks_of_it_uses_its_new_name() {
+    fn references_use_the_new_name() {
         assert_eq!(
             renamed("network/0", "a b"),
             [
@@ -237,13 +240,13 @@ monitors = ["m"]
     }
 
     #[test]
-    fn nobody_is_led_to_another_one() {
+    fn no_reference_is_redirected_to_another_object() {
         let text = TEXT.replace("name = \"lala\"", "name = \"kiki\"");
-        let written = Written::read(&text).unwrap();
+        let written = FormDocument::read(&text).unwrap();
         assert_eq!(written.followed("server/1".parse().unwrap(), "lala"), None, "two are called so now");
         let text = TEXT.replace("name = \"lala\"", "name = \"\"");
-        assert_eq!(Written::read(&text).unwrap().followed("server/1".parse().unwrap(), "lala"), None);
-        let written = Written::read(TEXT).unwrap();
+        assert_eq!(FormDocument::read(&text).unwrap().followed("server/1".parse().unwrap(), "lala"), None);
+        let written = FormDocument::read(TEXT).unwrap();
         assert_eq!(
             written.followed("server/1".parse().unwrap(), "kiki"),
             None,

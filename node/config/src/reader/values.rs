@@ -137,8 +137,8 @@ impl Section<'_> {
 
     /// One word, or a list of words, of a fixed set.
     pub(crate) fn choices<T: Copy>(&self, key: &str, words: &[(&str, T)]) -> Option<Vec<T>> {
-        let chosen =
-            self.words(key, &format!("one of {} or a list of them", one_of(words.iter().map(|w| w.0))))?;
+        let chosen = self
+            .string_list(key, &format!("one of {} or a list of them", one_of(words.iter().map(|w| w.0))))?;
         let label = self.label(key);
         chosen.iter().map(|word| Some(self.pick(word, &label, words)?.into_inner())).collect()
     }
@@ -157,7 +157,7 @@ impl Section<'_> {
 
     /// Names: a list of them, or one text with blanks or commas between them.
     pub(crate) fn names(&self, key: &str, expected: &str) -> Option<Vec<Spanned<String>>> {
-        let names = self.words(key, expected)?;
+        let names = self.string_list(key, expected)?;
         let is_text = self.get(key)?.get_ref().is_str();
         let [text] = &names[..] else { return Some(names) };
         if !is_text {
@@ -168,7 +168,7 @@ impl Section<'_> {
     }
 
     /// One text, or a list of texts.
-    pub(crate) fn words(&self, key: &str, expected: &str) -> Option<Vec<Spanned<String>>> {
+    pub(crate) fn string_list(&self, key: &str, expected: &str) -> Option<Vec<Spanned<String>>> {
         match self.get(key)?.get_ref() {
             DeValue::String(_) => Some(vec![self.string(key)?]),
             _ => self.list(key, expected),

@@ -34,7 +34,7 @@ use crate::{
     source::Span,
     units::format_duration,
     write::{
-        sheet::{Item, Sheet},
+        sheet::{Item, TomlSection},
         text::{quoted, time, word},
     },
 };
@@ -126,8 +126,8 @@ pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDr
 }
 
 /// `[cluster]`, and `[cluster.timing]` if any time differs from what `detect` gives.
-pub(crate) fn write(settings: &ClusterSettings) -> Vec<Sheet> {
-    let mut cluster = Sheet::named("[cluster]", &settings.name);
+pub(crate) fn write(settings: &ClusterSettings) -> Vec<TomlSection> {
+    let mut cluster = TomlSection::named("[cluster]", &settings.name);
     let defaults = ClusterSettings::new("");
     for key in KEYS.iter() {
         let default = if key.name == "detect" { String::new() } else { key.literal(&defaults) };
@@ -135,7 +135,7 @@ pub(crate) fn write(settings: &ClusterSettings) -> Vec<Sheet> {
     }
     let timing = &settings.timing;
     let derived = Timing { clock_margin: timing.least_clock_margin(), ..Timing::from_detect(timing.detect) };
-    let mut overrides = Sheet::new("[cluster.timing]");
+    let mut overrides = TomlSection::new("[cluster.timing]");
     TIMING_KEYS.iter().for_each(|key| key.add(&mut overrides, timing, &key.literal(&derived)));
     [cluster, overrides].into_iter().filter(|sheet| !sheet.lines.is_empty()).collect()
 }

@@ -8,13 +8,15 @@
 //! `type:NAME` in place of a name means every resource of that type. Modifiers default to `false`.
 
 use tasuki_core::config::{
-    Named, StartDependency, StartKind, StopDependency,
-    dependency_syntax::{SyntaxError, Written, normalise_start, normalise_stop, parse_start, parse_stop},
+    DependencyTarget, StartDependency, StartKind, StopDependency,
+    dependency_syntax::{
+        SpannedDependency, SyntaxError, normalise_start, normalise_stop, parse_start, parse_stop,
+    },
 };
 use toml::{Spanned, de::DeValue};
 
 use crate::{
-    draft::{Placed, ResourceDraft},
+    draft::{ResourceDraft, WithSpan},
     problem::Code,
     reader::Section,
     source::Span,
@@ -35,7 +37,7 @@ const STOP_KINDS: [(&str, &[&str]); 1] = [("hard", &["intermediate", "global", "
 const EXPECTED: &str =
     "one line such as \"hard(db) pullup(db)\", or a list of tables such as { hard = \"db\" }";
 
-pub(crate) fn start(section: &Section<'_>) -> Vec<Placed<StartDependency>> {
+pub(crate) fn start(section: &Section<'_>) -> Vec<WithSpan<StartDependency>> {
     let key = "start_dependencies";
     let found = match one_line(section, key) {
         Some(text) => from_line(section, key, &text, parse_start(text.get_ref())),
@@ -62,7 +64,7 @@ pub(crate) fn start(section: &Section<'_>) -> Vec<Placed<StartDependency>> {
     in_order(found, normalise_start)
 }
 
-pub(crate) fn stop(section: &Section<'_>) -> Vec<Placed<StopDependency>> {
+pub(crate) fn stop(section: &Section<'_>) -> Vec<WithSpan<StopDependency>> {
     let key = "stop_dependencies";
     let found = match one_line(section, key) {
         Some(text) => from_line(section, key, &text, parse_stop(text.get_ref())),
@@ -77,8 +79,8 @@ pub(crate) fn stop(section: &Section<'_>) -> Vec<Placed<StopDependency>> {
 
 /// Adds the implicit dependencies of resources, each with the span of the key that implies it.
 pub(crate) fn bring<'a>(
-    start: &mut Vec<Placed<StartDependency>>,
-    stop: &mut Vec<Placed<StopDependency>>,
+    start: &mut Vec<WithSpan<StartDependency>>,
+    stop: &mut Vec<WithSpan<StopDependency>>,
     resources: impl IntoIterator<Item = &'a ResourceDraft>,
 ) {
     for resource in resources {
@@ -92,7 +94,7 @@ pub(crate) fn bring<'a>(
 }
 
 /// Sorts dependencies into their normal order, and keeps their spans.
-fn in_order<T: Clone + PartialEq>(found: Vec<Placed<T>>, normalise: fn(&mut Vec<T>)) -> Vec<Placed<T>> {
+fn in_order<T: Clone + PartialEq>(found: Vec<WithSpan<T>>, normalise: fn(&mut Vec<T>)) -> Vec<WithSpan<T>> {
     let mut values: Vec<T> = found.iter().map(|(value, _)| value.clone()).collect();
     normalise(&mut values);
     let place = |value: &T| found.iter().find(|(other, _)| other == value).map(|(_, span)| span.clone());
@@ -107,8 +109,8 @@ fn from_line<T>(
     section: &Section<'_>,
     key: &str,
     text: &Spanned<String>,
-    parsed: Result<Vec<Written<T>>, SyntaxError>,
-) -> Vec<Placed<T>> {
+    parsed: Result<Vec<SpannedDependency<T>>, SyntaxError>,
+) -> Vec<WithSpan<T>> {
     let within = |span: &Span| within(section, text, span);
     match parsed {
         Ok(found) => found.into_iter().map(|one| (one.value, within(&one.span))).collect(),
@@ -144,8 +146,8 @@ fn entries<T>(
     section: &Section<'_>,
     key: &str,
     kinds: &'static [(&'static str, &'static [&'static str])],
-    make: impl Fn(&Section<'_>, &str, Named) -> T,
-) -> Vec<Placed<T>> {
+    make: impl Fn(&Section<'_>, &str, DependencyTarget) -> T,
+) -> Vec<WithSpan<T>> {
     let Some(value) = section.get(key) else { return Vec::new() };
     let DeValue::Array(list) = value.get_ref() else {
         let _: Option<()> = section.wrong_type(value, &section.label(key), EXPECTED);
@@ -222,9 +224,9 @@ fn kind(
     Some((kind, name))
 }
 
-fn named(word: &str) -> Named {
+fn named(word: &str) -> DependencyTarget {
     match word.strip_prefix("type:") {
-        Some(name) => Named::Type(name.into()),
-        None => Named::Resource(word.into()),
+        Some(name) => DependencyTarget::Type(name.into()),
+        None => DependencyTarget::Resource(word.into()),
     }
 }

@@ -24,7 +24,7 @@ use crate::{
     shell,
     units::format_size,
     write::{
-        sheet::{Item, Sheet},
+        sheet::{Item, TomlSection},
         text::{quoted, quoted_key, texts, value},
     },
 };
@@ -162,7 +162,7 @@ pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> 
     Some(ExecDraft { config, start: span("start")?, stop: span("stop"), check, recover: span("recover") })
 }
 
-pub(crate) fn write(sheet: &mut Sheet, exec: &ExecConfig) {
+pub(crate) fn write(sheet: &mut TomlSection, exec: &ExecConfig) {
     let defaults = defaults();
     for key in KEYS.iter() {
         // A user type's `script_timeout` is the default of every timeout.
@@ -232,7 +232,7 @@ fn timeout(section: &Section<'_>, key: &str) -> Option<Duration> {
 /// A command line: a string, split as a shell would, or a list of arguments.
 pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
     let expected = "a command line in quotes, or a list of arguments";
-    let words = section.words(key, expected)?;
+    let words = section.string_list(key, expected)?;
     let is_text = section.get(key)?.get_ref().is_str();
     let bad = |found: String, remedy: &str| {
         let problem = section

@@ -39,18 +39,18 @@ const MOST_RETRIES: u32 = 10;
 
 /// The values of `kind`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FenceWord {
+pub(crate) enum FenceKeyword {
     Agent,
     Script,
     Reservation,
     Watchdog,
 }
 
-pub(crate) const FENCE_KINDS: [(&str, FenceWord); 4] = [
-    ("agent", FenceWord::Agent),
-    ("script", FenceWord::Script),
-    ("reservation", FenceWord::Reservation),
-    ("watchdog", FenceWord::Watchdog),
+pub(crate) const FENCE_KINDS: [(&str, FenceKeyword); 4] = [
+    ("agent", FenceKeyword::Agent),
+    ("script", FenceKeyword::Script),
+    ("reservation", FenceKeyword::Reservation),
+    ("watchdog", FenceKeyword::Watchdog),
 ];
 /// The parameters that Tasuki itself passes to an agent.
 const OURS: [&str; 4] = ["action", "nodename", "plug", "port"];
@@ -60,27 +60,27 @@ pub(crate) fn read(section: Section<'_>) -> FenceDraft {
     section.need("name", "name = \"…\"");
     section.need("kind", "kind = \"agent\", \"script\", \"reservation\" or \"watchdog\"");
     let kind = section.choice("kind", &FENCE_KINDS).map(Spanned::into_inner);
-    let of = |key, kinds: &[FenceWord]| only(&section, key, kind, kinds);
-    let program = of("program", &[FenceWord::Agent, FenceWord::Script]).and_then(|section| {
+    let of = |key, kinds: &[FenceKeyword]| only(&section, key, kind, kinds);
+    let program = of("program", &[FenceKeyword::Agent, FenceKeyword::Script]).and_then(|section| {
         section.need(
             "program",
             "program = \"…\": a name in PATH, such as \"fence_ipmilan\", or an absolute path",
         );
         section.string("program")
     });
-    let parameters = of("parameters", &[FenceWord::Agent]).map(parameters);
-    let devices = of("devices", &[FenceWord::Reservation]).and_then(devices);
+    let parameters = of("parameters", &[FenceKeyword::Agent]).map(parameters);
+    let devices = of("devices", &[FenceKeyword::Reservation]).and_then(devices);
     let draft = FenceDraft {
         kind: kind.and_then(|kind| match kind {
-            FenceWord::Agent => Some(FenceKind::Agent {
+            FenceKeyword::Agent => Some(FenceKind::Agent {
                 program: PathBuf::from(program.as_ref()?.get_ref()),
                 parameters: parameters?,
             }),
-            FenceWord::Script => {
+            FenceKeyword::Script => {
                 Some(FenceKind::Script { program: PathBuf::from(program.as_ref()?.get_ref()) })
             }
-            FenceWord::Reservation => Some(FenceKind::Reservation { devices: devices? }),
-            FenceWord::Watchdog => Some(FenceKind::Watchdog),
+            FenceKeyword::Reservation => Some(FenceKind::Reservation { devices: devices? }),
+            FenceKeyword::Watchdog => Some(FenceKind::Watchdog),
         }),
         program: program.map(|program| program.span()),
         comment: section.comment(),
@@ -98,8 +98,8 @@ pub(crate) fn read(section: Section<'_>) -> FenceDraft {
 fn only<'a, 's>(
     section: &'s Section<'a>,
     key: &str,
-    kind: Option<FenceWord>,
-    kinds: &[FenceWord],
+    kind: Option<FenceKeyword>,
+    kinds: &[FenceKeyword],
 ) -> Option<&'s Section<'a>> {
     let Some(kind) = kind else {
         section.get(key); // with an unknown kind, any key might be valid
@@ -171,7 +171,7 @@ fn has_control(text: &str) -> bool {
 
 fn devices(section: &Section<'_>) -> Option<Vec<PathBuf>> {
     section.need("devices", "devices = [\"/dev/disk/by-id/…\"]: the disks that the servers share");
-    let disks = section.words("devices", "a path in quotes, or a list of them")?;
+    let disks = section.string_list("devices", "a path in quotes, or a list of them")?;
     let relative = disks.iter().find(|disk| !disk.get_ref().starts_with('/'));
     if disks.is_empty() || relative.is_some() {
         let span = relative.map_or_else(|| section.key_span("devices"), Spanned::span);

@@ -31,7 +31,7 @@ use tasuki_core::{
     config::{FinalAction, MonitorTiming, TypedConfig},
     types::FLOATING_IP,
 };
-use tasuki_probes::{LOOKS, Look};
+use tasuki_probes::{PROBE_TYPES, ProbeType};
 use toml::{Spanned, de::DeValue};
 
 use crate::{
@@ -71,7 +71,7 @@ pub(crate) enum Type {
     Exec,
     Mirror,
     MirrorLink,
-    Look(&'static Look),
+    Look(&'static ProbeType),
 }
 
 /// The monitor types: those with keys in this module, then the table-driven ones.
@@ -83,7 +83,8 @@ pub(crate) fn types() -> Vec<(&'static str, Type)> {
         ("mirror", Type::Mirror),
         ("mirror_link", Type::MirrorLink),
     ];
-    let tables = LOOKS.iter().filter(|look| !look.keys.is_empty()).map(|look| (look.name, Type::Look(look)));
+    let tables =
+        PROBE_TYPES.iter().filter(|look| !look.keys.is_empty()).map(|look| (look.name, Type::Look(look)));
     own.into_iter().chain(tables).collect()
 }
 
@@ -168,7 +169,7 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
 }
 
 /// Reads the keys of a table-driven probe.
-fn by_table(section: &Section<'_>, look: &Look) -> Option<MonitorKindDraft> {
+fn by_table(section: &Section<'_>, look: &ProbeType) -> Option<MonitorKindDraft> {
     let Rows { values, places, complete } = typed::rows(section, look.keys);
     let what = TypedConfig { name: look.name.into(), values, per_server: BTreeMap::new() };
     if !complete {

@@ -38,7 +38,7 @@ use std::{
 
 use tasuki_core::{
     alerts::kinds::KINDS,
-    config::{MailNotice, MailTls, Notify, ProgramNotice, Wanted, WebhookNotice},
+    config::{MailNotice, MailTls, Notify, NotifyFilter, ProgramNotice, WebhookNotice},
     registry::alerts::Severity,
 };
 use toml::Spanned;
@@ -64,10 +64,10 @@ pub(crate) fn read(mut section: Section<'_>) -> Notify {
     notify
 }
 
-fn wanted(section: &Section<'_>) -> Wanted {
+fn wanted(section: &Section<'_>) -> NotifyFilter {
     let levels = Severity::ALL.map(|level| (level.word(), level));
     let kinds: Vec<(&str, &str)> = KINDS.iter().map(|kind| (kind.word, kind.word)).collect();
-    Wanted {
+    NotifyFilter {
         level: section.choice("level", &levels).map(Spanned::into_inner),
         kinds: section.choices("kinds", &kinds).unwrap_or_default().into_iter().map(str::to_owned).collect(),
     }
@@ -85,7 +85,7 @@ fn mail(section: Section<'_>) -> Option<MailNotice> {
     let address = "an address such as \"operators@example.com\"";
     let from = right(&section, "from", section.string("from"), address, is_mailbox);
     let to: Option<Vec<String>> =
-        section.words("to", "an address in quotes, or a list of them").and_then(|all| {
+        section.string_list("to", "an address in quotes, or a list of them").and_then(|all| {
             all.into_iter().map(|one| right(&section, "to", Some(one), address, is_mailbox)).collect()
         });
     if to.as_ref().is_some_and(Vec::is_empty) {
@@ -152,7 +152,7 @@ fn webhook(section: Section<'_>) -> Option<WebhookNotice> {
 
 fn programs(section: Section<'_>) -> Option<ProgramNotice> {
     section.need("run", "run = \"/etc/tasuki/alert\"");
-    let run = section.words("run", "a path in quotes, or a list of them").unwrap_or_default();
+    let run = section.string_list("run", "a path in quotes, or a list of them").unwrap_or_default();
     let run: Option<Vec<PathBuf>> = run
         .into_iter()
         .map(|path| right(&section, "run", Some(path), WHOLE_PATH, is_whole).map(Into::into))
@@ -160,7 +160,8 @@ fn programs(section: Section<'_>) -> Option<ProgramNotice> {
     if section.writes("run") && run.as_ref().is_some_and(Vec::is_empty) {
         refuse(&section, "run", "names no program", WHOLE_PATH, "add the program");
     }
-    let recipients = section.words("recipients", "a word in quotes, or a list of them").unwrap_or_default();
+    let recipients =
+        section.string_list("recipients", "a word in quotes, or a list of them").unwrap_or_default();
     let notice = ProgramNotice {
         run: run.unwrap_or_default(),
         recipients: recipients.into_iter().map(Spanned::into_inner).collect(),

@@ -23,7 +23,7 @@ use crate::{
         exec, floating_ip, mirror_disk, policies,
         resource_type::value,
         typed,
-        types::{Added, Known, Types},
+        types::{AddedAttribute, ResolvedType, Types},
     },
 };
 
@@ -74,7 +74,11 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
 }
 
 /// Reads the type first, because it supplies the defaults of the other keys.
-pub(crate) fn begin<'a>(section: &mut Section<'a>, types: &Types<'a>, example: &str) -> Option<Known<'a>> {
+pub(crate) fn begin<'a>(
+    section: &mut Section<'a>,
+    types: &Types<'a>,
+    example: &str,
+) -> Option<ResolvedType<'a>> {
     section.need("name", "name = \"…\"");
     section.need("type", example);
     let name = section.string("type")?;
@@ -122,7 +126,7 @@ pub(crate) fn refuse_type(section: &Section<'_>, name: &Name, message: String, r
 
 /// Reads the keys that members and standalone resources share. Without a valid type, only the common keys are
 /// checked.
-pub(crate) fn common(section: &Section<'_>, known: Option<&Known<'_>>) -> ResourceDraft {
+pub(crate) fn common(section: &Section<'_>, known: Option<&ResolvedType<'_>>) -> ResourceDraft {
     let is_address = known.is_some_and(|known| known.of.is_address());
     let kind = known.and_then(|known| match known.of.name {
         _ if is_address => Some(KindDraft::FloatingIp(floating_ip::read(section, known.of))),
@@ -146,9 +150,9 @@ pub(crate) fn common(section: &Section<'_>, known: Option<&Known<'_>>) -> Resour
 }
 
 /// The attributes that a user type adds.
-fn attributes(section: &Section<'_>, known: &Known<'_>) -> BTreeMap<String, Spanned<Value>> {
+fn attributes(section: &Section<'_>, known: &ResolvedType<'_>) -> BTreeMap<String, Spanned<Value>> {
     let mut attributes = BTreeMap::new();
-    for Added { name, kind, range, required, doc } in &known.attributes {
+    for AddedAttribute { name, kind, range, required, doc } in &known.attributes {
         if *required {
             let about = if doc.is_empty() { String::new() } else { format!(": {doc}") };
             section.need(name, &format!("{name} = …{about}"));

@@ -9,7 +9,7 @@ use crate::{
     form::Input,
     reader::Section,
     write::{
-        sheet::{Item, Sheet},
+        sheet::{Item, TomlSection},
         text::{quoted, time},
     },
 };
@@ -92,7 +92,7 @@ impl<T> Key<T> {
     }
 
     /// Adds the key to a sheet, unless its value is `default` or an empty table.
-    pub(crate) fn add(&self, sheet: &mut Sheet, from: &T, default: &str) {
+    pub(crate) fn add(&self, sheet: &mut TomlSection, from: &T, default: &str) {
         match (self.write)(from) {
             Some(Item::Value(value)) => sheet.unless(default, self.name, value),
             Some(Item::Table(entries)) if !entries.is_empty() => sheet.table(self.name, entries),

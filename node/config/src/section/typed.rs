@@ -14,11 +14,11 @@ use crate::{
     net::parse_address,
     problem::Code,
     reader::Section,
-    section::{exec, keys, resource_type, server::bad_address, types::Known},
+    section::{exec, keys, resource_type, server::bad_address, types::ResolvedType},
     source::Span,
 };
 
-pub(crate) fn read(section: &Section<'_>, known: &Known<'_>) -> TypedDraft {
+pub(crate) fn read(section: &Section<'_>, known: &ResolvedType<'_>) -> TypedDraft {
     let of = known.of;
     let Rows { values, places, complete } = rows(section, of.attributes);
     // An OCF resource keeps the name of its agent as its type.

@@ -30,14 +30,14 @@ pub(crate) struct Types<'a> {
 }
 
 /// One type with all that it inherits.
-pub(crate) struct Known<'a> {
+pub(crate) struct ResolvedType<'a> {
     pub(crate) name: Name,
     /// The nearest built-in type in its chain of bases.
     pub(crate) of: &'static ResourceType,
     /// It has one instance on every server.
     pub(crate) local: bool,
     /// What user types add to the built-in one.
-    pub(crate) attributes: Vec<Added>,
+    pub(crate) attributes: Vec<AddedAttribute>,
     /// The defaults of absent keys.
     pub(crate) defaults: BTreeMap<String, &'a Spanned<DeValue<'a>>>,
     /// Keys that other types have.
@@ -47,7 +47,7 @@ pub(crate) struct Known<'a> {
 }
 
 /// An attribute that a user type adds.
-pub(crate) struct Added {
+pub(crate) struct AddedAttribute {
     pub(crate) name: String,
     pub(crate) kind: ValueKind,
     pub(crate) range: Option<(i64, i64)>,
@@ -90,14 +90,14 @@ impl<'a> Types<'a> {
     }
 
     /// `None` if the type is undefined or invalid, which is reported elsewhere.
-    pub(crate) fn find(&self, name: &Name) -> Option<Known<'a>> {
+    pub(crate) fn find(&self, name: &Name) -> Option<ResolvedType<'a>> {
         let of = TypeName::from(name.get_ref().as_str());
         let local = self.tree.scope(&of)? == Scope::Local;
         let root = self.tree.root_of(&of)?;
         let has = self.tree.attributes(&of);
         let added = |attribute: &Attribute| {
             let AttributeKind::Value(kind) = attribute.kind else { return None };
-            added_by(&self.tree, attribute).then(|| Added {
+            added_by(&self.tree, attribute).then(|| AddedAttribute {
                 name: attribute.name.clone(),
                 kind,
                 range: attribute.range,
@@ -124,7 +124,7 @@ impl<'a> Types<'a> {
             .map(|name| (name, self.tree.missing(&of, name)))
             .collect();
         let attributes = has.iter().filter_map(added).collect();
-        Some(Known { name: name.clone(), of: root, local, attributes, defaults, foreign, unclear })
+        Some(ResolvedType { name: name.clone(), of: root, local, attributes, defaults, foreign, unclear })
     }
 }
 

@@ -17,7 +17,7 @@ use toml::Spanned;
 
 use super::server::bad_address;
 use crate::{
-    draft::{TieBreakWord, VotesDraft},
+    draft::{TieBreakKeyword, VotesDraft},
     net::parse_address,
     problem::Code,
     reader::Section,
@@ -25,20 +25,20 @@ use crate::{
 
 /// The default of `disktimeout` in Oracle Clusterware.
 pub(crate) const DEFAULT_DISK_TIMEOUT: Duration = Duration::from_secs(200);
-pub(crate) const TIE_BREAKS: [(&str, TieBreakWord); 5] = [
-    ("none", TieBreakWord::None),
-    ("witness", TieBreakWord::Witness),
-    ("voting_files", TieBreakWord::VotingFiles),
-    ("fence", TieBreakWord::Fence),
-    ("unsafe_ping", TieBreakWord::UnsafePing),
+pub(crate) const TIE_BREAKS: [(&str, TieBreakKeyword); 5] = [
+    ("none", TieBreakKeyword::None),
+    ("witness", TieBreakKeyword::Witness),
+    ("voting_files", TieBreakKeyword::VotingFiles),
+    ("fence", TieBreakKeyword::Fence),
+    ("unsafe_ping", TieBreakKeyword::UnsafePing),
 ];
 
 pub(crate) fn read(mut section: Section<'_>) -> VotesDraft {
     section.what = "[votes]".to_owned();
-    let files = section.words("files", "a path in quotes, or a list of them").unwrap_or_default();
+    let files = section.string_list("files", "a path in quotes, or a list of them").unwrap_or_default();
     let tie_break = section.choice("tie_break", &TIE_BREAKS);
     let mut addresses = Vec::new();
-    let pings = tie_break.as_ref().is_some_and(|word| *word.get_ref() == TieBreakWord::UnsafePing);
+    let pings = tie_break.as_ref().is_some_and(|word| *word.get_ref() == TieBreakKeyword::UnsafePing);
     if pings {
         section.need(
             "addresses",
@@ -83,7 +83,8 @@ fn place(section: &Section<'_>, key: &str, file: Spanned<String>) -> Option<Span
 }
 
 fn read_addresses(section: &Section<'_>) -> Vec<Spanned<IpAddr>> {
-    let texts = section.words("addresses", "an address in quotes, or a list of them").unwrap_or_default();
+    let texts =
+        section.string_list("addresses", "an address in quotes, or a list of them").unwrap_or_default();
     let mut addresses = Vec::new();
     for text in &texts {
         match parse_address(text.get_ref()) {

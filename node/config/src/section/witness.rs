@@ -49,7 +49,7 @@ pub(crate) fn read(section: Section<'_>) -> WitnessDraft {
 fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
     let key = if section.writes("addresses") { "addresses" } else { "address" };
     let other = section.get(if key == "address" { "addresses" } else { "address" });
-    let Some(texts) = section.words(key, "an address in quotes, or a list of them") else {
+    let Some(texts) = section.string_list(key, "an address in quotes, or a list of them") else {
         if !section.writes(key) {
             no_address(section, &section.span, "no `address`");
         }

@@ -6,13 +6,13 @@ use tasuki_core::{
 };
 
 use super::{
-    sheet::Sheet,
+    sheet::TomlSection,
     text::{list, quoted, quoted_key, texts},
 };
 use crate::section::fence::{DEFAULT_DELAY, DEFAULT_RETRIES, DEFAULT_TIMEOUT};
 
-pub(super) fn sheet(name: &FenceName, fence: &FenceConfig) -> Sheet {
-    let mut sheet = Sheet::named("[[fence]]", name.as_str());
+pub(super) fn sheet(name: &FenceName, fence: &FenceConfig) -> TomlSection {
+    let mut sheet = TomlSection::named("[[fence]]", name.as_str());
     sheet.optional_text("comment", &fence.comment);
     match &fence.kind {
         FenceKind::Agent { program, parameters } => {
@@ -46,7 +46,7 @@ pub(super) fn sheet(name: &FenceName, fence: &FenceConfig) -> Sheet {
 }
 
 /// `fence` of a server.
-pub(super) fn levels(sheet: &mut Sheet, server: &ServerConfig) {
+pub(super) fn levels(sheet: &mut TomlSection, server: &ServerConfig) {
     match &server.fencing[..] {
         [] => {}
         [level] if level.len() == 1 => sheet.text("fence", level[0].as_str()),

@@ -5,7 +5,7 @@ use std::path::Path;
 use tasuki_core::config::{InitialCopy, MirrorDiskConfig};
 
 use super::{
-    sheet::Sheet,
+    sheet::TomlSection,
     text::{inline, quoted, quoted_key, texts, word},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     units::format_size,
 };
 
-pub(super) fn write(sheet: &mut Sheet, disk: &MirrorDiskConfig) {
+pub(super) fn write(sheet: &mut TomlSection, disk: &MirrorDiskConfig) {
     let default = defaults();
     let path = |path: &Path| quoted(&path.display().to_string());
     sheet.unless("", "data", path(&disk.data));

@@ -21,7 +21,7 @@ use tasuki_core::{
     ids::{MonitorName, ResourceName},
 };
 
-pub(crate) use sheet::{Item, Sheet};
+pub(crate) use sheet::{Item, TomlSection};
 
 use crate::section::group::{AUTOMATIC, EXCLUSIVE, PLACEMENT, QUORUM_LOSS, STARTUP};
 use text::{quoted, texts, word};
@@ -49,12 +49,12 @@ pub fn resource_keys(config: &ClusterConfig, name: &ResourceName) -> Option<Vec<
 }
 
 /// The sections as a file.
-pub(crate) fn render(sheets: &[Sheet]) -> String {
-    sheets.iter().map(Sheet::render).collect::<Vec<_>>().join("\n")
+pub(crate) fn render(sheets: &[TomlSection]) -> String {
+    sheets.iter().map(TomlSection::render).collect::<Vec<_>>().join("\n")
 }
 
 /// The sections of the file, in its order.
-pub(crate) fn sheets(config: &ClusterConfig) -> Vec<Sheet> {
+pub(crate) fn sheets(config: &ClusterConfig) -> Vec<TomlSection> {
     let tree = TypeTree::new(&config.types).unwrap_or_else(|_| TypeTree::built_in());
     let words = resource::type_words(&tree);
     let mut sheets = settings::sheets(config);
@@ -83,8 +83,8 @@ fn automatic_monitors(config: &ClusterConfig) -> Vec<&MonitorName> {
     same.map(|(name, _)| name).collect()
 }
 
-fn group_sheet(name: &str, group: &GroupConfig) -> Sheet {
-    let mut sheet = Sheet::named("[[group]]", name);
+fn group_sheet(name: &str, group: &GroupConfig) -> TomlSection {
+    let mut sheet = TomlSection::named("[[group]]", name);
     sheet.optional_text("comment", &group.comment);
     sheet.pair("servers", texts(group.servers.iter().map(|server| server.as_str())));
     sheet.text("startup", word(&STARTUP, group.startup));
@@ -103,7 +103,7 @@ fn group_sheet(name: &str, group: &GroupConfig) -> Sheet {
 
 /// Writes the dependencies, except the implicit ones.
 fn dependencies(
-    sheet: &mut Sheet,
+    sheet: &mut TomlSection,
     start: &[StartDependency],
     stop: &[StopDependency],
     brought: impl IntoIterator<Item = (Vec<StartDependency>, Vec<StopDependency>)>,

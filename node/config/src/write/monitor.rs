@@ -8,7 +8,7 @@ use tasuki_core::{
 };
 
 use super::{
-    sheet::Sheet,
+    sheet::TomlSection,
     text::{quoted, texts, word},
     typed,
 };
@@ -20,8 +20,8 @@ use crate::{
     },
 };
 
-pub(super) fn sheet(name: &MonitorName, monitor: &MonitorConfig) -> Sheet {
-    let mut sheet = Sheet::named("[[monitor]]", name.as_str());
+pub(super) fn sheet(name: &MonitorName, monitor: &MonitorConfig) -> TomlSection {
+    let mut sheet = TomlSection::named("[[monitor]]", name.as_str());
     let timing = usual_timing(monitor.kind.type_name(), monitor.target.is_some());
     sheet.text("type", monitor.kind.type_name());
     sheet.optional_text("comment", &monitor.comment);
@@ -46,7 +46,7 @@ pub(super) fn sheet(name: &MonitorName, monitor: &MonitorConfig) -> Sheet {
             }
         }
         MonitorKind::Look(what) => {
-            let look = tasuki_probes::look(what.name.as_str());
+            let look = tasuki_probes::probe_type(what.name.as_str());
             typed::write(&mut sheet, look.map(|look| look.keys).unwrap_or_default(), what);
         }
     }
@@ -90,7 +90,7 @@ recovery = { target = "database" }
 "#;
 
     #[test]
-    fn all_addresses_must_answer_unless_any_is_said_to_be_enough() {
+    fn all_addresses_must_answer_unless_any_is_configured() {
         for (answers, any) in [("", false), ("answers = \"all\"\n", false), ("answers = \"any\"\n", true)] {
             let config = crate::parse(&format!("{SAMPLE}{MONITOR}{answers}"), "file").unwrap().config;
             let kind = &config.monitors[&"routers".into()].kind;

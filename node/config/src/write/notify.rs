@@ -2,18 +2,18 @@
 
 use std::path::PathBuf;
 
-use tasuki_core::config::{MailTls, Notify, Wanted};
+use tasuki_core::config::{MailTls, Notify, NotifyFilter};
 
 use super::{
-    sheet::Sheet,
+    sheet::TomlSection,
     text::{texts, word},
 };
 use crate::section::notify::TLS;
 
-pub(super) fn sheets(notify: &Notify) -> Vec<Sheet> {
+pub(super) fn sheets(notify: &Notify) -> Vec<TomlSection> {
     let mut sheets = Vec::new();
     if let Some(mail) = &notify.mail {
-        let mut sheet = Sheet::new("[notify.mail]");
+        let mut sheet = TomlSection::new("[notify.mail]");
         sheet.text("server", &mail.server);
         if let Some(port) = mail.port {
             sheet.pair("port", port.to_string());
@@ -30,7 +30,7 @@ pub(super) fn sheets(notify: &Notify) -> Vec<Sheet> {
         sheets.push(sheet);
     }
     if let Some(webhook) = &notify.webhook {
-        let mut sheet = Sheet::new("[notify.webhook]");
+        let mut sheet = TomlSection::new("[notify.webhook]");
         sheet.optional_text("url", webhook.url.as_deref().unwrap_or_default());
         path(&mut sheet, "url_file", webhook.url_file.as_ref());
         path(&mut sheet, "ca", webhook.ca.as_ref());
@@ -38,7 +38,7 @@ pub(super) fn sheets(notify: &Notify) -> Vec<Sheet> {
         sheets.push(sheet);
     }
     if let Some(programs) = &notify.programs {
-        let mut sheet = Sheet::new("[notify.programs]");
+        let mut sheet = TomlSection::new("[notify.programs]");
         let run: Vec<String> = programs.run.iter().map(|path| path.display().to_string()).collect();
         sheet.pair("run", texts(run.iter().map(String::as_str)));
         sheet.unless("[]", "recipients", texts(programs.recipients.iter().map(String::as_str)));
@@ -49,13 +49,13 @@ pub(super) fn sheets(notify: &Notify) -> Vec<Sheet> {
     sheets
 }
 
-fn path(sheet: &mut Sheet, key: &str, path: Option<&PathBuf>) {
+fn path(sheet: &mut TomlSection, key: &str, path: Option<&PathBuf>) {
     if let Some(path) = path {
         sheet.text(key, &path.display().to_string());
     }
 }
 
-fn wanted(sheet: &mut Sheet, wanted: &Wanted) {
+fn wanted(sheet: &mut TomlSection, wanted: &NotifyFilter) {
     if let Some(level) = wanted.level {
         sheet.text("level", level.word());
     }

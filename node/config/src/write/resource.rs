@@ -13,7 +13,7 @@ use tasuki_core::{
 
 use super::{
     dependencies, mirror_disk,
-    sheet::Sheet,
+    sheet::TomlSection,
     text::{quoted, quoted_key, texts, value, word},
     typed,
 };
@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-type Types = BTreeMap<TypeName, TypeWords>;
+type Types = BTreeMap<TypeName, TypeDefaults>;
 
 /// A resource of a group.
 pub(super) fn member(
@@ -36,7 +36,7 @@ pub(super) fn member(
     resource: &ResourceConfig,
     settings: &ClusterSettings,
     types: &Types,
-) -> Sheet {
+) -> TomlSection {
     let type_name = resource.type_name.clone().unwrap_or_else(|| resource.kind.type_name().into());
     let mut sheet = begin("[[group.resource]]", name, &type_name, resource, types);
     kind(&mut sheet, resource, settings);
@@ -54,7 +54,7 @@ pub(super) fn alone(
     definition: &ResourceDefinition,
     settings: &ClusterSettings,
     types: &Types,
-) -> Sheet {
+) -> TomlSection {
     let resource = &definition.resource;
     let mut sheet = begin("[[resource]]", name, &definition.type_name, resource, types);
     if definition.cardinality != Cardinality::Local {
@@ -95,8 +95,8 @@ fn begin(
     type_name: &TypeName,
     resource: &ResourceConfig,
     types: &Types,
-) -> Sheet {
-    let mut sheet = Sheet::named(header, name.as_str());
+) -> TomlSection {
+    let mut sheet = TomlSection::named(header, name.as_str());
     sheet.text("type", type_name.as_str());
     sheet.presets = types.get(type_name).map(|words| words.presets.clone()).unwrap_or_default();
     sheet.optional_text("comment", &resource.comment);
@@ -105,7 +105,7 @@ fn begin(
 
 /// What the writer must know of a type.
 #[derive(Default)]
-pub(super) struct TypeWords {
+pub(super) struct TypeDefaults {
     /// The nearest built-in type in its chain of bases.
     of: Option<&'static ResourceType>,
     /// The defaults that user types give, as TOML.
@@ -115,10 +115,10 @@ pub(super) struct TypeWords {
 }
 
 /// Computed once for all types, because there are few types and many resources.
-pub(super) fn type_words(tree: &TypeTree) -> BTreeMap<TypeName, TypeWords> {
+pub(super) fn type_words(tree: &TypeTree) -> BTreeMap<TypeName, TypeDefaults> {
     let words = |name: &TypeName| {
         let added = tree.attributes(name).into_iter().filter(|one| added_by(tree, one));
-        let mut words = TypeWords { of: tree.root_of(name), ..TypeWords::default() };
+        let mut words = TypeDefaults { of: tree.root_of(name), ..TypeDefaults::default() };
         for attribute in added {
             if let AttributeKind::Value(kind) = attribute.kind {
                 words.added.push((attribute.name.clone(), kind));
@@ -131,7 +131,7 @@ pub(super) fn type_words(tree: &TypeTree) -> BTreeMap<TypeName, TypeWords> {
     tree.list().into_iter().map(|(name, _)| (name.clone(), words(&name))).collect()
 }
 
-fn kind(sheet: &mut Sheet, resource: &ResourceConfig, settings: &ClusterSettings) {
+fn kind(sheet: &mut TomlSection, resource: &ResourceConfig, settings: &ClusterSettings) {
     match &resource.kind {
         ResourceKind::Exec(exec) => exec::write(sheet, exec),
         ResourceKind::FloatingIp(floating) => write_floating_ip(sheet, floating, settings),
@@ -143,7 +143,7 @@ fn kind(sheet: &mut Sheet, resource: &ResourceConfig, settings: &ClusterSettings
     }
 }
 
-fn write_floating_ip(sheet: &mut Sheet, floating: &FloatingIpConfig, settings: &ClusterSettings) {
+fn write_floating_ip(sheet: &mut TomlSection, floating: &FloatingIpConfig, settings: &ClusterSettings) {
     let AddressExtras { home, network, devices } = &floating.extras;
     let with_device = |device: &String| format!("{}%{device}", floating.address);
     let address = match &floating.device {
@@ -173,7 +173,7 @@ fn write_floating_ip(sheet: &mut Sheet, floating: &FloatingIpConfig, settings: &
 }
 
 /// Writes the failure policies; a standalone resource uses `restart_attempts`.
-fn policies(sheet: &mut Sheet, resource: &ResourceConfig, alone: bool) {
+fn policies(sheet: &mut TomlSection, resource: &ResourceConfig, alone: bool) {
     let default = default_start_failure(matches!(resource.kind, ResourceKind::FloatingIp(_)));
     let start = resource.on_start_failure;
     let last = |action| quoted(word(&FINAL_ACTIONS, action));
@@ -199,7 +199,7 @@ fn policies(sheet: &mut Sheet, resource: &ResourceConfig, alone: bool) {
 }
 
 /// Writes the attributes that user types add, from their environment values.
-fn attributes(sheet: &mut Sheet, type_name: &TypeName, resource: &ResourceConfig, types: &Types) {
+fn attributes(sheet: &mut TomlSection, type_name: &TypeName, resource: &ResourceConfig, types: &Types) {
     for (name, kind) in types.get(type_name).into_iter().flat_map(|words| &words.added) {
         let Some(text) = resource.attributes.get(&name.to_uppercase()) else { continue };
         if let Some(found) = read_back(*kind, text) {

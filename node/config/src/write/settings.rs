@@ -7,11 +7,11 @@ use tasuki_core::{
 
 use super::{
     fence,
-    sheet::Sheet,
+    sheet::TomlSection,
     text::{list, quoted, quoted_key, texts, word},
 };
 use crate::assemble::usual_tie_break;
-use crate::draft::{TieBreakWord, WitnessKind};
+use crate::draft::{TieBreakKeyword, WitnessKind};
 use crate::section::{
     cluster,
     network::USES,
@@ -19,10 +19,10 @@ use crate::section::{
     witness::{DEFAULT_WITNESS_PORT, WITNESS_KINDS},
 };
 
-pub(super) fn sheets(config: &ClusterConfig) -> Vec<Sheet> {
+pub(super) fn sheets(config: &ClusterConfig) -> Vec<TomlSection> {
     let mut sheets = cluster::write(&config.settings);
     for (name, network) in &config.settings.networks {
-        let mut sheet = Sheet::named("[[network]]", name.as_str());
+        let mut sheet = TomlSection::named("[[network]]", name.as_str());
         sheet.text("subnet", &format!("{}/{}", network.subnet, network.prefix));
         let uses: Vec<String> = network.uses.iter().map(|u| quoted(word(&USES, *u))).collect();
         sheet.pair("use", if let [only] = &uses[..] { only.clone() } else { list(uses) });
@@ -30,7 +30,7 @@ pub(super) fn sheets(config: &ClusterConfig) -> Vec<Sheet> {
     }
     let mut last = 0;
     for (name, server) in config.runners() {
-        let mut sheet = Sheet::named("[[server]]", name.as_str());
+        let mut sheet = TomlSection::named("[[server]]", name.as_str());
         // A gap is left by a server that was removed.
         if server.number != last + 1 {
             sheet.pair("number", server.number.to_string());
@@ -57,7 +57,7 @@ pub(super) fn sheets(config: &ClusterConfig) -> Vec<Sheet> {
             HeartbeatPath::Com { device } => ("com", "device", device.display().to_string()),
             HeartbeatPath::Disk { device } => ("disk", "device", device.display().to_string()),
         };
-        let mut sheet = Sheet::new("[[heartbeat]]");
+        let mut sheet = TomlSection::new("[[heartbeat]]");
         sheet.text("kind", kind);
         sheet.text(key, &value);
         sheets.push(sheet);
@@ -68,19 +68,19 @@ pub(super) fn sheets(config: &ClusterConfig) -> Vec<Sheet> {
 }
 
 /// `[votes]`, if it has values that the rest of the file does not imply.
-fn votes(config: &ClusterConfig) -> Option<Sheet> {
+fn votes(config: &ClusterConfig) -> Option<TomlSection> {
     let votes = &config.settings.votes;
-    let mut sheet = Sheet::new("[votes]");
+    let mut sheet = TomlSection::new("[votes]");
     let files: Vec<String> = votes.files.iter().map(|file| file.display().to_string()).collect();
     sheet.unless("[]", "files", texts(files.iter().map(String::as_str)));
     sheet.time_unless(DEFAULT_DISK_TIMEOUT, "disk_timeout", votes.disk_timeout);
     if votes.tie_break != usual_tie_break(&config.servers, &votes.files) {
         let (kind, addresses) = match &votes.tie_break {
-            TieBreak::None => (TieBreakWord::None, None),
-            TieBreak::Witness { .. } => (TieBreakWord::Witness, None),
-            TieBreak::VotingFiles => (TieBreakWord::VotingFiles, None),
-            TieBreak::Fence => (TieBreakWord::Fence, None),
-            TieBreak::UnsafePing { addresses } => (TieBreakWord::UnsafePing, Some(addresses)),
+            TieBreak::None => (TieBreakKeyword::None, None),
+            TieBreak::Witness { .. } => (TieBreakKeyword::Witness, None),
+            TieBreak::VotingFiles => (TieBreakKeyword::VotingFiles, None),
+            TieBreak::Fence => (TieBreakKeyword::Fence, None),
+            TieBreak::UnsafePing { addresses } => (TieBreakKeyword::UnsafePing, Some(addresses)),
         };
         sheet.text("tie_break", word(&TIE_BREAKS, kind));
         if let Some(addresses) = addresses {
@@ -91,13 +91,13 @@ fn votes(config: &ClusterConfig) -> Option<Sheet> {
     (!sheet.lines.is_empty()).then_some(sheet)
 }
 
-fn witness(name: &ServerName, server: &ServerConfig) -> Option<Sheet> {
+fn witness(name: &ServerName, server: &ServerConfig) -> Option<TomlSection> {
     let (kind, port) = match server.role {
         Role::Server => return None,
         Role::Voter { port } => (WitnessKind::Voter, port),
         Role::Register { port } => (WitnessKind::Register, port),
     };
-    let mut sheet = Sheet::named("[[witness]]", name.as_str());
+    let mut sheet = TomlSection::named("[[witness]]", name.as_str());
     sheet.optional_text("comment", &server.comment);
     let addresses: Vec<String> = server.addresses.values().map(ToString::to_string).collect();
     match &addresses[..] {
@@ -112,8 +112,8 @@ fn witness(name: &ServerName, server: &ServerConfig) -> Option<Sheet> {
     Some(sheet)
 }
 
-pub(super) fn pool(name: &PoolName, pool: &PoolConfig) -> Sheet {
-    let mut sheet = Sheet::named("[[pool]]", name.as_str());
+pub(super) fn pool(name: &PoolName, pool: &PoolConfig) -> TomlSection {
+    let mut sheet = TomlSection::named("[[pool]]", name.as_str());
     sheet.optional_text("comment", &pool.comment);
     sheet.unless("0", "min", pool.min.to_string());
     if let Some(max) = pool.max {

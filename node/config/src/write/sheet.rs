@@ -24,7 +24,7 @@ impl Item {
 
 /// One section: its header and its keys.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Sheet {
+pub(crate) struct TomlSection {
     /// With its brackets.
     pub(crate) header: &'static str,
     /// The name of what it defines, where it has one.
@@ -35,7 +35,7 @@ pub(crate) struct Sheet {
     pub(crate) presets: BTreeMap<String, String>,
 }
 
-impl Sheet {
+impl TomlSection {
     pub(crate) fn new(header: &'static str) -> Self {
         Self { header, ..Self::default() }
     }

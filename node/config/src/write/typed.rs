@@ -8,12 +8,12 @@ use tasuki_core::{
 };
 
 use super::{
-    sheet::Sheet,
+    sheet::TomlSection,
     text::{inline, quoted, quoted_key, texts, value},
 };
 use crate::units::format_size;
 
-pub(super) fn write(sheet: &mut Sheet, rows: &[BuiltIn], typed: &TypedConfig) {
+pub(super) fn write(sheet: &mut TomlSection, rows: &[BuiltIn], typed: &TypedConfig) {
     let kind = |name: &str| rows.iter().find(|row| row.name == name).map(|row| row.kind);
     for row in rows {
         if row.kind == AttributeKind::Parameters {

@@ -8,12 +8,12 @@ use tasuki_core::{
 };
 
 use super::{
-    sheet::Sheet,
+    sheet::TomlSection,
     text::{inline, quoted, time, value},
 };
 
-pub(super) fn sheet(name: &TypeName, config: &TypeConfig) -> Sheet {
-    let mut sheet = Sheet::named("[[type]]", name.as_str());
+pub(super) fn sheet(name: &TypeName, config: &TypeConfig) -> TomlSection {
+    let mut sheet = TomlSection::named("[[type]]", name.as_str());
     sheet.text("base", config.base.as_str());
     sheet.optional_text("comment", &config.comment);
     for (name, attribute) in &config.attributes {

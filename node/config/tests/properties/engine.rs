@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use proptest::{collection, option, prelude::*};
 use tasuki_core::{
     config::{
-        AttributeConfig, Automatic, Cardinality, ClusterConfig, Exclusive, ExecConfig, FloatingIpConfig,
-        MonitorConfig, MonitorKind, MonitorTiming, Named, Placement, PlacementPolicy, PoolConfig,
+        AttributeConfig, Automatic, Cardinality, ClusterConfig, DependencyTarget, Exclusive, ExecConfig,
+        FloatingIpConfig, MonitorConfig, MonitorKind, MonitorTiming, Placement, PlacementPolicy, PoolConfig,
         RecoveryConfig, RecoveryTarget, ResourceConfig, ResourceDefinition, ResourceKind, StartDependency,
         StartKind, Startup, StopDependency, TypeConfig, TypedConfig, Value, ValueKind,
         dependency_syntax::{normalise_start, normalise_stop},
@@ -291,8 +291,8 @@ fn definition(
 /// runs everywhere is asked for on the same server.
 fn dependencies((starts, stops): &Links, before: u16) -> (Vec<StartDependency>, Vec<StopDependency>) {
     let on = |target: u16, of_type: bool| match of_type && target == 0 {
-        true => Named::Type("T2".into()),
-        false => Named::Resource(resource_name(target)),
+        true => DependencyTarget::Type("T2".into()),
+        false => DependencyTarget::Resource(resource_name(target)),
     };
     let mut start: Vec<StartDependency> = (0..before)
         .zip(starts)

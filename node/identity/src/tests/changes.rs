@@ -79,7 +79,7 @@ fn a_member_gets_the_keys_of_its_role() {
 }
 
 #[test]
-fn who_joins_meanwhile_has_both() {
+fn a_server_joining_during_rotation_has_both_keys() {
     use tasuki_core::registry::keys::Stage;
     let data = TempDir::new().unwrap();
     let [(kiki, founder), _] = renewed(&data);
@@ -121,7 +121,7 @@ fn until(authority: &Identity, member: &Identity, end: Option<WallTime>) -> Iden
 }
 
 #[test]
-fn a_certificate_says_when_it_ends() {
+fn a_certificate_reports_its_expiry() {
     let data = TempDir::new().unwrap();
     let founder = found(data.path());
     let year = pki::from_now(Duration::from_secs(365 * 86_400));
@@ -137,7 +137,7 @@ fn a_certificate_says_when_it_ends() {
 }
 
 #[tokio::test]
-async fn between_members_no_date_counts_and_for_everybody_else_it_does() {
+async fn expiry_is_ignored_between_members_and_enforced_for_others() {
     let data = TempDir::new().unwrap();
     let kiki = found(&data.path().join("kiki"));
     let lala = join(&kiki, &data.path().join("lala"), "lala");
@@ -168,7 +168,7 @@ async fn a_key_that_was_given_up_answers_no_member() {
         ids::Revision,
         registry::{
             Author, Item, State,
-            access::{Access, Revoked},
+            access::{Access, Revocation},
         },
     };
     let data = TempDir::new().unwrap();
@@ -176,7 +176,7 @@ async fn a_key_that_was_given_up_answers_no_member() {
     let lala = join(&kiki, &data.path().join("lala"), "lala");
     let address = serve(&kiki).await;
     let by = Author::Server("kiki".into());
-    let revoked = Revoked { whose: None, at: WallTime(1), by };
+    let revoked = Revocation { whose: None, at: WallTime(1), by };
     let value = Access { revoked: [(kiki.key().unwrap(), revoked)].into(), ..Access::default() };
     let (created, modified, at) = (Revision(1), Revision(1), WallTime(1));
     let state = State { access: Some(Item { value, created, modified, at }), ..State::default() };
@@ -229,7 +229,7 @@ async fn no_session_goes_on_where_certificates_are_shown() {
     let kiki = found(&data.path().join("kiki"));
     let lala = join(&kiki, &data.path().join("lala"), "lala");
     assert!(!goes_on(kiki.server_tls(), &lala).await, "calls");
-    assert!(!goes_on(kiki.export_tls(Registered::default()), &lala).await, "exports");
+    assert!(!goes_on(kiki.export_tls(RevocationCheck::default()), &lala).await, "exports");
     // Browsers show none: what is known of them comes with each request.
     assert!(goes_on(kiki.web_tls(), &lala).await, "this client does not even try");
 }

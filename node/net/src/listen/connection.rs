@@ -10,23 +10,23 @@ use tokio_util::sync::CancellationToken;
 use tonic::{body::Body, codegen::http::Request, service::Routes};
 use tower::util::MapRequestLayer;
 
-use super::{offload::Aside, server};
-use crate::places::{Guest, Places};
+use super::{offload::OffloadLayer, server};
+use crate::places::{ConnectionSlots, LimitedConnection};
 
 /// The TLS handshake timeout, which stops a silent client from holding a connection.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The state shared by all connections.
 #[derive(Clone)]
-pub(super) struct Reception {
-    places: Places,
+pub(super) struct ConnectionAcceptor {
+    places: ConnectionSlots,
     tls: TlsAcceptor,
     routes: Routes,
     faces: Handle,
 }
 
-impl Reception {
-    pub fn new(places: Places, tls: Arc<ServerConfig>, routes: Routes, faces: Handle) -> Self {
+impl ConnectionAcceptor {
+    pub fn new(places: ConnectionSlots, tls: Arc<ServerConfig>, routes: Routes, faces: Handle) -> Self {
         Self { places, tls: tls.into(), routes: routes.prepare(), faces }
     }
 
@@ -37,7 +37,7 @@ impl Reception {
 
     /// Serves a connection until it closes, reaches its maximum age, or `until` is cancelled. Running calls
     /// then finish, and the client reconnects for the next.
-    pub async fn serve(self, guest: Guest, until: CancellationToken) {
+    pub async fn serve(self, guest: LimitedConnection, until: CancellationToken) {
         let (gone, stays) = (guest.gone(), self.places.stays());
         let shaking = timeout(HANDSHAKE_WITHIN, self.tls.accept(guest));
         // A refused client learns the reason from the TLS alert.
@@ -56,7 +56,7 @@ impl Reception {
         let served = server()
             .max_connection_age(stays)
             .layer(called)
-            .layer(Aside::new(self.faces))
+            .layer(OffloadLayer::new(self.faces))
             .serve_with_incoming_shutdown(
                 self.routes,
                 once(Ok::<_, io::Error>(stream)).chain(pending()),

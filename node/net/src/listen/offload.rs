@@ -19,27 +19,27 @@ use tower::{Layer, Service};
 
 /// Moves every call but those of servers to another runtime.
 #[derive(Clone, Debug)]
-pub(super) struct Aside {
+pub(super) struct OffloadLayer {
     faces: Handle,
 }
 
-impl Aside {
+impl OffloadLayer {
     pub(super) fn new(faces: Handle) -> Self {
         Self { faces }
     }
 }
 
-impl<S> Layer<S> for Aside {
-    type Service = AsideService<S>;
+impl<S> Layer<S> for OffloadLayer {
+    type Service = OffloadService<S>;
 
-    fn layer(&self, inner: S) -> AsideService<S> {
-        AsideService { inner, faces: self.faces.clone() }
+    fn layer(&self, inner: S) -> OffloadService<S> {
+        OffloadService { inner, faces: self.faces.clone() }
     }
 }
 
-/// See [`Aside`].
+/// See [`OffloadLayer`].
 #[derive(Clone, Debug)]
-pub(super) struct AsideService<S> {
+pub(super) struct OffloadService<S> {
     inner: S,
     faces: Handle,
 }
@@ -50,7 +50,7 @@ fn is_of_a_server(path: &str) -> bool {
     service.is_some_and(|(service, _)| service == SERVICE_NAME)
 }
 
-impl<S> Service<Request<Body>> for AsideService<S>
+impl<S> Service<Request<Body>> for OffloadService<S>
 where
     S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
     S::Future: Send,

@@ -31,19 +31,19 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::settings::NameSettings;
 use self::{
-    wire::{Asked, read},
+    wire::{ParsedQuery, read},
     zone::Zone,
 };
 use crate::listen::{ServeError, bind_tcp};
 
 /// The TTL in seconds. It also applies to negative answers, so that a new group is found soon.
-const LIVES: u32 = 10;
+const TTL_SECONDS: u32 = 10;
 /// The limit on concurrent TCP connections.
-const GUESTS: usize = 64;
+const MAX_TCP_CONNECTIONS: usize = 64;
 /// The timeout for each query over TCP.
-const PATIENCE: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The retry interval after a failure.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Starts the DNS server if it is enabled on this server, and runs it until `shutdown`.
 pub fn begin(registry: &watch::Receiver<Arc<State>>, faces: &Handle, shutdown: &CancellationToken) {
@@ -67,7 +67,7 @@ pub async fn serve(settings: NameSettings, registry: watch::Receiver<Arc<State>>
     let both = settings.sockets().flat_map(|socket| [(socket, true), (socket, false)]);
     let on_the_link = async {
         if settings.on_the_link {
-            link::tell(&settings, registry).await;
+            link::publish(&settings, registry).await;
         }
     };
     join(on_the_link, join_all(both.map(|(socket, over_udp)| serve_at(socket, over_udp, names.clone()))))
@@ -83,7 +83,7 @@ async fn serve_at(at: SocketAddr, over_udp: bool, names: Names) {
             tracing::error!("cannot serve DNS on {at}: {error}");
             said = true;
         }
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -99,13 +99,13 @@ impl Names {
     /// The response; `None` if there is to be none.
     fn answer(&self, message: &[u8], over_udp: bool) -> Option<Vec<u8>> {
         match read(message) {
-            Asked::Nothing => None,
-            Asked::Wrong(answer) => Some(answer),
-            Asked::Question(question) => {
+            ParsedQuery::Nothing => None,
+            ParsedQuery::Wrong(answer) => Some(answer),
+            ParsedQuery::Question(question) => {
                 let registry = self.registry.borrow().clone();
                 let turn = self.turn.fetch_add(1, Ordering::Relaxed);
                 let answer = self.zone.answer(&registry, &question, turn);
-                Some(question.answered(&answer, LIVES, over_udp))
+                Some(question.answered(&answer, TTL_SECONDS, over_udp))
             }
         }
     }
@@ -142,7 +142,7 @@ async fn streams(at: SocketAddr, names: &Names) -> io::Result<()> {
         ServeError::InUse(_) => io::ErrorKind::AddrInUse.into(),
         error => io::Error::other(error),
     })?;
-    let places = Arc::new(Semaphore::new(GUESTS));
+    let places = Arc::new(Semaphore::new(MAX_TCP_CONNECTIONS));
     for listener in &listeners {
         accept(listener, names, &places).await;
     }
@@ -157,14 +157,14 @@ async fn accept(listener: &TcpListener, names: &Names, places: &Arc<Semaphore>) 
         };
         let names = names.clone();
         tokio::spawn(async move {
-            let _it_has_ended_or_says_nothing = talk(stream, &names).await;
+            let _it_has_ended_or_says_nothing = serve_connection(stream, &names).await;
             drop(place);
         });
     }
 }
 
 /// Serves length-prefixed queries in sequence.
-async fn talk(mut stream: TcpStream, names: &Names) -> io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, names: &Names) -> io::Result<()> {
     loop {
         let asked = async {
             let mut message = vec![0; stream.read_u16().await?.into()];
@@ -174,7 +174,7 @@ async fn talk(mut stream: TcpStream, names: &Names) -> io::Result<()> {
             stream.write_all(&answer).await?;
             io::Result::Ok(true)
         };
-        if !timeout(PATIENCE, asked).await?? {
+        if !timeout(QUERY_TIMEOUT, asked).await?? {
             return Ok(());
         }
     }

@@ -51,7 +51,7 @@ pub struct Question {
 
 /// A parsed message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum ParsedQuery {
     /// Not a query. It gets no response, or two servers could loop for ever.
     Nothing,
     /// An invalid query, with the error response.
@@ -78,14 +78,14 @@ pub enum Authority {
     /// The NS record, as the answer.
     Server,
     /// The SOA record, as the answer.
-    Start(Start),
+    Start(SoaRecord),
     /// The SOA record in the authority section of a negative response, which gives its TTL.
-    Beside(Start),
+    Beside(SoaRecord),
 }
 
 /// The zone's SOA record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Start {
+pub struct SoaRecord {
     /// How many labels of the question's name come before the zone's.
     pub before: usize,
     /// Grows when something changes.
@@ -125,14 +125,14 @@ impl<'a> Reader<'a> {
 }
 
 #[must_use]
-pub fn read(message: &[u8]) -> Asked {
-    let Some((head, rest)) = message.split_at_checked(HEAD) else { return Asked::Nothing };
+pub fn read(message: &[u8]) -> ParsedQuery {
+    let Some((head, rest)) = message.split_at_checked(HEAD) else { return ParsedQuery::Nothing };
     let word = |at: usize| u16::from_be_bytes([head[2 * at], head[2 * at + 1]]);
     let (id, flags) = ([head[0], head[1]], word(1));
     if flags & 0x8000 != 0 {
-        return Asked::Nothing;
+        return ParsedQuery::Nothing;
     }
-    let wrong = |code| Asked::Wrong(self::head(id, flags, code, false, [0; 4]));
+    let wrong = |code| ParsedQuery::Wrong(self::head(id, flags, code, false, [0; 4]));
     if flags >> 11 & 15 != 0 {
         return wrong(Code::NotKnown);
     }
@@ -165,7 +165,7 @@ pub fn read(message: &[u8]) -> Asked {
             None => return wrong(Code::Malformed),
         }
     }
-    Asked::Question(question)
+    ParsedQuery::Question(question)
 }
 
 /// A response header. `counts` are those of the question, answer, authority and additional sections.
@@ -270,7 +270,7 @@ mod tests {
 
     fn question(message: &[u8]) -> Question {
         match read(message) {
-            Asked::Question(question) => question,
+            ParsedQuery::Question(question) => question,
             other => panic!("{other:?}"),
         }
     }
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_for_udp_is_cut_off_and_whole_over_tcp() {
+    fn a_long_answer_is_truncated_over_udp_and_whole_over_tcp() {
         let addresses: Vec<IpAddr> = (0..60).map(|n| IpAddr::from([10, 0, 0, n])).collect();
         let answer = Answer { code: Code::Done, addresses, authority: Authority::Unsaid };
         let plain = question(&asked(&["a"], A, None));
@@ -306,15 +306,15 @@ mod tests {
     fn answers_are_not_answered_and_what_is_no_question_is_refused() {
         let mut message = asked(&["a"], A, None);
         let refused = |message: &[u8]| match read(message) {
-            Asked::Wrong(answer) => answer[3] & 15,
+            ParsedQuery::Wrong(answer) => answer[3] & 15,
             other => panic!("{other:?}"),
         };
         assert_eq!(refused(&message[..15]), 1);
         message[2] = 0x28; // an update
         assert_eq!(refused(&message), 4);
         message[2] = 0x80;
-        assert_eq!(read(&message), Asked::Nothing);
-        assert_eq!(read(&message[..11]), Asked::Nothing);
+        assert_eq!(read(&message), ParsedQuery::Nothing);
+        assert_eq!(read(&message[..11]), ParsedQuery::Nothing);
     }
 
     proptest! {
@@ -328,9 +328,9 @@ mod tests {
             let at = at % message.len();
             message[at] = byte;
             for message in [&message, &noise, &[&message[..at], &noise].concat()] {
-                if let Asked::Question(question) = read(message) {
+                if let ParsedQuery::Question(question) = read(message) {
                     let before = before.min(question.labels.len());
-                    let authority = Authority::Beside(Start { before, serial: 1 });
+                    let authority = Authority::Beside(SoaRecord { before, serial: 1 });
                     let answer = Answer { code: Code::NoSuchName, addresses: Vec::new(), authority };
                     let said = question.answered(&answer, 10, true);
                     prop_assert!(said.len() <= LONGEST && said[..2] == message[..2]);

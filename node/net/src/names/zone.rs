@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use tasuki_core::{names::addresses, registry::State};
 
-use super::wire::{A, AAAA, ANY, Answer, Authority, Code, NS, Question, SOA, Start};
+use super::wire::{A, AAAA, ANY, Answer, Authority, Code, NS, Question, SOA, SoaRecord};
 
 /// The cluster's DNS zone and its server's addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ impl Zone {
             return nothing(Code::Refused, Authority::Nobody);
         }
         // Grows with the registry, and wraps around as serials do.
-        let start = Start { before, serial: registry.revision.0 as u32 };
+        let start = SoaRecord { before, serial: registry.revision.0 as u32 };
         let found = match name {
             [] if question.kind == SOA => return nothing(Code::Done, Authority::Start(start)),
             [] if question.kind == NS => return nothing(Code::Done, Authority::Server),

@@ -21,7 +21,7 @@ use tasuki_core::{
 pub use tasuki_system::layout::CUTS_VARIABLE;
 
 /// The minimum interval between checks of the file.
-const LOOK: Duration = Duration::from_millis(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Which paths are cut. Shared by calls and datagrams.
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl Cuts {
     /// Whether the path to `peer` on `network` is cut.
     #[must_use]
     pub fn is_cut(&self, peer: &ServerName, network: &NetworkName) -> bool {
-        self.file.is_some() && self.look().cuts(peer, Some(network))
+        self.file.is_some() && self.refreshed_state().cuts(peer, Some(network))
     }
 
     /// Whether the path to `peer` is cut on the network that `address` belongs to.
@@ -100,13 +100,13 @@ impl Cuts {
         if self.file.is_none() {
             return false;
         }
-        let state = self.look();
+        let state = self.refreshed_state();
         state.cuts(peer, state.networks.get(&address).or_else(|| state.configured.get(&address)))
     }
 
-    fn look(&self) -> std::sync::MutexGuard<'_, State> {
+    fn refreshed_state(&self) -> std::sync::MutexGuard<'_, State> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.looked.is_some_and(|at| at.elapsed() < LOOK) {
+        if state.looked.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return state;
         }
         state.looked = Some(Instant::now());

@@ -23,7 +23,7 @@ pub(super) const BODY_LIMIT: usize = 8192;
 
 /// Why a datagram is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unread {
+pub(super) enum DatagramError {
     /// Not in this format, or truncated.
     Malformed,
     /// From another cluster ID (R24).
@@ -34,7 +34,7 @@ pub(super) enum Unread {
 
 /// A datagram with a valid HMAC.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Opened<'a> {
+pub(super) struct VerifiedDatagram<'a> {
     pub from: ServerName,
     pub incarnation: Incarnation,
     pub counter: u64,
@@ -42,12 +42,12 @@ pub(super) struct Opened<'a> {
 }
 
 /// Authenticates and verifies datagrams with one cluster's link keys.
-pub(super) struct Seal {
+pub(super) struct DatagramAuth {
     keys: LinkKeys,
     lineage: [u8; 8],
 }
 
-impl Seal {
+impl DatagramAuth {
     pub fn new(keys: LinkKeys, lineage: &Lineage) -> Self {
         let digest = ring::digest::digest(&ring::digest::SHA256, lineage.as_str().as_bytes());
         let mut short = [0; 8];
@@ -91,28 +91,28 @@ impl Seal {
         datagram: &'a [u8],
         to: &ServerName,
         path: &NetworkName,
-    ) -> Result<Opened<'a>, Unread> {
-        let rest = datagram.strip_prefix(&MAGIC).ok_or(Unread::Malformed)?;
-        let (lineage, rest) = rest.split_first_chunk::<8>().ok_or(Unread::Malformed)?;
+    ) -> Result<VerifiedDatagram<'a>, DatagramError> {
+        let rest = datagram.strip_prefix(&MAGIC).ok_or(DatagramError::Malformed)?;
+        let (lineage, rest) = rest.split_first_chunk::<8>().ok_or(DatagramError::Malformed)?;
         if *lineage != self.lineage {
-            return Err(Unread::OtherLineage);
+            return Err(DatagramError::OtherLineage);
         }
-        let (incarnation, rest) = rest.split_first_chunk::<8>().ok_or(Unread::Malformed)?;
-        let (counter, rest) = rest.split_first_chunk::<8>().ok_or(Unread::Malformed)?;
-        let (&length, rest) = rest.split_first().ok_or(Unread::Malformed)?;
-        let (name, rest) = rest.split_at_checked(usize::from(length)).ok_or(Unread::Malformed)?;
-        let (body, tag) = rest.split_last_chunk::<TAG>().ok_or(Unread::Malformed)?;
-        let name = std::str::from_utf8(name).map_err(|_| Unread::Malformed)?;
+        let (incarnation, rest) = rest.split_first_chunk::<8>().ok_or(DatagramError::Malformed)?;
+        let (counter, rest) = rest.split_first_chunk::<8>().ok_or(DatagramError::Malformed)?;
+        let (&length, rest) = rest.split_first().ok_or(DatagramError::Malformed)?;
+        let (name, rest) = rest.split_at_checked(usize::from(length)).ok_or(DatagramError::Malformed)?;
+        let (body, tag) = rest.split_last_chunk::<TAG>().ok_or(DatagramError::Malformed)?;
+        let name = std::str::from_utf8(name).map_err(|_| DatagramError::Malformed)?;
         if body.len() > BODY_LIMIT {
-            return Err(Unread::Malformed);
+            return Err(DatagramError::Malformed);
         }
 
         let mut sealed = datagram[..datagram.len() - TAG].to_vec();
         append_context(&mut sealed, to, path);
         if !self.keys.have_signed(&sealed, tag) {
-            return Err(Unread::Forged);
+            return Err(DatagramError::Forged);
         }
-        Ok(Opened {
+        Ok(VerifiedDatagram {
             from: ServerName::new(name),
             incarnation: Incarnation(u64::from_be_bytes(*incarnation)),
             counter: u64::from_be_bytes(*counter),
@@ -171,24 +171,24 @@ mod tests {
 
     use super::*;
 
-    fn seal(lineage: &str) -> Seal {
-        Seal::new(LinkKeys::fixed(&[7; 32]), &Lineage::new(lineage))
+    fn seal(lineage: &str) -> DatagramAuth {
+        DatagramAuth::new(LinkKeys::fixed(&[7; 32]), &Lineage::new(lineage))
     }
 
     fn sample(body: &[u8]) -> Vec<u8> {
         seal("l1").close(&"kiki".into(), Incarnation(3), 9, &"lala".into(), &"public".into(), body).unwrap()
     }
 
-    fn open(datagram: &[u8]) -> Result<Opened<'_>, Unread> {
+    fn open(datagram: &[u8]) -> Result<VerifiedDatagram<'_>, DatagramError> {
         seal("l1").open(datagram, &"lala".into(), &"public".into())
     }
 
     #[test]
-    fn what_was_sealed_can_be_opened() {
+    fn an_authenticated_datagram_can_be_opened() {
         let datagram = sample(b"hello");
         let opened = open(&datagram).unwrap();
         let expected =
-            Opened { from: "kiki".into(), incarnation: Incarnation(3), counter: 9, body: b"hello" };
+            VerifiedDatagram { from: "kiki".into(), incarnation: Incarnation(3), counter: 9, body: b"hello" };
         assert_eq!(opened, expected);
     }
 
@@ -197,19 +197,19 @@ mod tests {
         // Even with the right key: the cluster ID is checked independently.
         let datagram = sample(b"hello");
         let opened = seal("l2").open(&datagram, &"lala".into(), &"public".into());
-        assert_eq!(opened, Err(Unread::OtherLineage));
+        assert_eq!(opened, Err(DatagramError::OtherLineage));
     }
 
     #[test]
     fn another_key_receiver_or_path_is_refused() {
         let datagram = sample(b"hello");
         let (lala, public) = ("lala".into(), "public".into());
-        let key = Seal::new(LinkKeys::fixed(&[8; 32]), &Lineage::new("l1"));
-        assert_eq!(key.open(&datagram, &lala, &public), Err(Unread::Forged));
-        assert_eq!(seal("l1").open(&datagram, &"mimi".into(), &public), Err(Unread::Forged));
-        assert_eq!(seal("l1").open(&datagram, &lala, &"mirror".into()), Err(Unread::Forged));
+        let key = DatagramAuth::new(LinkKeys::fixed(&[8; 32]), &Lineage::new("l1"));
+        assert_eq!(key.open(&datagram, &lala, &public), Err(DatagramError::Forged));
+        assert_eq!(seal("l1").open(&datagram, &"mimi".into(), &public), Err(DatagramError::Forged));
+        assert_eq!(seal("l1").open(&datagram, &lala, &"mirror".into()), Err(DatagramError::Forged));
         // Moving a character from one name to the other must not help.
-        assert_eq!(seal("l1").open(&datagram, &"lalap".into(), &"ublic".into()), Err(Unread::Forged));
+        assert_eq!(seal("l1").open(&datagram, &"lalap".into(), &"ublic".into()), Err(DatagramError::Forged));
     }
 
     #[test]

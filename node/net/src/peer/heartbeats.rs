@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 
 use super::{
     Cuts, LinkCounts, UdpLinks,
-    aside::{Aside, AsideLink},
-    datagram::Seal,
+    aside::{OutOfBand, OutOfBandLink},
+    datagram::DatagramAuth,
     link_socket::add,
 };
 
@@ -27,8 +27,8 @@ use super::{
 pub struct HeartbeatPaths {
     server: ServerName,
     lan: UdpLinks,
-    aside: Arc<Aside>,
-    links: Mutex<BTreeMap<NetworkName, AsideLink>>,
+    aside: Arc<OutOfBand>,
+    links: Mutex<BTreeMap<NetworkName, OutOfBandLink>>,
 }
 
 impl fmt::Debug for HeartbeatPaths {
@@ -49,11 +49,11 @@ impl HeartbeatPaths {
         let own = own_addresses(config, identity.server());
         let port = config.settings.heartbeat_port;
         let lan = UdpLinks::with_ports(identity, incarnation, own, port, config.own_ports(), cuts.clone());
-        let seal = Seal::new(identity.link_keys(), identity.lineage());
-        let aside = Aside::new(identity.server().clone(), incarnation, seal, cuts, lan.queue());
+        let seal = DatagramAuth::new(identity.link_keys(), identity.lineage());
+        let aside = OutOfBand::new(identity.server().clone(), incarnation, seal, cuts, lan.queue());
         let paths =
             Self { server: identity.server().clone(), lan, aside: Arc::new(aside), links: Mutex::default() };
-        paths.configure_aside(config);
+        paths.configure_out_of_band(config);
         paths
     }
 
@@ -62,7 +62,7 @@ impl HeartbeatPaths {
         self.lan.set_ports(config.own_ports());
         self.lan.set_port(config.settings.heartbeat_port);
         self.lan.set_own(own_addresses(config, &self.server));
-        self.configure_aside(config);
+        self.configure_out_of_band(config);
     }
 
     /// Datagram counters for the networks, and for the out-of-band paths.
@@ -71,7 +71,7 @@ impl HeartbeatPaths {
         (self.lan.counts(), self.aside.counts())
     }
 
-    fn configure_aside(&self, config: &ClusterConfig) {
+    fn configure_out_of_band(&self, config: &ClusterConfig) {
         let servers = || config.servers.iter().filter(|(_, server)| server.role == Role::Server);
         self.aside.set_numbers(servers().map(|(name, server)| (name.clone(), server.number)).collect());
         // A witness has only network paths.
@@ -88,14 +88,14 @@ impl HeartbeatPaths {
         links.retain(|name, _| wanted.contains_key(name));
         for (name, path) in wanted {
             if !links.contains_key(&name)
-                && let Some(link) = AsideLink::start(path, &self.aside)
+                && let Some(link) = OutOfBandLink::start(path, &self.aside)
             {
                 links.insert(name, link);
             }
         }
     }
 
-    fn send_aside(&self, to: &ServerName, path: &NetworkName, body: &[u8]) -> Option<()> {
+    fn send_out_of_band(&self, to: &ServerName, path: &NetworkName, body: &[u8]) -> Option<()> {
         let (number, datagram) = self.aside.close(to, path, body)?;
         let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         links.get(path)?.send(number, datagram).then_some(())
@@ -112,7 +112,7 @@ impl LinkSocket for HeartbeatPaths {
             return self.lan.send(to, path, body);
         }
         let counters = &self.aside.counters;
-        match self.send_aside(to, path, body) {
+        match self.send_out_of_band(to, path, body) {
             Some(()) => add(&counters.sent),
             None => add(&counters.not_sent),
         }

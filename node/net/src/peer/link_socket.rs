@@ -32,7 +32,7 @@ use tokio::{
 
 use super::{
     Cuts,
-    datagram::{ReplayWindow, Seal, Unread},
+    datagram::{DatagramAuth, DatagramError, ReplayWindow},
 };
 
 /// The queue to the actors. Further datagrams are dropped, since they would be stale.
@@ -105,7 +105,7 @@ struct Shared {
     port: AtomicU16,
     /// The members that have their own port: witnesses.
     ports: RwLock<BTreeMap<ServerName, u16>>,
-    seal: Seal,
+    seal: DatagramAuth,
     cuts: Arc<Cuts>,
     counters: Counters,
     born: Instant,
@@ -160,7 +160,7 @@ impl UdpLinks {
             incarnation,
             port: AtomicU16::new(port),
             ports: RwLock::new(ports),
-            seal: Seal::new(identity.link_keys(), identity.lineage()),
+            seal: DatagramAuth::new(identity.link_keys(), identity.lineage()),
             cuts,
             counters: Counters::default(),
             born: Instant::now(),
@@ -197,7 +197,7 @@ impl UdpLinks {
             });
         }
         drop(tasks);
-        self.tell_cuts();
+        self.update_cuts();
     }
 
     /// Changes the heartbeat port. Closes every socket; the next `set_own` binds them again.
@@ -233,7 +233,7 @@ impl UdpLinks {
         self.shared.queue.clone()
     }
 
-    fn tell_cuts(&self) {
+    fn update_cuts(&self) {
         let own = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         let peers = self.shared.peers.read().unwrap_or_else(PoisonError::into_inner);
         let own = own.iter().map(|(network, (address, _))| (*address, network.clone()));
@@ -275,7 +275,7 @@ impl LinkSocket for UdpLinks {
                 known.insert(server, paths.collect());
             }
         }
-        self.tell_cuts();
+        self.update_cuts();
     }
 
     fn incoming(&self) -> Option<mpsc::Receiver<Datagram>> {
@@ -337,7 +337,7 @@ impl Shared {
         let mut buffer = vec![0; 1 << 16];
         loop {
             match ready.async_io(Interest::READABLE, |_| socket.recv_from(&mut buffer)).await {
-                Ok((length, from)) => self.take(&network, from.ip(), &buffer[..length]),
+                Ok((length, from)) => self.receive_datagram(&network, from.ip(), &buffer[..length]),
                 Err(error) => {
                     tracing::debug!(%network, %error, "cannot receive heartbeats now");
                     tokio::time::sleep(RECEIVE_AGAIN).await;
@@ -372,12 +372,12 @@ impl Shared {
     }
 
     /// Verifies and delivers a datagram, or counts the reason for dropping it.
-    fn take(&self, network: &NetworkName, source: IpAddr, datagram: &[u8]) {
+    fn receive_datagram(&self, network: &NetworkName, source: IpAddr, datagram: &[u8]) {
         let opened = match self.seal.open(datagram, &self.server, network) {
             Ok(opened) => opened,
-            Err(Unread::Malformed) => return add(&self.counters.malformed),
-            Err(Unread::Forged) => return add(&self.counters.forged),
-            Err(Unread::OtherLineage) => {
+            Err(DatagramError::Malformed) => return add(&self.counters.malformed),
+            Err(DatagramError::Forged) => return add(&self.counters.forged),
+            Err(DatagramError::OtherLineage) => {
                 add(&self.counters.other_lineage);
                 return self.complain(network, source);
             }

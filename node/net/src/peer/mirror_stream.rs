@@ -25,9 +25,9 @@ use tonic::{Status, Streaming};
 use self::cut_watch::CutWatch;
 pub use self::{
     dialer::MirrorDialer,
-    door::{Acceptor, Arrived, MirrorDoor},
+    door::{Acceptor, IncomingStream, MirrorListener},
 };
-use super::path::words;
+use super::path::root_cause;
 
 /// The largest encoded frame, in bytes. The data path's frames are at most 1 MiB.
 const FRAME_LIMIT: usize = 4 << 20;
@@ -63,11 +63,11 @@ impl StreamSettings {
 
 /// The sending half of a stream.
 pub struct FrameSink {
-    way: Way,
+    way: SinkChannel,
     watch: Arc<CutWatch>,
 }
 
-enum Way {
+enum SinkChannel {
     /// On the client.
     There(mpsc::Sender<MirrorFrame>),
     /// On the listener.
@@ -86,8 +86,8 @@ impl FrameSink {
         }
         let frame = MirrorFrame { header, data, ..MirrorFrame::default() };
         let sent = match &self.way {
-            Way::There(queue) => queue.send(frame).await.is_ok(),
-            Way::Back(queue) => queue.send(Ok(frame)).await.is_ok(),
+            SinkChannel::There(queue) => queue.send(frame).await.is_ok(),
+            SinkChannel::Back(queue) => queue.send(Ok(frame)).await.is_ok(),
         };
         sent.then_some(()).ok_or_else(ended)
     }
@@ -117,7 +117,7 @@ impl FrameSource {
             }
             Ok(Some(frame)) => Ok(Some((frame.header, frame.data))),
             Ok(None) => Ok(None),
-            Err(status) => Err(io::Error::new(io::ErrorKind::BrokenPipe, said(&status))),
+            Err(status) => Err(io::Error::new(io::ErrorKind::BrokenPipe, status_text(&status))),
         }
     }
 }
@@ -126,6 +126,6 @@ fn ended() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the stream has ended")
 }
 
-fn said(status: &Status) -> String {
-    if std::error::Error::source(status).is_some() { words(status) } else { status.message().to_owned() }
+fn status_text(status: &Status) -> String {
+    if std::error::Error::source(status).is_some() { root_cause(status) } else { status.message().to_owned() }
 }

@@ -24,13 +24,19 @@ pub use self::{
     cuts::{CUTS_VARIABLE, Cuts},
     heartbeats::HeartbeatPaths,
     link_socket::{LinkCounts, UdpLinks},
-    mirror_stream::{Acceptor, Arrived, FrameSink, FrameSource, MirrorDialer, MirrorDoor, StreamSettings},
+    mirror_stream::{
+        Acceptor, FrameSink, FrameSource, IncomingStream, MirrorDialer, MirrorListener, StreamSettings,
+    },
     server::{PeerHandler, PeerService, peer_service},
     transport::{GrpcPeers, PeerSettings},
 };
 
 /// The largest message of a unary call, in bytes. Raft batches stay far below it.
 const MESSAGE_LIMIT: usize = 32 << 20;
+
+// Former names.
+#[doc(hidden)]
+pub use self::{IncomingStream as Arrived, MirrorListener as MirrorDoor};
 
 #[cfg(test)]
 mod tests;

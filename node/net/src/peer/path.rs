@@ -40,7 +40,7 @@ pub(super) struct Path {
     pub address: SocketAddr,
     identity: Identity,
     settings: PeerSettings,
-    lines: Mutex<Lines>,
+    lines: Mutex<PathConnections>,
     /// The runtime of its connections, regardless of the caller's.
     runtime: Handle,
     cuts: Arc<Cuts>,
@@ -49,7 +49,7 @@ pub(super) struct Path {
 }
 
 /// The connections of a path.
-struct Lines {
+struct PathConnections {
     calls: PeerClient<Channel>,
     /// Snapshots have their own connection, so that they do not delay heartbeats.
     bulk: PeerClient<Channel>,
@@ -58,7 +58,7 @@ struct Lines {
     until: Instant,
 }
 
-impl Lines {
+impl PathConnections {
     /// Connects lazily.
     fn new(
         peer: &ServerName,
@@ -115,7 +115,7 @@ impl Path {
             address,
             identity: identity.clone(),
             settings: settings.clone(),
-            lines: Mutex::new(Lines::new(&peer.server, address, identity, settings)?),
+            lines: Mutex::new(PathConnections::new(&peer.server, address, identity, settings)?),
             runtime: Handle::current(),
             cuts,
             lineage: identity.lineage().to_string(),
@@ -143,7 +143,7 @@ impl Path {
         self.lines().until = Instant::now() + self.settings.stand;
         let path = self.clone();
         drop(self.runtime.spawn(async move {
-            let made = Lines::new(&path.peer, path.address, &path.identity, &path.settings);
+            let made = PathConnections::new(&path.peer, path.address, &path.identity, &path.settings);
             let Ok(lines) = made else { return };
             let ping = async {
                 path.wait_if_cut().await;
@@ -159,7 +159,7 @@ impl Path {
         }));
     }
 
-    fn lines(&self) -> std::sync::MutexGuard<'_, Lines> {
+    fn lines(&self) -> std::sync::MutexGuard<'_, PathConnections> {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -254,9 +254,9 @@ pub(super) fn outcome(result: Result<tonic::Response<PeerReply>, Status>) -> Out
         Ok(reply) => Outcome::Answer(Ok(reply.into_inner().body)),
         // A local transport error has a source; a status from the peer has none.
         Err(status) if status.source().is_some() && !was_connected(&status) => {
-            Outcome::Broken(words(&status))
+            Outcome::Broken(root_cause(&status))
         }
-        Err(status) if status.source().is_some() => Outcome::Lost(words(&status)),
+        Err(status) if status.source().is_some() => Outcome::Lost(root_cause(&status)),
         Err(status) => match status.code() {
             Code::Unavailable | Code::Cancelled | Code::Unknown => Outcome::Broken(status.message().into()),
             _ => Outcome::Answer(Err(PeerError::Refused(status.message().into()))),
@@ -281,7 +281,7 @@ fn was_connected(status: &Status) -> bool {
 }
 
 /// The innermost cause of an error, which is the informative one.
-pub(super) fn words(error: &(dyn Error + 'static)) -> String {
+pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
     if let Some(text) = explain_tls(error) {
         return text;
     }

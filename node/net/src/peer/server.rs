@@ -12,9 +12,9 @@ use tasuki_actors::{
 use tasuki_core::{
     format::Format,
     ids::{Fingerprint, Lineage, ServerName},
-    registry::{State, access::Known},
+    registry::{State, access::CallerStatus},
 };
-use tasuki_identity::{Caller, Identity, IdentityError, is_good, key_of};
+use tasuki_identity::{Caller, Identity, IdentityError, check_certificate, key_of};
 use tasuki_proto::v1::{
     PeerReply, PeerRequest, SnapshotChunk,
     peer_server::{Peer, PeerServer},
@@ -57,10 +57,10 @@ impl PeerHandler for NodeHandle {
     /// the copy up to date. Its proposals require a quorum read of the membership.
     async fn admit(&self, from: &ServerName, key: &Fingerprint, method: PeerMethod) -> Result<(), Status> {
         let judge = |state: &State| {
-            is_good(&Caller::Server(from.clone()), key, state).map_err(|error| refuse(&error))
+            check_certificate(&Caller::Server(from.clone()), key, state).map_err(|error| refuse(&error))
         };
         let state = self.state();
-        if state.known(from, key) != Known::Unknown {
+        if state.known(from, key) != CallerStatus::Unknown {
             return judge(&state);
         }
         if method != PeerMethod::Propose {

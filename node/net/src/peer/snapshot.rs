@@ -52,14 +52,14 @@ pub(super) async fn send(
 }
 
 /// When the connection last accepted a chunk; `None` after the last one.
-type Moved = Arc<Mutex<Option<Instant>>>;
+type LastProgress = Arc<Mutex<Option<Instant>>>;
 
-fn read(moved: &Moved) -> Option<Instant> {
+fn read(moved: &LastProgress) -> Option<Instant> {
     *moved.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn send_on(path: &Arc<Path>, body: Bytes, deadline: Instant, stall: Duration) -> Outcome {
-    let moved = Moved::new(Mutex::new(Some(Instant::now())));
+    let moved = LastProgress::new(Mutex::new(Some(Instant::now())));
     let mut request = Request::new(pieces(path.clone(), body, moved.clone()));
     request.set_timeout(deadline.saturating_duration_since(Instant::now()) + GRACE);
     let mut client = path.bulk();
@@ -79,7 +79,7 @@ async fn send_on(path: &Arc<Path>, body: Bytes, deadline: Instant, stall: Durati
     }
 }
 
-fn pieces(path: Arc<Path>, body: Bytes, moved: Moved) -> impl Stream<Item = SnapshotChunk> {
+fn pieces(path: Arc<Path>, body: Bytes, moved: LastProgress) -> impl Stream<Item = SnapshotChunk> {
     let total = body.len() as u64;
     let first = SnapshotChunk { lineage: path.lineage().to_owned(), total, data: Bytes::new() };
     stream::unfold((Some(first), body), move |(first, mut body)| {

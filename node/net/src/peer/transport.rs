@@ -39,7 +39,7 @@ use super::{
 const STALL: Duration = Duration::from_secs(15);
 
 /// Shorter than the listener's maximum connection age, which is an hour.
-const STAND: Duration = Duration::from_secs(50 * 60);
+const CONNECTION_AGE: Duration = Duration::from_secs(50 * 60);
 
 /// The transport's timeouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl PeerSettings {
             keep_alive: (timing.detect / 2).max(Duration::from_millis(250)),
             stall: timing.detect.max(STALL),
             probe: (timing.detect / 4).max(Duration::from_millis(100)),
-            stand: STAND,
+            stand: CONNECTION_AGE,
         }
     }
 }

@@ -74,7 +74,7 @@ async fn a_name_has_the_addresses_that_it_should() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_told_as_name_servers_call_it() {
+async fn a_refusal_is_reported_by_its_dns_name() {
     for (code, words) in [(2, "SERVFAIL"), (3, "NXDOMAIN"), (5, "REFUSED"), (9, "error 9")] {
         let server = serve(move |asked| vec![answer(asked, code, &[])]).await;
         let why = seen("dns", server.0, &ask(&[]), LIMIT).await.unwrap_err();
@@ -86,7 +86,7 @@ async fn a_refusal_is_told_as_name_servers_call_it() {
 }
 
 #[tokio::test]
-async fn who_is_silent_absent_or_talks_of_something_else_is_told() {
+async fn a_silent_absent_or_unrelated_server_is_reported() {
     let silent = serve(|_| Vec::new()).await;
     let late = |at| format!("the response from {at} took longer than {SHORT:?}");
     assert_eq!(seen("dns", silent.0, &ask(&[]), SHORT).await.unwrap_err(), late(silent.0));

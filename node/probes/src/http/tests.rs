@@ -76,21 +76,21 @@ async fn reply(
 }
 
 fn given(values: &[(&str, &str)]) -> TypedConfig {
-    let usual = LOOK.keys.iter().filter_map(|key| Some((key.name.to_owned(), key.default.value()?)));
+    let usual = PROBE.keys.iter().filter_map(|key| Some((key.name.to_owned(), key.default.value()?)));
     let own = values.iter().map(|(key, text)| ((*key).to_owned(), Value::String((*text).to_owned())));
     TypedConfig { name: "http".into(), values: usual.chain(own).collect(), per_server: BTreeMap::new() }
 }
 
-fn order(values: &[(&str, &str)]) -> LookOrder {
-    LookOrder { what: given(values), program: None, limit: LIMIT, for_lease: false }
+fn order(values: &[(&str, &str)]) -> ProbeRequest {
+    ProbeRequest { what: given(values), program: None, limit: LIMIT, for_lease: false }
 }
 
 async fn seen(settings: &[(&str, &str)]) -> Result<(), String> {
-    look(order(settings), Places::default()).await.map(drop).map_err(|error| error.to_string())
+    run_probe(order(settings), BlockingSlots::default()).await.map(drop).map_err(|error| error.to_string())
 }
 
 #[tokio::test]
-async fn what_the_server_says_is_what_the_operator_reads() {
+async fn the_http_response_is_shown_to_the_operator() {
     let sick =
         serve("HTTP/1.1 503 Service Unavailable\r\nContent-Length: 12\r\n\r\nmaintenance\n", None).await;
     let url = format!("http://{}/health?deep=1", sick.at);
@@ -114,7 +114,7 @@ async fn no_more_is_waited_for_than_is_needed() {
 }
 
 #[tokio::test]
-async fn text_that_must_be_there_is_looked_for_in_all_of_the_answer() {
+async fn required_text_is_searched_in_the_whole_response() {
     // Without a length: the end of the connection is the end of the answer.
     let well = serve("HTTP/1.1 200 OK\r\n\r\n<html><title>Shop</title>\n<p>all is ready</p>", None).await;
     let url = format!("http://{}", well.at);
@@ -124,11 +124,11 @@ async fn text_that_must_be_there_is_looked_for_in_all_of_the_answer() {
 }
 
 #[tokio::test]
-async fn who_is_silent_absent_or_no_web_server_is_named() {
+async fn a_silent_absent_or_non_http_server_is_named() {
     let silent = serve("", None).await;
     let url = format!("http://{}/", silent.at);
-    let short = LookOrder { limit: Duration::from_millis(200), ..order(&[("url", &url)]) };
-    let why = look(short, Places::default()).await.unwrap_err().to_string();
+    let short = ProbeRequest { limit: Duration::from_millis(200), ..order(&[("url", &url)]) };
+    let why = run_probe(short, BlockingSlots::default()).await.unwrap_err().to_string();
     assert_eq!(why, format!("the response from {} took longer than 200ms", silent.at));
     let strange = serve("220 mail.example ESMTP\r\n", None).await;
     let why = seen(&[("url", &format!("http://{}/", strange.at))]).await.unwrap_err();
@@ -185,14 +185,14 @@ fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
     assert_eq!(fault(&[url, ("host", "a b")]), "host");
     let target = Target::of(&given(&[url])).unwrap();
     assert_eq!((target.server.as_str(), target.port, target.host.as_str()), ("::1", 8080, "[::1]:8080"));
-    assert_eq!(target.at(), "[::1]:8080");
+    assert_eq!(target.host_and_port(), "[::1]:8080");
 }
 
 #[test]
-fn pages_are_told_by_their_title_and_texts_by_their_first_line() {
+fn pages_are_summarised_by_title_and_texts_by_first_line() {
     assert_eq!(words(b"<!DOCTYPE html><html>\n<title>502 Bad <b>Gateway</b></title>"), "502 Bad Gateway");
     assert_eq!(words(b"<html>\n<body>\n<h1>Down</h1> for now\n"), "Down for now");
     assert_eq!(words(b"\n{\"state\":\"down\"}"), "{\"state\":\"down\"}");
-    assert_eq!(words("é".repeat(500).as_bytes()).chars().count(), TOLD);
+    assert_eq!(words("é".repeat(500).as_bytes()).chars().count(), MAX_QUOTED);
     assert_eq!(words(b""), "");
 }

@@ -20,14 +20,14 @@ const LIMIT: Duration = Duration::from_secs(20);
 #[ignore = "a role, for the tests beside it"]
 fn plays_a_helper() {
     if std::env::args().any(|word| word.starts_with("helper-of-")) {
-        let _said_by_itself = crate::play(["few".into()].into_iter());
+        let _said_by_itself = crate::run_helper(["few".into()].into_iter());
         process::exit(0);
     }
 }
 
 /// Looks whose helpers are known by a word.
-fn looks(word: &'static str) -> Looks {
-    Looks::start(move |_| {
+fn looks(word: &'static str) -> ProbePool {
+    ProbePool::start(move |_| {
         let mut program = Command::new("/proc/self/exe");
         program.args(["--exact", "keeper::tests::plays_a_helper", "--ignored", "--nocapture", word]);
         program.stdout(Stdio::null());
@@ -64,15 +64,15 @@ async fn serve() -> String {
     format!("http://{at}")
 }
 
-fn order(url: String) -> LookOrder {
+fn order(url: String) -> ProbeRequest {
     let values = [("url", url), ("status", "200".to_owned())];
     let values = values.map(|(key, text)| (key.to_owned(), Value::String(text)));
     let what = TypedConfig { name: "http".into(), values: values.into(), per_server: BTreeMap::new() };
-    LookOrder { what, program: None, limit: LIMIT, for_lease: false }
+    ProbeRequest { what, program: None, limit: LIMIT, for_lease: false }
 }
 
 #[tokio::test]
-async fn who_looks_may_do_little() {
+async fn the_probe_helper_has_few_privileges() {
     let (looks, server) = (looks("helper-of-rights"), serve().await);
     assert_eq!(helper("helper-of-rights"), None, "nobody has asked yet");
     looks.look(order(format!("{server}/well"))).await.unwrap();
@@ -88,7 +88,7 @@ async fn who_looks_may_do_little() {
 
 /// Helpers that end, and that stand still.
 #[tokio::test]
-async fn a_helper_is_replaced_and_its_looks_are_late() {
+async fn a_helper_is_replaced_and_its_probes_are_late() {
     for (word, signal) in [("helper-of-end", Signal::KILL), ("helper-of-hang", Signal::STOP)] {
         let (looks, server) = (looks(word), serve().await);
         looks.look(order(format!("{server}/well"))).await.unwrap();
@@ -99,7 +99,7 @@ async fn a_helper_is_replaced_and_its_looks_are_late() {
         sleep(Duration::from_millis(100)).await;
         kill_process(Pid::from_raw(first).unwrap(), signal).unwrap();
         let answer = timeout(LIMIT / 2, late).await.unwrap().unwrap();
-        assert!(matches!(answer, Err(LookError::Late(_))), "{word}: {answer:?}");
+        assert!(matches!(answer, Err(ProbeError::Late(_))), "{word}: {answer:?}");
         looks.look(order(format!("{server}/well"))).await.unwrap();
         assert_ne!(helper(word), Some(first), "{word}");
     }
@@ -111,7 +111,7 @@ async fn time_that_a_helper_does_not_get_is_no_finding() {
     let (looks, listener) = (looks("helper-of-patience"), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let order = order(format!("http://{}/", listener.local_addr().unwrap()));
     let limit = Duration::from_secs(1);
-    let look = tokio::spawn(async move { looks.look(LookOrder { limit, ..order }).await });
+    let look = tokio::spawn(async move { looks.look(ProbeRequest { limit, ..order }).await });
     let (mut stream, _) = listener.accept().await.unwrap();
     let helper = Pid::from_raw(helper("helper-of-patience").unwrap()).unwrap();
     kill_process(helper, Signal::STOP).unwrap();
@@ -124,7 +124,7 @@ async fn time_that_a_helper_does_not_get_is_no_finding() {
 }
 
 #[tokio::test]
-async fn a_look_that_nobody_waits_for_ends() {
+async fn an_abandoned_probe_ends() {
     let (looks, listener) = (looks("helper-of-nobody"), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let order = order(format!("http://{}/", listener.local_addr().unwrap()));
     let asking = looks.clone(); // the helper goes on

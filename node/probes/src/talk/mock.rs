@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use tasuki_core::{
     config::{TypedConfig, Value},
-    monitor::LookOrder,
+    monitor::ProbeRequest,
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -17,7 +17,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use super::Stream;
-use crate::{places::Places, table};
+use crate::{places::BlockingSlots, table};
 
 /// The timeout when a reply is expected.
 pub(crate) const LIMIT: Duration = Duration::from_secs(10);
@@ -118,19 +118,19 @@ pub(crate) fn text(text: &str) -> Value {
 }
 
 /// A request with the defaults that the configuration would add.
-pub(crate) fn order(kind: &str, at: SocketAddr, own: &[(&str, Value)], limit: Duration) -> LookOrder {
+pub(crate) fn order(kind: &str, at: SocketAddr, own: &[(&str, Value)], limit: Duration) -> ProbeRequest {
     let place = [("address", text(&at.ip().to_string())), ("port", Value::Integer(at.port().into()))];
     settings(kind, &[&place, own].concat(), limit)
 }
 
 /// The same, for probes without a server address.
-pub(crate) fn settings(kind: &str, own: &[(&str, Value)], limit: Duration) -> LookOrder {
-    let usual = table::look(kind).unwrap().keys.iter();
+pub(crate) fn settings(kind: &str, own: &[(&str, Value)], limit: Duration) -> ProbeRequest {
+    let usual = table::probe_type(kind).unwrap().keys.iter();
     let usual = usual.filter_map(|key| Some((key.name.to_owned(), key.default.value()?)));
     let own = own.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
     let values = usual.chain(own).collect();
     let what = TypedConfig { name: kind.into(), values, per_server: BTreeMap::new() };
-    LookOrder { what, program: None, limit, for_lease: false }
+    ProbeRequest { what, program: None, limit, for_lease: false }
 }
 
 /// Runs one probe.
@@ -140,7 +140,7 @@ pub(crate) async fn seen(
     own: &[(&str, Value)],
     limit: Duration,
 ) -> Result<(), String> {
-    let seen = table::look_here(order(kind, at, own, limit), Places::default()).await;
+    let seen = table::probe_in_process(order(kind, at, own, limit), BlockingSlots::default()).await;
     seen.map(drop).map_err(|error| error.to_string())
 }
 

@@ -80,7 +80,7 @@ fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
 }
 
 #[test]
-fn words_are_told_in_one_line_and_never_whole_books() {
-    assert_eq!(told(b"421 a\r\n\t\"b\"\x00\x07\xFF c\r\n"), r#""421 a \"b\" c""#);
-    assert_eq!(told("é".repeat(5000).as_bytes()).chars().count(), TOLD + 2);
+fn responses_are_reported_in_one_bounded_line() {
+    assert_eq!(quote_reply(b"421 a\r\n\t\"b\"\x00\x07\xFF c\r\n"), r#""421 a \"b\" c""#);
+    assert_eq!(quote_reply("é".repeat(5000).as_bytes()).chars().count(), MAX_QUOTED + 2);
 }

@@ -26,7 +26,7 @@ const BUSY_FOR: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// A request to join.
-pub struct Joining<'a> {
+pub struct JoinAttempt<'a> {
     pub token: &'a Token,
     /// The name of the joining server or witness.
     pub server: &'a ServerName,
@@ -37,7 +37,7 @@ pub struct Joining<'a> {
 }
 
 /// Why a join failed at one address.
-enum Miss {
+enum JoinFailure {
     /// No member of the cluster was reached there.
     Nobody(AppError),
     /// The member cannot decide now; retry.
@@ -46,7 +46,7 @@ enum Miss {
     Refused(AppError),
 }
 
-impl Joining<'_> {
+impl JoinAttempt<'_> {
     /// Tries the addresses in turn until a member accepts or refuses. `waits` is called once if the cluster
     /// is busy and the request will be retried.
     ///
@@ -65,9 +65,9 @@ impl Joining<'_> {
             for member in members {
                 match self.ask_one(member, patience, began).await {
                     Ok(admission) => return Ok(admission),
-                    Err(Miss::Refused(error)) => return Err(error),
-                    Err(Miss::Nobody(error)) => nobody.push(error),
-                    Err(Miss::Busy(error)) => {
+                    Err(JoinFailure::Refused(error)) => return Err(error),
+                    Err(JoinFailure::Nobody(error)) => nobody.push(error),
+                    Err(JoinFailure::Busy(error)) => {
                         if busy.is_none() {
                             waits(&error);
                         }
@@ -84,17 +84,22 @@ impl Joining<'_> {
     }
 
     /// Verifies the member's certificate authority before it sends the token.
-    async fn ask_one(&self, member: &str, patience: Duration, began: WallTime) -> Result<Admission, Miss> {
-        let address = resolve(member).await.map_err(Miss::Nobody)?;
+    async fn ask_one(
+        &self,
+        member: &str,
+        patience: Duration,
+        began: WallTime,
+    ) -> Result<Admission, JoinFailure> {
+        let address = resolve(member).await.map_err(JoinFailure::Nobody)?;
         let found = verify_authority(address, self.token, patience).await;
-        let authority: Authority = found.map_err(|error| Miss::Nobody(error.into()))?;
+        let authority: Authority = found.map_err(|error| JoinFailure::Nobody(error.into()))?;
         let unreachable = |why: String| AppError::Unreachable(format!("no answer from {address}: {why}"));
         let endpoint = Endpoint::from_shared(format!("https://{address}"))
-            .map_err(|error| Miss::Refused(AppError::Failed(chain(&error))))?;
+            .map_err(|error| JoinFailure::Refused(AppError::Failed(chain(&error))))?;
         let way = authority.way(endpoint.connect_timeout(patience).timeout(ANSWER_WITHIN));
         let channel =
-            way.map_err(|error| Miss::Refused(error.into()))?.connect().await.map_err(|error| {
-                Miss::Busy(unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error))))
+            way.map_err(|error| JoinFailure::Refused(error.into()))?.connect().await.map_err(|error| {
+                JoinFailure::Busy(unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error))))
             })?;
         let asked = JoinRequest {
             token_id: self.token.id.clone(),
@@ -106,8 +111,8 @@ impl Joining<'_> {
             began: Some(began),
         };
         Client::over(channel).cluster_join(asked).await.map_err(|error| match error.exit() {
-            Exit::Unreachable => Miss::Busy(error),
-            _ => Miss::Refused(error),
+            Exit::Unreachable => JoinFailure::Busy(error),
+            _ => JoinFailure::Refused(error),
         })
     }
 

@@ -21,8 +21,8 @@ use tonic::{
 };
 
 pub use self::{
-    joining::Joining,
-    place::{PORT, Place, certificate_in, credentials, resolve},
+    joining::JoinAttempt,
+    place::{NodeEndpoint, PORT, certificate_in, credentials, resolve},
     wait::{Goal, NODE_GONE},
 };
 use crate::server::{
@@ -36,21 +36,21 @@ use crate::server::{
 pub struct Client {
     channel: Channel,
     /// Where streams open their own connection, because `channel` has a request timeout.
-    place: Option<Place>,
+    place: Option<NodeEndpoint>,
     /// If set, stale responses are accepted, and response flags are recorded here.
-    asides: Option<Arc<Asides>>,
+    asides: Option<Arc<ResponseFlags>>,
 }
 
 /// Flags that the node sets in response metadata.
 #[derive(Debug, Default)]
-pub struct Asides {
+pub struct ResponseFlags {
     /// The response is not confirmed by a quorum, and may be stale.
     pub may_be_old: AtomicBool,
     /// The client certificate is due for renewal.
     pub renew: AtomicBool,
 }
 
-impl Asides {
+impl ResponseFlags {
     fn by_header(&self) -> [(&'static str, &AtomicBool); 2] {
         [(MAY_BE_OLD, &self.may_be_old), (RENEW, &self.renew)]
     }
@@ -83,7 +83,7 @@ impl Client {
 
     /// Accepts responses that no quorum confirms, and records response flags in `noted`.
     #[must_use]
-    pub fn taking_old(self, noted: Arc<Asides>) -> Self {
+    pub fn taking_old(self, noted: Arc<ResponseFlags>) -> Self {
         Self { asides: Some(noted), ..self }
     }
 
@@ -139,7 +139,7 @@ impl Client {
     pub(crate) async fn follow<Q: Watch, A: OnWire<Q::Answer>>(
         &self,
         request: Q,
-    ) -> Result<Following<A>, AppError> {
+    ) -> Result<ResponseStream<A>, AppError> {
         self.follow_as(Request::new(request)).await
     }
 
@@ -148,16 +148,16 @@ impl Client {
         &self,
         request: Q,
         by: &Caller,
-    ) -> Result<Following<A>, AppError> {
+    ) -> Result<ResponseStream<A>, AppError> {
         self.follow_as(on_behalf(Request::new(request), by)).await
     }
 
     async fn follow_as<Q: Watch, A: OnWire<Q::Answer>>(
         &self,
         request: Request<Q>,
-    ) -> Result<Following<A>, AppError> {
+    ) -> Result<ResponseStream<A>, AppError> {
         let answers = self.open(Q::PATH, request.map(|request| request.encode_to_vec())).await?;
-        Ok(Following { answers, read: |answer| A::from_wire(decoded(answer)?).map_err(unreadable) })
+        Ok(ResponseStream { answers, read: |answer| A::from_wire(decoded(answer)?).map_err(unreadable) })
     }
 
     async fn open(
@@ -186,12 +186,12 @@ fn unreadable(error: Malformed) -> AppError {
 }
 
 /// A stream of responses.
-pub struct Following<A> {
+pub struct ResponseStream<A> {
     answers: Streaming<Bytes>,
     read: fn(Bytes) -> Result<A, AppError>,
 }
 
-impl<A> Following<A> {
+impl<A> ResponseStream<A> {
     /// The next response of an endless stream.
     ///
     /// # Errors
@@ -220,3 +220,9 @@ impl<A> Following<A> {
         })
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    JoinAttempt as Joining, NodeEndpoint as Place, ResponseFlags as Asides, ResponseStream as Following,
+};

@@ -26,7 +26,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
 /// The node to connect to, and the credentials to use.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct NodeEndpoint {
     /// The local node's data directory; its socket is used when there is no `address`.
     pub data: PathBuf,
     /// Another server: `ADDRESS` or `ADDRESS:PORT`.
@@ -35,7 +35,7 @@ pub struct Place {
     pub identity: Option<PathBuf>,
 }
 
-impl Place {
+impl NodeEndpoint {
     /// Connects to the node.
     ///
     /// # Errors

@@ -16,11 +16,11 @@ use tasuki_core::{
 use tasuki_proto::v1::{WatchRegistryRequest, WatchRegistryResponse};
 use tokio::time::{Instant, timeout};
 
-use super::{Following, Place};
+use super::{NodeEndpoint, ResponseStream};
 use crate::server::convert::{Malformed, OnWire};
 
 /// The longest interval between two checks.
-const BEAT: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a node may be unreachable before the wait fails.
 pub const NODE_GONE: Duration = Duration::from_secs(15);
 
@@ -95,7 +95,7 @@ impl Goal {
     }
 }
 
-impl Place {
+impl NodeEndpoint {
     /// Waits until a group has reached its goal; `say` receives progress messages.
     ///
     /// # Errors
@@ -111,7 +111,7 @@ impl Place {
             match self.follow(group, goal, say, &mut last_answer).await {
                 Err(error) if error.exit() == Exit::Unreachable && last_answer.elapsed() < NODE_GONE => {
                     say("the node does not answer; trying again");
-                    tokio::time::sleep(BEAT).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 done => return done,
             }
@@ -128,7 +128,7 @@ impl Place {
     ) -> Result<GroupStatus, AppError> {
         let client = self.connect().await?;
         let request = WatchRegistryRequest { after: None, prefix: format!("groups/{group}") };
-        let mut changes: Following<Changed> = client.follow(request).await?;
+        let mut changes: ResponseStream<ChangeNotice> = client.follow(request).await?;
         loop {
             let status = client.group_status(group.clone()).await?;
             *last_answer = Instant::now();
@@ -138,7 +138,7 @@ impl Place {
                 Progress::Underway => say(&describe(&status)),
             }
             // Check again after a change, or after the polling interval.
-            if let Ok(Err(gone)) = timeout(BEAT, changes.next()).await {
+            if let Ok(Err(gone)) = timeout(POLL_INTERVAL, changes.next()).await {
                 return Err(gone);
             }
         }
@@ -146,9 +146,9 @@ impl Place {
 }
 
 /// A change notification whose content is ignored.
-struct Changed;
+struct ChangeNotice;
 
-impl OnWire<WatchRegistryResponse> for Changed {
+impl OnWire<WatchRegistryResponse> for ChangeNotice {
     fn into_wire(self) -> WatchRegistryResponse {
         WatchRegistryResponse::default()
     }
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_is_done_when_nobody_owns_the_group() {
+    fn a_stop_is_done_when_the_group_has_no_owner() {
         let goal = Goal::Offline;
         let stopping = group(GroupState::OfflinePending, Some("kiki"), Target::Offline);
         assert_eq!(goal.progress(&stopping), Progress::Underway);

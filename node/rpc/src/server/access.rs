@@ -1,7 +1,7 @@
 //! `tasuki.v1.Access`: operators' certificates.
 
 use tasuki_actors::handle::Accepted;
-use tasuki_app::access::{Certificate, Renewed, Standing};
+use tasuki_app::access::{Certificate, CertificateStatus, RenewedCertificate};
 use tasuki_core::{ids::Fingerprint, time::WallTime};
 
 calls! {
@@ -16,7 +16,7 @@ calls! {
     ) -> Accepted = RevokeAccessRequest,
         |app, by| app.access_revoke(&by, fingerprint, name, unlisted, acknowledged).await;
     /// Renews a listed certificate, for the same key.
-    fn access_renew(public_key: Vec<u8>) -> Renewed = RenewAccessRequest,
+    fn access_renew(public_key: Vec<u8>) -> RenewedCertificate = RenewAccessRequest,
         |app, by| app.access_renew(&by, &public_key).await;
 }
 
@@ -24,9 +24,9 @@ messages! {
     Certificate = Certificate {
         name, role, standing, by, fingerprint, password; since = since_ms, until = until_ms, revoked = revoked_ms
     }
-    Renewed = RenewAccessResponse {
+    RenewedCertificate = RenewAccessResponse {
         ; certificate = certificate_pem, authorities = ca_pem, until = until_ms
     }
 }
 wrapped! { Vec<Certificate> = ListAccessResponse { certificates } }
-spelled!(Standing);
+spelled!(CertificateStatus);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use tasuki_actors::handle::Accepted;
-use tasuki_app::alerts::{AlertFilter, NoticeTried};
-use tasuki_core::registry::alerts::{Alert, Seen, Severity};
+use tasuki_app::alerts::{AlertFilter, NotificationTestResult};
+use tasuki_core::registry::alerts::{Alert, AlertAck, Severity};
 
 calls! {
     /// The newest alerts that match a filter, oldest first.
@@ -13,18 +13,18 @@ calls! {
     /// Acknowledges alerts, cluster-wide.
     fn alert_seen(ids: BTreeSet<u64>) -> Accepted = SeenAlertsRequest, |app, by| app.alert_seen(&by, ids).await;
     /// Sends a test message over every configured notification channel.
-    fn alert_test() -> Vec<NoticeTried> = TestAlertsRequest, |app, by| app.alert_test(&by).await;
+    fn alert_test() -> Vec<NotificationTestResult> = TestAlertsRequest, |app, by| app.alert_test(&by).await;
 }
 
 messages! {
     AlertFilter = AlertFilter { level, about, text, unseen; since = since_ms, until = until_ms }
     Alert = AlertRecord { id, server, severity, kind, object, code, text, over, seen; at = at_ms }
-    Seen = AlertSeen { by; at = at_ms }
-    NoticeTried = NoticeTried { outlet, works, said }
+    AlertAck = AlertSeen { by; at = at_ms }
+    NotificationTestResult = NoticeTried { outlet, works, said }
 }
 wrapped! {
     Vec<Alert> = ListAlertsResponse { alerts }
-    Vec<NoticeTried> = TestAlertsResponse { tried }
+    Vec<NotificationTestResult> = TestAlertsResponse { tried }
 }
 spelled! { Severity }
 or_nothing! { String: Severity }

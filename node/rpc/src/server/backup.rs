@@ -2,10 +2,10 @@
 
 use futures::{StreamExt as _, stream};
 use tasuki_app::{AppError, local::backups::Backup, versions::Rollback};
-use tasuki_core::registry::wishes::Wishes;
+use tasuki_core::registry::wishes::DesiredState;
 use tasuki_proto::v1::MakeBackupRequest;
 
-use super::calls::Served;
+use super::calls::HandlerTable;
 use crate::client::Client;
 
 /// The bytes of a backup in each message.
@@ -13,12 +13,12 @@ const PIECE: usize = 512 << 10;
 
 calls! {
     /// Restores the configuration and desired state; a dry run unless `confirmed`.
-    fn registry_restore(text: String, file: String, wishes: Option<Wishes>, confirmed: bool) -> Rollback = RestoreBackupRequest,
+    fn registry_restore(text: String, file: String, wishes: Option<DesiredState>, confirmed: bool) -> Rollback = RestoreBackupRequest,
         |app, by| app.registry_restore(&by, &text, &file, wishes, confirmed).await;
 }
 
 /// Streams a backup in chunks.
-pub(super) fn serve_pieces(served: &mut Served) {
+pub(super) fn serve_pieces(served: &mut HandlerTable) {
     served.follow("registry_backup", |app, by, MakeBackupRequest {}| {
         let backup = app.registry_backup(&by)?;
         let pieces: Vec<Vec<u8>> = backup.chunks(PIECE).map(<[u8]>::to_vec).collect();
@@ -45,7 +45,7 @@ impl Client {
 }
 
 messages! {
-    Wishes = RegistryWishes { from, online, offline, epoch }
+    DesiredState = RegistryWishes { from, online, offline, epoch }
 }
 wrapped! {
     Vec<u8> = BackupPiece { content }

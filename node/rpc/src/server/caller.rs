@@ -6,7 +6,7 @@ use tasuki_core::{
     ids::{Fingerprint, Lineage},
     registry::State,
 };
-use tasuki_identity::{caller_of, is_good, key_of};
+use tasuki_identity::{caller_of, check_certificate, key_of};
 use tasuki_proto::{
     Call as _,
     v1::{CertifyRequest, CollectKeysRequest, ShowProfileRequest},
@@ -17,14 +17,14 @@ use super::local_roles::LocalRoles;
 
 /// Turns connections into callers.
 #[derive(Clone, Debug)]
-pub struct Gate {
+pub struct Authenticator {
     lineage: Lineage,
     own_uid: u32,
     own_name: Option<String>,
     local_roles: LocalRoles,
 }
 
-impl Gate {
+impl Authenticator {
     /// For this cluster ID. On a local socket, root and the node's own user are administrators, users with a
     /// local role have that role, and all others are refused.
     #[must_use]
@@ -56,7 +56,7 @@ impl Gate {
     }
 
     /// Keeps a certificate from impersonating a local administrator in the history.
-    fn told_apart(&self, name: String) -> String {
+    fn disambiguate_name(&self, name: String) -> String {
         if name == "root" || Some(&name) == self.own_name.as_ref() {
             return format!("{name}{BY_CERTIFICATE}");
         }
@@ -72,7 +72,7 @@ impl Gate {
         Ok(match caller {
             tasuki_identity::Caller::Server(server) => Caller::server(&server),
             tasuki_identity::Caller::Operator { name, role } => {
-                Caller { name: self.told_apart(name), role: role.into() }
+                Caller { name: self.disambiguate_name(name), role: role.into() }
             }
             tasuki_identity::Caller::Local { uid, user } if self.is_own(uid) => {
                 Caller { name: user, role: Role::Admin }
@@ -99,12 +99,14 @@ fn may_call(
     path: &str,
     registry: &State,
 ) -> Result<(), AppError> {
-    let tasuki_identity::Caller::Server(server) = caller else { return Ok(is_good(caller, key, registry)?) };
+    let tasuki_identity::Caller::Server(server) = caller else {
+        return Ok(check_certificate(caller, key, registry)?);
+    };
     // This call tells a starting server that it was removed.
     if path == ShowProfileRequest::PATH {
         return Ok(());
     }
-    is_good(caller, key, registry)?;
+    check_certificate(caller, key, registry)?;
     // A witness may only ask for keys, and may not forward calls.
     let is_for_keys = [CollectKeysRequest::PATH, CertifyRequest::PATH].contains(&path);
     if !is_for_keys && !registry.speaks_for_others(server) {
@@ -139,14 +141,18 @@ fn behalf_of<T>(request: &Request<T>) -> Option<Caller> {
     Some(Caller { name, role })
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::Authenticator as Gate;
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn gate(own_uid: u32) -> Gate {
+    fn gate(own_uid: u32) -> Authenticator {
         let (lineage, local_roles) = (Lineage::new("l"), LocalRoles::default());
-        Gate { lineage, own_uid, own_name: Some("tasuki".into()), local_roles }
+        Authenticator { lineage, own_uid, own_name: Some("tasuki".into()), local_roles }
     }
 
     #[test]

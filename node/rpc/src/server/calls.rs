@@ -36,7 +36,7 @@ use tonic::{
 use tower::{Service, service_fn};
 
 use super::{
-    caller::Gate,
+    caller::Authenticator,
     convert::{Malformed, OnWire},
 };
 
@@ -47,7 +47,7 @@ macro_rules! calls {
         fn $name:ident($($field:ident: $type:ty),*) -> $answer:ty = $request:ident, |$app:ident, $by:ident| $act:expr;
     )*) => {
         /// Registers the handlers.
-        pub(super) fn serve(served: &mut $crate::server::calls::Served) {
+        pub(super) fn serve(served: &mut $crate::server::calls::HandlerTable) {
             $(served.answer(stringify!($name), |$app, $by, request: tasuki_proto::v1::$request| async move {
                 let tasuki_proto::v1::$request { $($field),* } = request;
                 $(let $field: $type = $crate::server::calls::asked($field)?;)*
@@ -82,7 +82,7 @@ pub(super) fn not_understood(error: Malformed) -> AppError {
 }
 
 /// The authentication result, the connection's details and the encoded request.
-type Asked = (Result<Caller, AppError>, Peer, Bytes);
+type IncomingCall = (Result<Caller, AppError>, Peer, Bytes);
 
 /// What the transport knows of a caller.
 #[derive(Clone)]
@@ -96,14 +96,14 @@ struct Peer {
 type Answer = BoxFuture<'static, Result<Vec<u8>, Status>>;
 type Answers = BoxStream<'static, Result<Vec<u8>, Status>>;
 /// A response stream that lasts until the client disconnects or an error occurs.
-type Held<A> = BoxStream<'static, Result<A, AppError>>;
+type ClaimStream<A> = BoxStream<'static, Result<A, AppError>>;
 
 #[derive(Clone)]
 enum Method {
     /// Needs no authentication.
-    Open(Arc<dyn Fn(App, Asked) -> Answer + Send + Sync>),
-    One(Arc<dyn Fn(App, Asked) -> Answer + Send + Sync>),
-    Many(Arc<dyn Fn(App, Asked) -> Result<Answers, Status> + Send + Sync>),
+    Open(Arc<dyn Fn(App, IncomingCall) -> Answer + Send + Sync>),
+    One(Arc<dyn Fn(App, IncomingCall) -> Answer + Send + Sync>),
+    Many(Arc<dyn Fn(App, IncomingCall) -> Result<Answers, Status> + Send + Sync>),
 }
 
 /// Every method by its gRPC path, with its Rust name.
@@ -111,11 +111,11 @@ type Methods = BTreeMap<&'static str, (&'static str, Method)>;
 
 /// The table of handlers.
 #[derive(Default)]
-pub(super) struct Served {
+pub(super) struct HandlerTable {
     methods: Methods,
 }
 
-impl Served {
+impl HandlerTable {
     /// Serves a unary method.
     pub(super) fn answer<Q, A, F>(&mut self, name: &'static str, act: fn(App, Caller, Q) -> F)
     where
@@ -123,14 +123,14 @@ impl Served {
         A: OnWire<Q::Answer>,
         F: Future<Output = Result<A, AppError>> + Send + 'static,
     {
-        let one = move |app, (by, _, request): Asked| -> Answer {
+        let one = move |app, (by, _, request): IncomingCall| -> Answer {
             let acting = by.map_err(Status::from).and_then(|by| Ok(act(app, by, read(request)?)));
             Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
         };
         self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
     }
 
-    /// Like [`Served::answer`], for a method that needs the key of the caller's certificate.
+    /// Like [`HandlerTable::answer`], for a method that needs the key of the caller's certificate.
     pub(super) fn answer_by_key<Q, A>(
         &mut self,
         name: &'static str,
@@ -139,14 +139,14 @@ impl Served {
         Q: Call,
         A: OnWire<Q::Answer> + 'static,
     {
-        let one = move |app, (by, Peer { key, .. }, request): Asked| -> Answer {
+        let one = move |app, (by, Peer { key, .. }, request): IncomingCall| -> Answer {
             let answer = by.map_err(Status::from).and_then(|by| Ok(act(app, &by, key, read(request)?)?));
             Box::pin(ready(answer.map(|answer| answer.into_wire().encode_to_vec())))
         };
         self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
     }
 
-    /// As [`Served::answer`], for a method that needs the pid of a local caller.
+    /// As [`HandlerTable::answer`], for a method that needs the pid of a local caller.
     pub(super) fn answer_by_pid<Q, A, F>(
         &mut self,
         name: &'static str,
@@ -156,7 +156,7 @@ impl Served {
         A: OnWire<Q::Answer>,
         F: Future<Output = Result<A, AppError>> + Send + 'static,
     {
-        let one = move |app, (by, Peer { pid, .. }, request): Asked| -> Answer {
+        let one = move |app, (by, Peer { pid, .. }, request): IncomingCall| -> Answer {
             let acting = by.map_err(Status::from).and_then(|by| Ok(act(app, by, pid, read(request)?)));
             Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
         };
@@ -164,13 +164,13 @@ impl Served {
     }
 
     /// Serves a method that needs no authentication.
-    pub(super) fn answer_anybody<Q, A, F>(&mut self, name: &'static str, act: fn(App, Q) -> F)
+    pub(super) fn answer_unauthenticated<Q, A, F>(&mut self, name: &'static str, act: fn(App, Q) -> F)
     where
         Q: Call,
         A: OnWire<Q::Answer>,
         F: Future<Output = Result<A, AppError>> + Send + 'static,
     {
-        let open = move |app, (_, _, request): Asked| -> Answer {
+        let open = move |app, (_, _, request): IncomingCall| -> Answer {
             let acting = read(request).map(|request| act(app, request));
             Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
         };
@@ -186,24 +186,24 @@ impl Served {
         Q: Watch,
         A: OnWire<Q::Answer> + 'static,
     {
-        let many = move |app, (by, _, request): Asked| -> Result<Answers, Status> {
+        let many = move |app, (by, _, request): IncomingCall| -> Result<Answers, Status> {
             let answers = act(app, by?, read(request)?)?;
             Ok(answers.map(|answer| Ok(answer.into_wire().encode_to_vec())).boxed())
         };
         self.methods.insert(Q::PATH, (name, Method::Many(Arc::new(many))));
     }
 
-    /// Like [`Served::follow`], for a stream that holds a claim and may end with an error. The handler is
+    /// Like [`HandlerTable::follow`], for a stream that holds a claim and may end with an error. The handler is
     /// told whether the caller is local.
     pub(super) fn hold<Q, A>(
         &mut self,
         name: &'static str,
-        act: fn(App, Caller, bool, Q) -> Result<Held<A>, AppError>,
+        act: fn(App, Caller, bool, Q) -> Result<ClaimStream<A>, AppError>,
     ) where
         Q: Watch,
         A: OnWire<Q::Answer> + 'static,
     {
-        let many = move |app, (by, Peer { key, .. }, request): Asked| -> Result<Answers, Status> {
+        let many = move |app, (by, Peer { key, .. }, request): IncomingCall| -> Result<Answers, Status> {
             // Only the local socket asks for no certificate.
             let answers = act(app, by?, key.is_none(), read(request)?)?;
             let sent = |answer: Result<A, AppError>| Ok(answer?.into_wire().encode_to_vec());
@@ -226,8 +226,8 @@ impl Served {
     }
 
     /// Builds the tower service.
-    pub(super) fn on(self, app: App, lineage: Lineage) -> Face {
-        Face { app, gate: Gate::new(lineage), methods: Arc::new(self.methods) }
+    pub(super) fn into_service(self, app: App, lineage: Lineage) -> ApiService {
+        ApiService { app, gate: Authenticator::new(lineage), methods: Arc::new(self.methods) }
     }
 }
 
@@ -248,15 +248,15 @@ fn renew<T>(head: &Request<T>, app: &App) -> bool {
 }
 
 /// How often the caller of an open stream is authorised again.
-const MAY_STILL: Duration = Duration::from_secs(5);
+const REAUTHORISE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Resolves when the certificate of a stream's caller has expired or was revoked.
-async fn until_refused(gate: Gate, head: Arc<Request<()>>, path: String, app: App) -> Status {
+async fn until_refused(gate: Authenticator, head: Arc<Request<()>>, path: String, app: App) -> Status {
     if key_of(head.extensions()).is_none() {
         return pending().await;
     }
     loop {
-        sleep(MAY_STILL).await;
+        sleep(REAUTHORISE_INTERVAL).await;
         if let Err(refused) = gate.caller(&head, &path, &app).and_then(|by| by.must_be(Role::Viewer)) {
             return refused.into();
         }
@@ -276,7 +276,7 @@ fn unless(answers: Answers, refused: BoxFuture<'static, Status>) -> Answers {
 }
 
 /// The size limit for unauthenticated requests, in bytes. A join request is much smaller.
-pub(super) const STRANGERS_MESSAGE: usize = 16 << 10;
+pub(super) const MAX_UNAUTHENTICATED_MESSAGE: usize = 16 << 10;
 
 /// Decodes a request, with the status that tonic would return.
 fn read<Q: prost::Message + Default>(request: Bytes) -> Result<Q, Status> {
@@ -285,13 +285,13 @@ fn read<Q: prost::Message + Default>(request: Bytes) -> Result<Q, Status> {
 
 /// All services of a node.
 #[derive(Clone)]
-pub(super) struct Face {
+pub(super) struct ApiService {
     app: App,
-    gate: Gate,
+    gate: Authenticator,
     methods: Arc<Methods>,
 }
 
-impl Face {
+impl ApiService {
     async fn serve(self, request: http::Request<Body>) -> http::Response<Body> {
         let Self { app, gate, methods } = self;
         let Some((_, method)) = methods.get(request.uri().path()).cloned() else {
@@ -305,7 +305,7 @@ impl Face {
         // Authorises the caller before reading the request body.
         match (may_ask, &method) {
             (Ok(()), _) => {}
-            (Err(_), Method::Open(_)) => grpc = grpc.max_decoding_message_size(STRANGERS_MESSAGE),
+            (Err(_), Method::Open(_)) => grpc = grpc.max_decoding_message_size(MAX_UNAUTHENTICATED_MESSAGE),
             (Err(refused), _) => return Status::from(refused).into_http(),
         }
         let head = Arc::new(head);
@@ -346,7 +346,7 @@ impl Face {
     }
 }
 
-impl<B> Service<http::Request<B>> for Face
+impl<B> Service<http::Request<B>> for ApiService
 where
     B: HttpBody<Data = Bytes> + Send + 'static,
     B::Error: Into<StdError>,

@@ -1,7 +1,7 @@
 //! `tasuki.v1.Config`: validating, pushing and rolling back the configuration.
 
 use tasuki_app::{
-    config::{Push, PushResult, ServerPush, Shown},
+    config::{Push, PushResult, ServerPush, ShownConfig},
     consequences::Consequence,
     error::Problem,
     ports::LocalCheck,
@@ -17,7 +17,7 @@ calls! {
     fn config_push(text: String, file: String, dry_run: bool) -> Push = PushConfigRequest,
         |app, by| app.config_push(&by, &text, &file, dry_run).await;
     /// The active configuration.
-    fn config_show() -> Shown = ShowConfigRequest, |app, by| app.config_show(&by).await;
+    fn config_show() -> ShownConfig = ShowConfigRequest, |app, by| app.config_show(&by).await;
     /// The diff between two revisions; `to` defaults to the active one.
     fn config_diff(from: Revision, to: Option<Revision>) -> String = DiffConfigRequest,
         |app, by| app.config_diff(&by, from, to).await;
@@ -34,7 +34,7 @@ messages! {
     Consequence = Consequence { group, resource, change }
     ServerPush = ServerPush { server, result, detail }
     Problem = ConfigProblem { code, file, line, column, message, remedy, warning, rendered }
-    Shown = ShowConfigResponse { text, revision, config_json }
+    ShownConfig = ShowConfigResponse { text, revision, config_json }
     Rollback = RollbackConfigResponse { diff, plan, push }
     LocalCheck = CheckHereResponse { revision, problems }
 }

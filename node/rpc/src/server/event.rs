@@ -6,11 +6,11 @@ use tasuki_app::AppError;
 use tasuki_core::ids::Revision;
 use tasuki_proto::v1::WatchEventsRequest;
 
-use super::calls::Served;
-use crate::client::{Client, Following};
+use super::calls::HandlerTable;
+use crate::client::{Client, ResponseStream};
 
 /// Registers the handlers.
-pub(super) fn serve(served: &mut Served) {
+pub(super) fn serve(served: &mut HandlerTable) {
     served.follow("event_watch", |app, by, request: WatchEventsRequest| {
         Ok(app.event_watch(&by, request.object, request.from_revision.map(Revision))?.boxed())
     });
@@ -25,7 +25,7 @@ impl Client {
         &self,
         object: String,
         from: Option<Revision>,
-    ) -> Result<Following<Event>, AppError> {
+    ) -> Result<ResponseStream<Event>, AppError> {
         let from_revision = from.map(|revision| revision.0);
         self.follow(WatchEventsRequest { object, from_revision }).await
     }

@@ -10,11 +10,11 @@ use async_trait::async_trait;
 use futures::{StreamExt as _, stream::BoxStream};
 use tasuki_app::{
     AppError, Caller, Fleet,
-    clocks::{Seen, now_us},
-    collected::{Piece, Wanted},
-    mirrors::{CopyHere, Difference, Order, OrderDone},
+    clocks::{ClockSample, now_us},
+    collected::{BundleChunk, CollectRequest},
+    mirrors::{Difference, LocalReplica, MirrorRequest, MirrorRequestResult},
     ports::LocalCheck,
-    resources::log::{Asked, Printed},
+    resources::log::{OutputRequest, ResourceOutput},
     votes::VoteView,
 };
 use tasuki_core::ids::{Revision, ServerName, VolumeName};
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tonic::{Request, transport::Channel};
 
 use super::{convert::OnWire, mirror_admin::order_out};
-use crate::client::{Client, Following};
+use crate::client::{Client, ResponseStream};
 
 /// The connection timeout for each address.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
@@ -33,13 +33,13 @@ const VOTES_WITHIN: Duration = Duration::from_secs(15);
 /// The timeout for a server's replica status, which needs no I/O.
 const MIRRORS_WITHIN: Duration = Duration::from_secs(3);
 /// The number of clock samples. The one with the smallest error wins.
-const CLOCK_LOOKS: u32 = 5;
+const CLOCK_SAMPLES: u32 = 5;
 /// The timeout for one clock sample.
 const CLOCK_WITHIN: Duration = Duration::from_secs(3);
 /// The timeout for mapping differences to files, which reads the disk.
 const FILES_WITHIN: Duration = Duration::from_secs(90);
 /// Additional time per byte of a configuration: thousands of groups take a megabyte.
-const FOR_A_LETTER: Duration = Duration::from_micros(20);
+const TIME_PER_BYTE: Duration = Duration::from_micros(20);
 /// The timeout for all other calls.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 
@@ -67,7 +67,7 @@ impl Fleet for PeerFleet {
         wait_for: Revision,
     ) -> Result<LocalCheck, String> {
         let request = wire::CheckHereRequest { text: text.to_owned(), wait_for: wait_for.0 };
-        let to_read = FOR_A_LETTER * u32::try_from(text.len()).unwrap_or(u32::MAX);
+        let to_read = TIME_PER_BYTE * u32::try_from(text.len()).unwrap_or(u32::MAX);
         self.ask_any(server, addresses, port, request, ANSWER_WITHIN + to_read).await
     }
 
@@ -87,7 +87,7 @@ impl Fleet for PeerFleet {
         server: &ServerName,
         addresses: &[IpAddr],
         port: u16,
-    ) -> Result<Vec<CopyHere>, String> {
+    ) -> Result<Vec<LocalReplica>, String> {
         let client = self.reach(server, addresses, port).await?;
         let asked = timeout(MIRRORS_WITHIN, client.call(Request::new(wire::MirrorHereRequest {}))).await;
         let answer = asked.map_err(|_| format!("no answer within {MIRRORS_WITHIN:?}"))?;
@@ -118,8 +118,8 @@ impl Fleet for PeerFleet {
         addresses: &[IpAddr],
         port: u16,
         by: &Caller,
-        asked: Asked,
-    ) -> Result<Printed, AppError> {
+        asked: OutputRequest,
+    ) -> Result<ResourceOutput, AppError> {
         let client = self.reach(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
         let request: wire::ResourceLogRequest = asked.into_wire();
@@ -133,14 +133,14 @@ impl Fleet for PeerFleet {
         server: &ServerName,
         addresses: &[IpAddr],
         port: u16,
-    ) -> Result<Seen, String> {
+    ) -> Result<ClockSample, String> {
         let client = self.reach(server, addresses, port).await?;
-        let mut best: Option<Seen> = None;
-        for _ in 0..CLOCK_LOOKS {
+        let mut best: Option<ClockSample> = None;
+        for _ in 0..CLOCK_SAMPLES {
             let asked = now_us();
             let there = timeout(CLOCK_WITHIN, client.clock_here()).await;
             let there = there.map_err(|_| format!("no answer within {CLOCK_WITHIN:?}"))?;
-            let seen = Seen::of(there.map_err(|error| error.to_string())?, asked, now_us());
+            let seen = ClockSample::of(there.map_err(|error| error.to_string())?, asked, now_us());
             if best.as_ref().is_none_or(|best| seen.error_us < best.error_us) {
                 best = Some(seen);
             }
@@ -154,14 +154,14 @@ impl Fleet for PeerFleet {
         addresses: &[IpAddr],
         port: u16,
         by: &Caller,
-        wanted: Wanted,
-    ) -> Result<BoxStream<'static, Result<Piece, AppError>>, AppError> {
+        wanted: CollectRequest,
+    ) -> Result<BoxStream<'static, Result<BundleChunk, AppError>>, AppError> {
         let client = self.reach(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
         let pieces =
             timeout(ANSWER_WITHIN, client.follow_for::<wire::CollectLogsRequest, _>(wanted.into_wire(), by))
                 .await;
-        let pieces: Following<Piece> = pieces.map_err(|_| {
+        let pieces: ResponseStream<BundleChunk> = pieces.map_err(|_| {
             AppError::Unreachable(format!("{server} did not answer within {ANSWER_WITHIN:?}"))
         })??;
         Ok(pieces.into_stream().boxed())
@@ -174,8 +174,8 @@ impl Fleet for PeerFleet {
         port: u16,
         by: &Caller,
         volume: &VolumeName,
-        order: &Order,
-    ) -> Result<OrderDone, AppError> {
+        order: &MirrorRequest,
+    ) -> Result<MirrorRequestResult, AppError> {
         let client = self.reach(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
         let answer = timeout(ANSWER_WITHIN, client.ask_for(order_out(volume, order, true), by))

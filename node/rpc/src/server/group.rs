@@ -2,7 +2,7 @@
 
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
-    explain::{Explanation, NotThere},
+    explain::{Explanation, OtherServer},
     status::{GroupStatus, ResourceStatus},
 };
 use tasuki_core::{
@@ -37,7 +37,7 @@ messages! {
     }
     ResourceStatus = ResourceStatus { name, state, detail; kind = r#type, since = since_ms }
     Explanation = ExplainGroupResponse { group, because, not_there, failures, history }
-    NotThere = NotThere { server, available, because }
+    OtherServer = NotThere { server, available, because }
 }
 wrapped! { Vec<GroupStatus> = ListGroupsResponse { groups } }
 words! {

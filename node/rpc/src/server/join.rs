@@ -5,18 +5,18 @@ use tasuki_app::{
     bootstrap::Member,
     joins::{Admission, JoinRequest},
 };
-use tasuki_identity::{NextKeys, Welcome};
+use tasuki_identity::{JoinGrant, NextKeys};
 use tasuki_proto::v1 as wire;
 
 use super::{
-    calls::{Served, asked},
+    calls::{HandlerTable, asked},
     convert::OnWire as _,
 };
 use crate::client::Client;
 
 /// Registers the handlers.
-pub(super) fn serve(served: &mut Served) {
-    served.answer_anybody("cluster_join", |app, request: wire::JoinRequest| async move {
+pub(super) fn serve(served: &mut HandlerTable) {
+    served.answer_unauthenticated("cluster_join", |app, request: wire::JoinRequest| async move {
         app.cluster_join(asked(request)?).await
     });
 }
@@ -35,7 +35,7 @@ impl Client {
 messages! {
     JoinRequest = JoinRequest { token_id, secret, server, public_key, witness, level; began = began_ms }
     Admission = JoinResponse { members; welcome = identity, config = config_json }
-    Welcome = JoinIdentity {
+    JoinGrant = JoinIdentity {
         server, cluster, lineage, raft_id, ca_pem, server_pem, link_key, last_incarnation, second; ca_key = ca_key_pem
     }
     NextKeys = NextKeys { keys, stage }

@@ -3,10 +3,10 @@
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
     certified::Certificates,
-    keys::{Collected, KeysReport},
+    keys::{KeyUpdate, KeysReport},
 };
 use tasuki_core::{ids::Fingerprint, registry::keys::Stage, time::WallTime};
-use tasuki_identity::Offer;
+use tasuki_identity::KeyOffer;
 
 calls! {
     /// The newest key set, and the members that lack it.
@@ -20,7 +20,7 @@ calls! {
     /// The calling member's next step in a rotation.
     fn keys_collect(
         public_key: Vec<u8>, first: Fingerprint, second: Option<Fingerprint>, stage: Option<Stage>
-    ) -> Collected = CollectKeysRequest,
+    ) -> KeyUpdate = CollectKeysRequest,
         |app, by| app.keys_collect(&by, &public_key, first, second.zip(stage)).await;
     /// Renews the calling member's certificates, if they are due.
     fn keys_certify(public_key: Vec<u8>, until_ms: WallTime, next_key: Vec<u8>) -> Certificates = CertifyRequest,
@@ -29,9 +29,9 @@ calls! {
 
 messages! {
     KeysReport = ShowKeysResponse { authority, stage, by, missing, outside; since = since_ms }
-    Collected = CollectKeysResponse { offer, stage }
+    KeyUpdate = CollectKeysResponse { offer, stage }
     Certificates = CertifyResponse { certificates }
-    Offer = KeysOffer { ca_pem, link_key, server_pem; ca_key = ca_key_pem }
+    KeyOffer = KeysOffer { ca_pem, link_key, server_pem; ca_key = ca_key_pem }
 }
 spelled!(Stage);
 or_nothing!(String: Stage);

@@ -6,13 +6,13 @@ use futures::StreamExt as _;
 use tasuki_actors::handle::{Accepted, JobProcess};
 use tasuki_app::{
     AppError,
-    claims::{LockState, Program, Shared},
+    claims::{Claimant, LockOrCrew, LockState},
 };
 use tasuki_proto::v1::{ConfineJobRequest, TakeLockRequest};
 use tonic::{Code, Request};
 
-use super::calls::Served;
-use crate::client::{Client, Following};
+use super::calls::HandlerTable;
+use crate::client::{Client, ResponseStream};
 
 calls! {
     /// Returns how long the lock stays held, in milliseconds from the start of this call.
@@ -21,11 +21,11 @@ calls! {
     fn lock_release(claim: String) -> Accepted = ReleaseLockRequest,
         |app, by| app.lock_release(&by, &claim).await;
     /// Lists the held locks.
-    fn lock_list() -> Vec<Shared> = ListLocksRequest, |app, by| app.lock_list(&by).await;
+    fn lock_list() -> Vec<LockOrCrew> = ListLocksRequest, |app, by| app.lock_list(&by).await;
 }
 
 /// Serves the calls that take a lock and confine its job.
-pub(super) fn serve_holders(served: &mut Served) {
+pub(super) fn serve_holders(served: &mut HandlerTable) {
     served.hold("lock_take", |app, by, near, request: TakeLockRequest| {
         let TakeLockRequest { name, says, wait_ms } = request;
         Ok(app.lock_take(&by, near, (name, says), wait_ms.map(Duration::from_millis))?.boxed())
@@ -46,7 +46,7 @@ impl Client {
         name: String,
         says: String,
         wait: Option<Duration>,
-    ) -> Result<Following<LockState>, AppError> {
+    ) -> Result<ResponseStream<LockState>, AppError> {
         let wait_ms = wait.map(|wait| u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
         self.follow(TakeLockRequest { name, says, wait_ms }).await
     }
@@ -66,12 +66,12 @@ impl Client {
 }
 
 messages! {
-    Program = Program { claim, server, by, says, token; since = since_ms }
+    Claimant = Program { claim, server, by, says, token; since = since_ms }
     LockState = LockState { claim, token, for_ms, programs }
-    Shared = LockInfo { name, programs }
+    LockOrCrew = LockInfo { name, programs }
 }
 wrapped! {
-    Vec<Shared> = ListLocksResponse { locks }
+    Vec<LockOrCrew> = ListLocksResponse { locks }
     u64 = RenewLockResponse { for_ms }
     bool = ConfineJobResponse { guarded }
 }

@@ -2,18 +2,18 @@
 
 use tasuki_app::{
     AppError,
-    collected::{Piece, Wanted},
+    collected::{BundleChunk, CollectRequest},
 };
 use tasuki_proto::v1::CollectLogsRequest;
 
 use super::{
-    calls::{Served, asked},
+    calls::{HandlerTable, asked},
     convert::OnWire as _,
 };
-use crate::client::{Client, Following};
+use crate::client::{Client, ResponseStream};
 
 /// Registers the handlers.
-pub(super) fn serve(served: &mut Served) {
+pub(super) fn serve(served: &mut HandlerTable) {
     served
         .follow("log_collect", |app, by, request: CollectLogsRequest| app.log_collect(&by, asked(request)?));
 }
@@ -23,12 +23,12 @@ impl Client {
     ///
     /// # Errors
     /// If the node returns an error or is unreachable.
-    pub async fn log_collect(&self, wanted: Wanted) -> Result<Following<Piece>, AppError> {
+    pub async fn log_collect(&self, wanted: CollectRequest) -> Result<ResponseStream<BundleChunk>, AppError> {
         self.follow::<CollectLogsRequest, _>(wanted.into_wire()).await
     }
 }
 
 messages! {
-    Wanted = CollectLogsRequest { servers, here; since = since_ms }
-    Piece = LogPiece { server, file, data }
+    CollectRequest = CollectLogsRequest { servers, here; since = since_ms }
+    BundleChunk = LogPiece { server, file, data }
 }

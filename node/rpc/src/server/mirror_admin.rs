@@ -4,8 +4,8 @@ use tasuki_app::{
     AppError, Role,
     config::Push,
     mirrors::{
-        CopyHere, CopyStatus, Counters, Difference, ForcedStatus, Order, OrderDone, PeerStatus, ProgressView,
-        Verified, VolumeStatus,
+        CopyStatus, Counters, Difference, ForcedStatus, LocalReplica, MirrorRequest, MirrorRequestResult,
+        PeerStatus, ProgressView, VerifyResult, VolumeStatus,
     },
 };
 use tasuki_core::{
@@ -15,7 +15,7 @@ use tasuki_core::{
 use tasuki_proto::v1 as wire;
 
 use super::{
-    calls::{Served, not_understood},
+    calls::{HandlerTable, not_understood},
     convert::{Malformed, OnWire as _},
 };
 use crate::client::Client;
@@ -25,7 +25,7 @@ calls! {
     fn mirror_status(volume: Option<VolumeName>) -> Vec<VolumeStatus> = MirrorStatusRequest,
         |app, by| app.mirror_status(&by, volume.as_ref()).await;
     /// The replicas on the answering server.
-    fn mirror_here() -> Vec<CopyHere> = MirrorHereRequest, |app, by| app.mirror_here(&by);
+    fn mirror_here() -> Vec<LocalReplica> = MirrorHereRequest, |app, by| app.mirror_here(&by);
     /// The data that replicas have and others lack: on every server, or only the answering one.
     fn mirror_differences(volume: VolumeName, here: bool) -> Vec<Difference> = MirrorDifferencesRequest,
         |app, by| app.mirror_differences(&by, &volume, here).await;
@@ -38,7 +38,7 @@ calls! {
 }
 
 /// Serves resync, verify and resize requests.
-pub(super) fn serve_orders(served: &mut Served) {
+pub(super) fn serve_orders(served: &mut HandlerTable) {
     served.answer("mirror_order", |app, by, request: wire::MirrorOrderRequest| async move {
         // Authorises before parsing, so that a viewer gets no parse errors.
         by.must_be(Role::Operator)?;
@@ -53,7 +53,11 @@ impl Client {
     ///
     /// # Errors
     /// If the node returns an error or is unreachable.
-    pub async fn mirror_order(&self, volume: &VolumeName, order: &Order) -> Result<OrderDone, AppError> {
+    pub async fn mirror_order(
+        &self,
+        volume: &VolumeName,
+        order: &MirrorRequest,
+    ) -> Result<MirrorRequestResult, AppError> {
         self.ask(order_out(volume, order, false)).await
     }
 }
@@ -62,19 +66,19 @@ messages! {
     VolumeStatus = MirrorVolume { name, group, size, owner, epoch, generation, good, forced, copies }
     ForcedStatus = MirrorForced { server, instead_of; at = at_ms }
     CopyStatus = MirrorCopy { server, data, metadata, here, silent, link, colour, dirty, progress }
-    CopyHere = MirrorHere {
+    LocalReplica = MirrorHere {
         volume, role, disk, size, epoch, generation, device, export, frozen, problem, peers, counters, verified
     }
     Counters = MirrorCounters { reads, writes, flushes, read_bytes, written_bytes, in_flight }
     PeerStatus = MirrorPeer { server, link, mode, dirty, progress }
     ProgressView = MirrorProgress { total, done, sent, rate, remaining_ms }
-    Verified = MirrorVerified { server, compared, different, repaired, problem }
+    VerifyResult = MirrorVerified { server, compared, different, repaired, problem }
     Difference = MirrorDifference { server, lacks, bytes, places, places_in_all, filesystem, files, note }
-    OrderDone = MirrorOrderResponse { server, copies, size }
+    MirrorRequestResult = MirrorOrderResponse { server, copies, size }
 }
 wrapped! {
     Vec<VolumeStatus> = MirrorStatusResponse { volumes }
-    Vec<CopyHere> = MirrorHereResponse { copies }
+    Vec<LocalReplica> = MirrorHereResponse { copies }
     Vec<Difference> = MirrorDifferencesResponse { parts }
     Revision = MirrorChangeResponse { revision }
     (String, String) = MirrorKey { name, value }
@@ -82,7 +86,7 @@ wrapped! {
 }
 spelled!(Colour, CopyRole, DiskState, LinkState, PeerMode);
 
-pub(super) fn order_out(volume: &VolumeName, order: &Order, here: bool) -> wire::MirrorOrderRequest {
+pub(super) fn order_out(volume: &VolumeName, order: &MirrorRequest, here: bool) -> wire::MirrorOrderRequest {
     let plain = |order: &str| wire::MirrorOrderRequest {
         volume: volume.to_string(),
         order: order.to_owned(),
@@ -90,35 +94,35 @@ pub(super) fn order_out(volume: &VolumeName, order: &Order, here: bool) -> wire:
         ..Default::default()
     };
     match order {
-        Order::Rebuild { server, full, discard } => wire::MirrorOrderRequest {
+        MirrorRequest::Rebuild { server, full, discard } => wire::MirrorOrderRequest {
             server: server.clone().into_wire(),
             full: *full,
             discard: *discard,
             ..plain("rebuild")
         },
-        Order::Verify { server, repair } => wire::MirrorOrderRequest {
+        MirrorRequest::Verify { server, repair } => wire::MirrorOrderRequest {
             server: server.clone().into_wire(),
             repair: *repair,
             ..plain("verify")
         },
-        Order::Stop => plain("stop"),
-        Order::Pause => plain("pause"),
-        Order::Resume => plain("resume"),
-        Order::Resize => plain("resize"),
-        Order::Mend => plain("mend"),
+        MirrorRequest::Stop => plain("stop"),
+        MirrorRequest::Pause => plain("pause"),
+        MirrorRequest::Resume => plain("resume"),
+        MirrorRequest::Resize => plain("resize"),
+        MirrorRequest::Mend => plain("mend"),
     }
 }
 
-fn order_in(request: wire::MirrorOrderRequest) -> Result<Order, Malformed> {
+fn order_in(request: wire::MirrorOrderRequest) -> Result<MirrorRequest, Malformed> {
     let server = Option::from_wire(request.server)?;
     Ok(match request.order.as_str() {
-        "rebuild" => Order::Rebuild { server, full: request.full, discard: request.discard },
-        "verify" => Order::Verify { server, repair: request.repair },
-        "stop" => Order::Stop,
-        "pause" => Order::Pause,
-        "resume" => Order::Resume,
-        "resize" => Order::Resize,
-        "mend" => Order::Mend,
+        "rebuild" => MirrorRequest::Rebuild { server, full: request.full, discard: request.discard },
+        "verify" => MirrorRequest::Verify { server, repair: request.repair },
+        "stop" => MirrorRequest::Stop,
+        "pause" => MirrorRequest::Pause,
+        "resume" => MirrorRequest::Resume,
+        "resize" => MirrorRequest::Resize,
+        "mend" => MirrorRequest::Mend,
         _ => return Err(Malformed("order")),
     })
 }
@@ -142,14 +146,14 @@ mod tests {
             dirty: 4096,
             progress: Some(progress),
         };
-        let verified = Verified {
+        let verified = VerifyResult {
             server: Some("lala".into()),
             compared: 7,
             different: vec![(4096, 8192)],
             repaired: true,
             problem: "cut".into(),
         };
-        let here = CopyHere {
+        let here = LocalReplica {
             volume: "md".into(),
             role: CopyRole::Primary,
             disk: DiskState::UpToDate,
@@ -171,7 +175,7 @@ mod tests {
             },
             verified: Some(verified),
         };
-        let copy = |here: Option<CopyHere>, link, colour| CopyStatus {
+        let copy = |here: Option<LocalReplica>, link, colour| CopyStatus {
             server: "kiki".into(),
             data: "/dev/sdb2".into(),
             metadata: "/dev/sdb1".into(),
@@ -203,23 +207,23 @@ mod tests {
         let message: wire::MirrorVolume = volume.clone().into_wire();
         assert_eq!(VolumeStatus::from_wire(message), Ok(volume));
         let message: wire::MirrorHere = here.clone().into_wire();
-        assert_eq!(CopyHere::from_wire(message), Ok(here));
+        assert_eq!(LocalReplica::from_wire(message), Ok(here));
         let wrong = wire::MirrorHere { role: "boss".into(), ..Default::default() };
-        assert_eq!(CopyHere::from_wire(wrong), Err(Malformed("CopyRole")));
+        assert_eq!(LocalReplica::from_wire(wrong), Err(Malformed("CopyRole")));
     }
 
     #[test]
     fn orders_come_back_as_they_went() {
         let (volume, server) = (VolumeName::new("md"), Some(ServerName::new("lala")));
         for order in [
-            Order::Rebuild { server: server.clone(), full: true, discard: false },
-            Order::Rebuild { server: None, full: false, discard: true },
-            Order::Verify { server, repair: true },
-            Order::Stop,
-            Order::Pause,
-            Order::Resume,
-            Order::Resize,
-            Order::Mend,
+            MirrorRequest::Rebuild { server: server.clone(), full: true, discard: false },
+            MirrorRequest::Rebuild { server: None, full: false, discard: true },
+            MirrorRequest::Verify { server, repair: true },
+            MirrorRequest::Stop,
+            MirrorRequest::Pause,
+            MirrorRequest::Resume,
+            MirrorRequest::Resize,
+            MirrorRequest::Mend,
         ] {
             assert_eq!(order_in(order_out(&volume, &order, true)), Ok(order));
         }
@@ -227,9 +231,9 @@ mod tests {
         assert_eq!(order_in(unknown), Err(Malformed("order")));
     }
     #[test]
-    fn what_was_done_comes_back_as_it_went() {
-        let done = OrderDone { server: "kiki".into(), copies: vec!["lala".into()], size: 7 };
+    fn an_order_result_round_trips() {
+        let done = MirrorRequestResult { server: "kiki".into(), copies: vec!["lala".into()], size: 7 };
         let message: wire::MirrorOrderResponse = done.clone().into_wire();
-        assert_eq!(OrderDone::from_wire(message), Ok(done));
+        assert_eq!(MirrorRequestResult::from_wire(message), Ok(done));
     }
 }

@@ -47,11 +47,11 @@ use tasuki_core::ids::Lineage;
 use tonic::service::Routes;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-use self::calls::{STRANGERS_MESSAGE, Served};
-pub use self::{caller::Gate, fleet::PeerFleet, local_roles::serve_users};
+use self::calls::{HandlerTable, MAX_UNAUTHENTICATED_MESSAGE};
+pub use self::{caller::Authenticator, fleet::PeerFleet, local_roles::serve_users};
 
 /// The functions that register each service's handlers.
-const SERVICES: &[fn(&mut Served)] = &[
+const SERVICES: &[fn(&mut HandlerTable)] = &[
     access::serve,
     agent::serve,
     alert::serve,
@@ -90,8 +90,8 @@ const SERVICES: &[fn(&mut Served)] = &[
     web::serve_links,
 ];
 
-fn served() -> Served {
-    let mut served = Served::default();
+fn served() -> HandlerTable {
+    let mut served = HandlerTable::default();
     for serve in SERVICES {
         serve(&mut served);
     }
@@ -116,13 +116,13 @@ pub async fn routes(
 ) -> Result<(Routes, HealthReporter), tonic_reflection::server::Error> {
     let (reporter, health) = tonic_health::server::health_reporter();
     // Health and reflection need no authentication.
-    let mut router = Routes::new(health.max_decoding_message_size(STRANGERS_MESSAGE))
-        .add_service(reflection()?.build_v1()?.max_decoding_message_size(STRANGERS_MESSAGE))
-        .add_service(reflection()?.build_v1alpha()?.max_decoding_message_size(STRANGERS_MESSAGE))
+    let mut router = Routes::new(health.max_decoding_message_size(MAX_UNAUTHENTICATED_MESSAGE))
+        .add_service(reflection()?.build_v1()?.max_decoding_message_size(MAX_UNAUTHENTICATED_MESSAGE))
+        .add_service(reflection()?.build_v1alpha()?.max_decoding_message_size(MAX_UNAUTHENTICATED_MESSAGE))
         .into_axum_router();
     let served = served();
     let services = served.services();
-    let face = served.on(app, lineage);
+    let face = served.into_service(app, lineage);
     for service in services {
         router = router.route_service(&format!("/{service}/{{*method}}"), face.clone());
         reporter.set_service_status(service, ServingStatus::Serving).await;
@@ -135,3 +135,7 @@ fn reflection() -> Result<tonic_reflection::server::Builder<'static>, tonic_refl
         .register_encoded_file_descriptor_set(tasuki_proto::FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET))
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::Authenticator as Gate;

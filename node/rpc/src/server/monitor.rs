@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tasuki_actors::handle::Accepted;
-use tasuki_app::monitors::{MonitorOn, MonitorStatus};
+use tasuki_app::monitors::{MonitorOnServer, MonitorStatus};
 use tasuki_core::{
     ids::{MonitorName, ServerName},
     registry::state::MonitorState,
@@ -28,7 +28,7 @@ messages! {
     MonitorStatus = MonitorStatus {
         name, watches, mends, state, servers, suspended; kind = r#type, suspended_until = suspended_until_ms
     }
-    MonitorOn = MonitorOn { server, state, detail, restarts, failovers }
+    MonitorOnServer = MonitorOn { server, state, detail, restarts, failovers }
 }
 wrapped! { Vec<MonitorStatus> = ListMonitorsResponse { monitors } }
 words! {

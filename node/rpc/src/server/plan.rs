@@ -5,7 +5,7 @@ use std::mem::take;
 use tasuki_app::{
     AppError,
     explain::Explanation,
-    plan::{MatrixRow, Plan, PlanStep, Supposed},
+    plan::{MatrixRow, Plan, PlanScenario, PlanStep},
 };
 use tasuki_core::{
     ids::{GroupName, NetworkName, ServerName},
@@ -14,7 +14,7 @@ use tasuki_core::{
 use tasuki_proto::v1::ForecastRequest;
 
 use super::{
-    calls::{Served, asked},
+    calls::{HandlerTable, asked},
     convert::{Malformed, OnWire},
 };
 use crate::client::Client;
@@ -33,7 +33,7 @@ calls! {
 }
 
 /// The forecast, whose configuration stays text until the service layer checks it.
-pub(super) fn serve_forecast(served: &mut Served) {
+pub(super) fn serve_forecast(served: &mut HandlerTable) {
     served.answer("plan_forecast", |app, by, mut request: ForecastRequest| async move {
         let (config, file) = (take(&mut request.config), take(&mut request.file));
         app.plan_forecast_with(&by, asked(request)?, &config, &file).await
@@ -45,12 +45,12 @@ impl Client {
     ///
     /// # Errors
     /// If the node returns an error or is unreachable.
-    pub async fn plan_forecast(&self, supposed: Supposed, file: String) -> Result<Plan, AppError> {
+    pub async fn plan_forecast(&self, supposed: PlanScenario, file: String) -> Result<Plan, AppError> {
         self.ask(ForecastRequest { file, ..supposed.into_wire() }).await
     }
 }
 
-impl OnWire<ForecastRequest> for Supposed {
+impl OnWire<ForecastRequest> for PlanScenario {
     fn into_wire(self) -> ForecastRequest {
         ForecastRequest {
             config: self.config.as_ref().map(tasuki_config::to_toml).unwrap_or_default(),

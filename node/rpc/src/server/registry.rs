@@ -3,13 +3,13 @@
 use futures::StreamExt as _;
 use tasuki_app::{
     AppError,
-    registry::{ItemView, Watched},
+    registry::{ItemView, WatchedChange},
 };
 use tasuki_core::{ids::Revision, registry::Change};
 use tasuki_proto::v1::WatchRegistryRequest;
 
-use super::calls::Served;
-use crate::client::{Client, Following};
+use super::calls::HandlerTable;
+use crate::client::{Client, ResponseStream};
 
 calls! {
     /// One object.
@@ -26,7 +26,7 @@ calls! {
 }
 
 /// Serves the stream of changes.
-pub(super) fn serve_watch(served: &mut Served) {
+pub(super) fn serve_watch(served: &mut HandlerTable) {
     served.follow("registry_watch", |app, by, WatchRegistryRequest { after, prefix }| {
         Ok(app.registry_watch(&by, after.map(Revision), prefix)?.boxed())
     });
@@ -41,7 +41,7 @@ impl Client {
         &self,
         after: Option<Revision>,
         prefix: String,
-    ) -> Result<Following<Watched>, AppError> {
+    ) -> Result<ResponseStream<WatchedChange>, AppError> {
         self.follow(WatchRegistryRequest { after: after.map(|revision| revision.0), prefix }).await
     }
 }
@@ -49,7 +49,7 @@ impl Client {
 messages! {
     ItemView = RegistryItem { key, created, modified; value = value_json, at = at_ms }
     Change = Change { revision, author, what, reason, keys; at = at_ms }
-    Watched = WatchRegistryResponse { change, gap }
+    WatchedChange = WatchRegistryResponse { change, gap }
 }
 wrapped! {
     (Vec<ItemView>, Revision) = ListKeysResponse { items, revision }

@@ -4,8 +4,8 @@ use tasuki_app::{
     config::Push,
     edits::NewObject,
     resources::{
-        Acted,
-        log::{Asked, Printed, PrintedLine},
+        AffectedInstance,
+        log::{OutputLine, OutputRequest, ResourceOutput},
         view::{Failure, InstanceState, InstanceView, ResourceView},
     },
 };
@@ -32,22 +32,22 @@ calls! {
     fn resource_disable(name: ResourceName) -> Push = DisableResourceRequest,
         |app, by| app.resource_enable(&by, &name, false).await;
     /// Starts instances of a resource.
-    fn resource_start(name: ResourceName, on: Option<ServerName>) -> Vec<Acted> = StartResourceRequest,
+    fn resource_start(name: ResourceName, on: Option<ServerName>) -> Vec<AffectedInstance> = StartResourceRequest,
         |app, by| app.resource_start(&by, &name, on.as_ref()).await;
     /// Stops instances of a resource.
-    fn resource_stop(name: ResourceName, on: Option<ServerName>, force: bool) -> Vec<Acted> = StopResourceRequest,
+    fn resource_stop(name: ResourceName, on: Option<ServerName>, force: bool) -> Vec<AffectedInstance> = StopResourceRequest,
         |app, by| app.resource_stop(&by, &name, on.as_ref(), force).await;
     /// Relocates an instance of a resource.
     fn resource_relocate(name: ResourceName, from: Option<ServerName>, to: Option<ServerName>, force: bool)
-        -> Vec<Acted> = RelocateResourceRequest,
+        -> Vec<AffectedInstance> = RelocateResourceRequest,
         |app, by| app.resource_relocate(&by, &name, from.as_ref(), to.as_ref(), force).await;
     /// One resource with its instances, or all.
     fn resource_status(name: Option<ResourceName>) -> Vec<ResourceView> = ResourceStatusRequest,
         |app, by| app.resource_status(&by, name.as_ref());
     /// The last lines that a resource's programs printed.
     fn resource_log(name: ResourceName, server: Option<ServerName>, lines: Option<usize>, since_ms: WallTime, here: bool)
-        -> Printed = ResourceLogRequest,
-        |app, by| app.resource_log(&by, Asked { name, server, lines, since: since_ms, here }).await;
+        -> ResourceOutput = ResourceLogRequest,
+        |app, by| app.resource_log(&by, OutputRequest { name, server, lines, since: since_ms, here }).await;
 }
 
 messages! {
@@ -57,14 +57,14 @@ messages! {
         failure_history, incarnation; target = wanted_online, last_restart = last_restart_ms
     }
     Failure = InstanceFailure { server; at = at_ms }
-    Asked = ResourceLogRequest { name, server, lines, here; since = since_ms }
-    Printed = ResourceLogResponse { lines, notes }
-    PrintedLine = PrintedLine { server, unit, text; at = at_ms }
-    Acted = ActedInstance { unit, revision, from, waits_for }
+    OutputRequest = ResourceLogRequest { name, server, lines, here; since = since_ms }
+    ResourceOutput = ResourceLogResponse { lines, notes }
+    OutputLine = PrintedLine { server, unit, text; at = at_ms }
+    AffectedInstance = ActedInstance { unit, revision, from, waits_for }
 }
 wrapped! {
     Vec<ResourceView> = ResourceStatusResponse { resources }
-    Vec<Acted> = ResourceActedResponse { instances }
+    Vec<AffectedInstance> = ResourceActedResponse { instances }
     (String, String) = Attribute { key, value }
 }
 words! { InstanceState = InstanceState { Online, Offline, Intermediate, Unknown } }

@@ -16,7 +16,7 @@ use super::convert_tie_break::{record_in, record_out};
 
 /// Serves one cluster's record.
 #[derive(Clone)]
-pub struct TieBreakFace {
+pub struct TieBreakService {
     lineage: Lineage,
     record: Arc<RecordFile>,
 }
@@ -26,12 +26,12 @@ pub struct TieBreakFace {
 pub fn tie_break_service(
     lineage: Lineage,
     record: Arc<RecordFile>,
-) -> InterceptedService<TieBreakServer<TieBreakFace>, ServersOnly> {
+) -> InterceptedService<TieBreakServer<TieBreakService>, ServersOnly> {
     let servers = ServersOnly::new(lineage.clone());
-    InterceptedService::new(TieBreakServer::new(TieBreakFace { lineage, record }), servers)
+    InterceptedService::new(TieBreakServer::new(TieBreakService { lineage, record }), servers)
 }
 
-impl TieBreakFace {
+impl TieBreakService {
     /// Rejects another cluster ID (R24).
     fn admit(&self, lineage: &str) -> Result<(), Status> {
         if lineage == self.lineage.as_str() {
@@ -66,7 +66,7 @@ fn status(error: &WitnessError) -> Status {
 }
 
 #[tonic::async_trait]
-impl TieBreak for TieBreakFace {
+impl TieBreak for TieBreakService {
     async fn read(
         &self,
         request: Request<wire::ReadTieBreakRequest>,
@@ -98,3 +98,7 @@ impl TieBreak for TieBreakFace {
         }))
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::TieBreakService as TieBreakFace;

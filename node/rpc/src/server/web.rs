@@ -4,7 +4,7 @@ use tasuki_actors::handle::Accepted;
 use tasuki_app::{AppError, web::WebLink};
 use tasuki_proto::v1::WebLoginRequest;
 
-use super::calls::Served;
+use super::calls::HandlerTable;
 use crate::client::Client;
 
 calls! {
@@ -16,7 +16,7 @@ calls! {
 }
 
 /// Serves login links, which are bound to the caller's certificate.
-pub(super) fn serve_links(served: &mut Served) {
+pub(super) fn serve_links(served: &mut HandlerTable) {
     served.answer_by_key("web_login", |app, by, key, WebLoginRequest {}| app.web_login(by, key));
 }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use serde::Deserialize;
-use tasuki_app::collected::{Found, MISSING};
+use tasuki_app::collected::{FileChunk, MISSING};
 use tasuki_core::time::WallTime;
 use tokio::{
     fs::File,
@@ -17,9 +17,9 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{LOG_WITHIN, PIECE, REPORT_WITHIN, Reader, Taken, named_secrets, start};
+use super::{LOG_WITHIN, PIECE, REPORT_WITHIN, Reader, SendResult, named_secrets, start};
 
-pub(super) const PLACE: &str = "/etc/tasuki/collect.toml";
+pub(super) const CONFIG_PATH: &str = "/etc/tasuki/collect.toml";
 const MIB: u64 = 1 << 20;
 /// Compressed logs are decompressed, so that their passwords can be masked.
 const PACKED: [(&str, &str); 4] = [("gz", "gzip"), ("xz", "xz"), ("bz2", "bzip2"), ("zst", "zstd")];
@@ -27,7 +27,7 @@ const PACKED: [(&str, &str); 4] = [("gz", "gzip"), ("xz", "xz"), ("bz2", "bzip2"
 /// The content of `collect.toml`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct Chosen {
+struct CollectConfig {
     /// Glob patterns.
     files: Vec<String>,
     /// Command lines for `sh`, by name.
@@ -38,18 +38,18 @@ struct Chosen {
     together_mib: u64,
 }
 
-impl Default for Chosen {
+impl Default for CollectConfig {
     fn default() -> Self {
         Self { files: Vec::new(), commands: BTreeMap::new(), most_mib: 32, together_mib: 512 }
     }
 }
 
 /// A missing file means an empty configuration; an invalid one is an error.
-fn load(place: &Path) -> Result<Chosen, String> {
+fn load(place: &Path) -> Result<CollectConfig, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", place.display());
     let about = match fs::metadata(place) {
         Ok(about) => about,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Chosen::default()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(CollectConfig::default()),
         Err(error) => return Err(failed(&error)),
     };
     // Its commands run with this process's privileges.
@@ -62,7 +62,7 @@ fn load(place: &Path) -> Result<Chosen, String> {
 }
 
 /// The remaining size budget, and the items that could not be collected.
-struct Taking<'a> {
+struct Collector<'a> {
     to: &'a Reader,
     most: u64,
     left: u64,
@@ -70,13 +70,13 @@ struct Taking<'a> {
 }
 
 /// Collects everything listed in the file `place`.
-pub(super) async fn all(place: &Path, since: WallTime, to: &Reader) -> Taken {
+pub(super) async fn all(place: &Path, since: WallTime, to: &Reader) -> SendResult {
     let (chosen, missing) = match load(place) {
         Ok(chosen) => (chosen, Vec::new()),
-        Err(why) => (Chosen::default(), vec![why]),
+        Err(why) => (CollectConfig::default(), vec![why]),
     };
     let (most, left) = (chosen.most_mib.saturating_mul(MIB), chosen.together_mib.saturating_mul(MIB));
-    let mut taking = Taking { to, most, left, missing };
+    let mut taking = Collector { to, most, left, missing };
     for pattern in &chosen.files {
         match found(pattern) {
             Ok(files) if files.is_empty() => taking.missing.push(format!("{pattern}: there is no such file")),
@@ -100,12 +100,12 @@ pub(super) async fn all(place: &Path, since: WallTime, to: &Reader) -> Taken {
         return Ok(());
     }
     let data = (taking.missing.join("\n") + "\n").into_bytes();
-    to.send(Found { file: MISSING.to_owned(), data }).await
+    to.send(FileChunk { file: MISSING.to_owned(), data }).await
 }
 
-impl Taking<'_> {
+impl Collector<'_> {
     /// Collects the end of a file, if it was modified since `since`.
-    async fn file(&mut self, file: &Path, since: WallTime) -> Taken {
+    async fn file(&mut self, file: &Path, since: WallTime) -> SendResult {
         let shown = file.display().to_string();
         let about = match fs::metadata(file) {
             Ok(about) => about,
@@ -145,7 +145,7 @@ impl Taking<'_> {
     }
 
     /// Collects a program's stdout and stderr.
-    async fn command(&mut self, name: &str, shown: &str, words: &[&str], is_log: bool) -> Taken {
+    async fn command(&mut self, name: &str, shown: &str, words: &[&str], is_log: bool) -> SendResult {
         let within = if is_log { LOG_WITHIN } else { REPORT_WITHIN };
         let until = Instant::now() + within;
         let (mut group, printed) = match start(words) {
@@ -164,7 +164,7 @@ impl Taking<'_> {
         }
     }
 
-    fn miss(&mut self, what: &str, why: &dyn std::fmt::Display) -> Taken {
+    fn miss(&mut self, what: &str, why: &dyn std::fmt::Display) -> SendResult {
         self.missing.push(format!("{what}: {why}"));
         Ok(())
     }
@@ -177,7 +177,7 @@ impl Taking<'_> {
         from: impl AsyncRead + Unpin,
         most: u64,
         within: std::time::Duration,
-    ) -> Result<Result<bool, String>, tokio::sync::mpsc::error::SendError<Found>> {
+    ) -> Result<Result<bool, String>, tokio::sync::mpsc::error::SendError<FileChunk>> {
         let until = Instant::now() + within;
         let mut from = BufReader::with_capacity(PIECE, from);
         let (mut data, mut left) = (Vec::with_capacity(PIECE), most);
@@ -194,11 +194,11 @@ impl Taking<'_> {
             data.extend(named_secrets::masked(&line));
             if data.len() >= PIECE {
                 let data = std::mem::replace(&mut data, Vec::with_capacity(PIECE));
-                self.to.send(Found { file: name.to_owned(), data }).await?;
+                self.to.send(FileChunk { file: name.to_owned(), data }).await?;
             }
         };
         self.left = self.left.saturating_sub(most - left);
-        self.to.send(Found { file: name.to_owned(), data }).await?;
+        self.to.send(FileChunk { file: name.to_owned(), data }).await?;
         // The input may have ended exactly at the limit.
         let more = matches!(ended, Ok(true)) && timeout_at(until, from.fill_buf()).await.is_ok_and(is_some);
         Ok(ended.map(|_| more))
@@ -265,7 +265,7 @@ mod tests {
         let (to, mut pieces) = mpsc::channel(2);
         let (place, mut files) = (place.to_owned(), BTreeMap::<String, String>::new());
         let reading = tokio::spawn(async move { all(&place, since, &to).await.is_ok() });
-        while let Some(Found { file, data }) = pieces.recv().await {
+        while let Some(FileChunk { file, data }) = pieces.recv().await {
             files.entry(file).or_default().push_str(&String::from_utf8(data).unwrap());
         }
         assert!(reading.await.unwrap());
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_packed_is_unpacked() {
+    async fn packed_logs_are_unpacked() {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("a.log.1");
         fs::write(&log, "secret: abc\n").unwrap();

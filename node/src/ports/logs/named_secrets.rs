@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_follows_a_secrets_name_is_hidden_and_nothing_else() {
+    fn only_the_value_after_a_secret_name_is_masked() {
         for (line, wanted) in [
             ("user=mei password=hunter2 db=orders", "user=mei password=*** db=orders"),
             ("PGPASSWORD='a b' psql", "PGPASSWORD='***' psql"),

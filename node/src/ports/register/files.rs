@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use tasuki_actors::ports::{RegisterError, Swap};
 use tasuki_core::membership::tie_break::Record;
-use tasuki_storage::votes::{Files, RegisterFailure, Swapped};
+use tasuki_storage::votes::{Files, RegisterFailure, SwapResult};
 
 pub struct FilesRegister {
     files: Arc<Files>,
@@ -33,8 +33,8 @@ impl FilesRegister {
         to: &Record,
     ) -> Result<Swap, RegisterError> {
         match self.files.swap(files, from, to).await.map_err(refused)? {
-            Swapped::Done => Ok(Swap::Done),
-            Swapped::Other(found) => Ok(Swap::Other(found)),
+            SwapResult::Done => Ok(Swap::Done),
+            SwapResult::Other(found) => Ok(Swap::Other(found)),
         }
     }
 }

@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Request, Status, transport::Channel};
 
 /// Minimum timeout: a witness may be distant, and a handshake is slow on a busy machine.
-const LEAST_PATIENCE: Duration = Duration::from_millis(100);
+const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The client for witnesses, with cached connections.
 pub struct WitnessRegister {
@@ -52,7 +52,7 @@ impl WitnessRegister {
     /// Makes no connection yet.
     #[must_use]
     pub fn new(identity: Identity, timing: &Timing, cuts: Arc<Cuts>) -> Self {
-        let patience = (timing.detect / 4).max(LEAST_PATIENCE);
+        let patience = (timing.detect / 4).max(MIN_TIMEOUT);
         let keys = Mutex::new(identity.key_changes());
         Self { identity, patience, cuts, clients: Mutex::default(), keys }
     }

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tasuki_actors::ports::volumes::{VolumeError, VolumeOrder};
+use tasuki_actors::ports::volumes::{VolumeError, VolumeSpec};
 use tasuki_core::mirror::geometry::Geometry;
 use tasuki_storage::volume::{Area, AreaError, FileArea, Management, Owner, Superblock};
 
@@ -17,7 +17,7 @@ const AGAIN: Duration = Duration::from_millis(5);
 
 /// As [`open`], for a replica that this process has just closed. The areas are free only once the old data
 /// path's thread has ended.
-pub(super) fn open_again(order: &VolumeOrder) -> Result<(FileArea, Management), VolumeError> {
+pub(super) fn open_again(order: &VolumeSpec) -> Result<(FileArea, Management), VolumeError> {
     let began = Instant::now();
     loop {
         match open(order) {
@@ -28,7 +28,7 @@ pub(super) fn open_again(order: &VolumeOrder) -> Result<(FileArea, Management), 
 }
 
 /// Opens both areas of the local replica, creating missing ones if the replica may be new.
-pub(super) fn open(order: &VolumeOrder) -> Result<(FileArea, Management), VolumeError> {
+pub(super) fn open(order: &VolumeSpec) -> Result<(FileArea, Management), VolumeError> {
     let areas = order.config.areas(&order.server);
     let larger = |found: u64| order.config.size.is_some_and(|size| found > size);
     let (data, grown) = match FileArea::data(&areas.data, order.config.size) {

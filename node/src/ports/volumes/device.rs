@@ -12,9 +12,9 @@ use std::{
 use tasuki_actors::ports::volumes::{VolumeError, VolumeEvent};
 use tasuki_core::config::DeviceBackend;
 use tasuki_volume::{
-    block::Door,
+    block::VolumeHandle,
     device::{self, Device},
-    export::{Export, Offer},
+    export::{Export, ExportSpec},
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio_rustls::rustls::ServerConfig;
@@ -38,28 +38,28 @@ impl Plan {
 }
 
 /// A request to the device's task.
-enum Ask {
+enum DeviceRequest {
     Detach(oneshot::Sender<Result<(), VolumeError>>),
     Resize(u64, oneshot::Sender<Result<(), VolumeError>>),
 }
 
 /// A handle to an attached device.
 #[derive(Clone, Debug)]
-pub(super) struct Held {
+pub(super) struct DeviceHandle {
     pub device: PathBuf,
     pub socket: PathBuf,
-    asks: mpsc::Sender<Ask>,
+    asks: mpsc::Sender<DeviceRequest>,
 }
 
-impl Held {
+impl DeviceHandle {
     /// Detaches the device; fails while it is in use.
     pub async fn detach(&self) -> Result<(), VolumeError> {
-        self.ask(Ask::Detach).await
+        self.ask(DeviceRequest::Detach).await
     }
 
     /// Announces the new size to the kernel and the clients.
     pub async fn resize(&self, size: u64) -> Result<(), VolumeError> {
-        self.ask(|answer| Ask::Resize(size, answer)).await
+        self.ask(|answer| DeviceRequest::Resize(size, answer)).await
     }
 
     /// Whether the device's task has ended.
@@ -69,7 +69,7 @@ impl Held {
 
     async fn ask(
         &self,
-        ask: impl FnOnce(oneshot::Sender<Result<(), VolumeError>>) -> Ask,
+        ask: impl FnOnce(oneshot::Sender<Result<(), VolumeError>>) -> DeviceRequest,
     ) -> Result<(), VolumeError> {
         let (answer, answered) = oneshot::channel();
         if self.asks.send(ask(answer)).await.is_err() {
@@ -83,12 +83,12 @@ impl Held {
 /// thread.
 pub(super) async fn keep(
     plan: Plan,
-    door: Door,
+    door: VolumeHandle,
     events: mpsc::UnboundedSender<VolumeEvent>,
-    ready: oneshot::Sender<Result<Held, VolumeError>>,
+    ready: oneshot::Sender<Result<DeviceHandle, VolumeError>>,
 ) {
     let socket = plan.socket();
-    let (offer, sized) = (Offer::new(&plan.name, door.clone()), door.size.clone());
+    let (offer, sized) = (ExportSpec::new(&plan.name, door.clone()), door.size.clone());
     let export = folder(&plan.run).and_then(|()| Export::unix(&socket, offer.clone()));
     let export = match export {
         Ok(export) => export,
@@ -108,12 +108,12 @@ pub(super) async fn keep(
             }
         },
     };
-    let order = device::Order {
+    let order = device::DeviceSpec {
         name: plan.name.clone(),
         backend: plan.backend,
         door,
         link: plan.link.clone(),
-        folder: PathBuf::from(device::FOLDER),
+        folder: PathBuf::from(device::DEVICE_DIRECTORY),
         run: plan.run.clone(),
     };
     let mut device = match Device::attach(order).await {
@@ -125,7 +125,7 @@ pub(super) async fn keep(
     };
     tracing::info!(volume = %plan.name, device = %device.path().display(), "the device is up");
     let (asks, mut asked) = mpsc::channel(4);
-    let held = Held { device: device.path().to_owned(), socket, asks };
+    let held = DeviceHandle { device: device.path().to_owned(), socket, asks };
     if ready.send(Ok(held)).is_err() {
         device.cut().await;
         return;
@@ -140,7 +140,7 @@ pub(super) async fn keep(
             ask = asked.recv() => ask,
         };
         match ask {
-            Some(Ask::Detach(answer)) => {
+            Some(DeviceRequest::Detach(answer)) => {
                 let detached = device.detach().await;
                 let gone = detached.is_ok();
                 let detached = detached.map_err(|error| VolumeError::Device(error.to_string()));
@@ -155,7 +155,7 @@ pub(super) async fn keep(
                 }
                 let _nobody = answer.send(detached);
             }
-            Some(Ask::Resize(size, answer)) => {
+            Some(DeviceRequest::Resize(size, answer)) => {
                 sized.set(size); // for clients of the exports too
                 let resized = device.resize(size).await;
                 let _nobody = answer.send(resized.map_err(|error| VolumeError::Device(error.to_string())));

@@ -19,23 +19,23 @@ use std::{
 use async_trait::async_trait;
 use tasuki_actors::ports::{
     Volumes,
-    volumes::{OpenedVolume, VolumeError, VolumeEvent, VolumeOrder, VolumePath},
+    volumes::{OpenedVolume, VolumeError, VolumeEvent, VolumePath, VolumeSpec},
 };
 use tasuki_core::{config::MirrorDiskConfig, ids::VolumeName, registry::State, timing::Timing};
-use tasuki_identity::{Identity, Registered};
+use tasuki_identity::{Identity, RevocationCheck};
 use tasuki_net::{
     listen::ServeError,
-    peer::{Cuts, MirrorDialer, MirrorDoor, StreamSettings},
+    peer::{Cuts, MirrorDialer, MirrorListener, StreamSettings},
 };
 use tasuki_system::layout::Layout;
-use tasuki_volume::path::{Dialer, Options, Reception, Volume};
+use tasuki_volume::path::{Dialer, Options, StreamAcceptor, Volume};
 use tokio::{
     sync::{mpsc, watch},
     task::spawn_blocking,
 };
 use tokio_rustls::rustls::ServerConfig;
 
-use self::{device::Plan, path::SystemPath, stream::Receptionist};
+use self::{device::Plan, path::SystemPath, stream::StreamRouter};
 
 /// Maps a failure to listen on the mirror port.
 fn not_heard(error: ServeError) -> VolumeError {
@@ -49,8 +49,8 @@ fn not_heard(error: ServeError) -> VolumeError {
 pub struct SystemVolumes {
     identity: Identity,
     dialer: MirrorDialer,
-    door: MirrorDoor,
-    reception: Arc<Reception>,
+    door: MirrorListener,
+    reception: Arc<StreamAcceptor>,
     open: Arc<Mutex<BTreeSet<VolumeName>>>,
     /// Closed volumes that may not have released their areas yet.
     closed: Arc<Mutex<BTreeSet<VolumeName>>>,
@@ -59,7 +59,7 @@ pub struct SystemVolumes {
     /// The directory for divergent data saved before an overwrite.
     saved: PathBuf,
     /// Authorises streams and connections.
-    registered: Registered,
+    registered: RevocationCheck,
 }
 
 impl SystemVolumes {
@@ -76,15 +76,15 @@ impl SystemVolumes {
             tracing::warn!(volume = %left.name, %node, users, "removed a device that an earlier node had left");
         }
         let settings = StreamSettings::from_timing(timing);
-        let reception = Arc::new(Reception::default());
+        let reception = Arc::new(StreamAcceptor::default());
         let open = Arc::new(Mutex::default());
-        let registered = Registered::default();
+        let registered = RevocationCheck::default();
         let receptionist =
-            Receptionist { reception: reception.clone(), open: open.clone(), registered: registered.clone() };
+            StreamRouter { reception: reception.clone(), open: open.clone(), registered: registered.clone() };
         Ok(Self {
             identity: identity.clone(),
             dialer: MirrorDialer::new(identity.clone(), settings, cuts.clone()),
-            door: MirrorDoor::start(identity, settings, cuts, Arc::new(receptionist))?,
+            door: MirrorListener::start(identity, settings, cuts, Arc::new(receptionist))?,
             reception,
             open,
             closed: Arc::default(),
@@ -105,7 +105,7 @@ impl SystemVolumes {
     }
 
     /// Where the volume is exported over TCP, if anywhere.
-    fn tcp(&self, order: &VolumeOrder) -> Result<Option<(SocketAddr, Arc<ServerConfig>)>, VolumeError> {
+    fn tcp(&self, order: &VolumeSpec) -> Result<Option<(SocketAddr, Arc<ServerConfig>)>, VolumeError> {
         let (Some(port), Some(own)) = (order.config.export_port, order.at.first()) else { return Ok(None) };
         let tls = self.identity.export_tls(self.registered.clone());
         Ok(Some((SocketAddr::new(own.ip(), port), tls)))
@@ -125,7 +125,7 @@ impl SystemVolumes {
 
 #[async_trait]
 impl Volumes for SystemVolumes {
-    async fn open(&self, order: VolumeOrder) -> Result<OpenedVolume, VolumeError> {
+    async fn open(&self, order: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         let (path, events) = self.open_path(order).await?;
         let copy = path.copy();
         Ok(OpenedVolume { path, copy, events })
@@ -135,7 +135,7 @@ impl Volumes for SystemVolumes {
 impl SystemVolumes {
     async fn open_path(
         &self,
-        order: VolumeOrder,
+        order: VolumeSpec,
     ) -> Result<(Arc<SystemPath>, mpsc::UnboundedReceiver<VolumeEvent>), VolumeError> {
         self.door.listen(&order.at).map_err(not_heard)?;
         let name = order.volume.clone();

@@ -22,7 +22,7 @@ use tokio::{
     task::spawn_blocking,
 };
 
-use super::device::{self, Held, Plan};
+use super::device::{self, DeviceHandle, Plan};
 
 /// Deregisters the open volume.
 type Close = Box<dyn Fn() + Send + Sync>;
@@ -31,7 +31,7 @@ pub(super) struct SystemPath {
     pub(super) volume: Arc<Volume>,
     plan: Plan,
     events: mpsc::UnboundedSender<VolumeEvent>,
-    held: Mutex<Option<Held>>,
+    held: Mutex<Option<DeviceHandle>>,
     /// Serialises attach, detach and resize.
     changing: tokio::sync::Mutex<()>,
     close: Close,
@@ -54,7 +54,7 @@ impl SystemPath {
         Self { volume, plan, events, held: Mutex::default(), changing: tokio::sync::Mutex::default(), close }
     }
 
-    fn held(&self) -> MutexGuard<'_, Option<Held>> {
+    fn lock_held(&self) -> MutexGuard<'_, Option<DeviceHandle>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -103,7 +103,7 @@ impl VolumePath for SystemPath {
 
     async fn attach(&self) -> Result<PathBuf, VolumeError> {
         let _alone = self.changing.lock().await;
-        if let Some(held) = &*self.held() {
+        if let Some(held) = &*self.lock_held() {
             return Ok(held.device.clone());
         }
         let (door, plan, events) = (self.volume.door(), self.plan.clone(), self.events.clone());
@@ -111,16 +111,16 @@ impl VolumePath for SystemPath {
         self.volume.spawn(move || device::keep(plan, door, events, ready).boxed_local());
         let held = up.await.map_err(|_| VolumeError::Ended)??;
         let device = held.device.clone();
-        *self.held() = Some(held);
+        *self.lock_held() = Some(held);
         Ok(device)
     }
 
     async fn detach(&self) -> Result<(), VolumeError> {
         let _alone = self.changing.lock().await;
-        let held = self.held().clone();
+        let held = self.lock_held().clone();
         let Some(held) = held else { return Ok(()) };
         held.detach().await?;
-        *self.held() = None;
+        *self.lock_held() = None;
         // A disk failure has already been reported, so only log it.
         if let Err(error) = self.volume.quiet().await {
             tracing::warn!(volume = %self.plan.name, %error, "the flush after detaching the device failed");
@@ -147,7 +147,7 @@ impl VolumePath for SystemPath {
     async fn resize(&self) -> Result<u64, VolumeError> {
         let _alone = self.changing.lock().await;
         let size = self.volume.resize().await.map_err(error)?;
-        let held = self.held().clone();
+        let held = self.lock_held().clone();
         if let Some(held) = held {
             held.resize(size).await?;
         }
@@ -159,7 +159,7 @@ impl VolumePath for SystemPath {
     }
 
     fn view(&self) -> VolumeView {
-        let held = self.held().clone();
+        let held = self.lock_held().clone();
         let (device, export) = held.map(|held| (held.device, held.socket)).unzip();
         VolumeView { device, export, ..self.volume.view() }
     }
@@ -179,7 +179,7 @@ impl VolumePath for SystemPath {
     async fn close(&self) {
         (self.close)();
         self.volume.close().await;
-        let held = self.held().take();
+        let held = self.lock_held().take();
         if held.is_some_and(|held| held.is_lost()) {
             // Its thread has ended with the device up.
             let (run, name) = (self.plan.run.clone(), self.plan.name.clone());

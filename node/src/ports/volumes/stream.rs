@@ -6,18 +6,18 @@ use std::{
 };
 
 use tasuki_core::ids::{Fingerprint, ServerName, VolumeName};
-use tasuki_identity::{Caller, IdentityError, Registered};
-use tasuki_net::peer::{Acceptor, Arrived};
-use tasuki_volume::path::{Duplex, Reception};
+use tasuki_identity::{Caller, IdentityError, RevocationCheck};
+use tasuki_net::peer::{Acceptor, IncomingStream};
+use tasuki_volume::path::{Duplex, StreamAcceptor};
 
 /// Routes incoming streams to the open volumes.
-pub(super) struct Receptionist {
-    pub reception: Arc<Reception>,
+pub(super) struct StreamRouter {
+    pub reception: Arc<StreamAcceptor>,
     pub open: Arc<Mutex<BTreeSet<VolumeName>>>,
-    pub registered: Registered,
+    pub registered: RevocationCheck,
 }
 
-impl Acceptor for Receptionist {
+impl Acceptor for StreamRouter {
     fn has(&self, volume: &VolumeName) -> bool {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).contains(volume)
     }
@@ -26,10 +26,10 @@ impl Acceptor for Receptionist {
         self.registered.judge(&Caller::Server(from.clone()), key)
     }
 
-    fn accept(&self, stream: Arrived) {
+    fn accept(&self, stream: IncomingStream) {
         let reception = self.reception.clone();
         tokio::task::spawn_local(async move {
-            let Arrived { from, volume, sink, source } = stream;
+            let IncomingStream { from, volume, sink, source } = stream;
             let duplex = Duplex { sink: Box::new(sink), source: Box::new(source) };
             let ended = reception.accept(duplex, Some(from.clone())).await;
             tracing::info!(%volume, primary = %from, why = %ended, "a stream of mirror data has ended");

@@ -15,7 +15,7 @@ use tasuki_core::{
     mirror::{DiskState, LinkState, Role, state::PeerMode},
 };
 use tasuki_identity::{KeyRequest, create_cluster};
-use tasuki_volume::block::{Door, Request};
+use tasuki_volume::block::{Request, VolumeHandle};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
@@ -53,10 +53,10 @@ impl Host {
         self.folder.join("data.img")
     }
 
-    fn order(&self, peer: &ServerName, may_be_new: bool) -> VolumeOrder {
+    fn order(&self, peer: &ServerName, may_be_new: bool) -> VolumeSpec {
         let mut config = MirrorDiskConfig::of(self.data(), self.folder.join("meta.img"));
         config.size = Some(SIZE);
-        VolumeOrder {
+        VolumeSpec {
             volume: "data".into(),
             config,
             server: self.name.clone(),
@@ -83,13 +83,13 @@ async fn next(events: &mut mpsc::UnboundedReceiver<VolumeEvent>) -> VolumeEvent 
     tokio::time::timeout(PATIENT, events.recv()).await.expect("an event in time").expect("an event")
 }
 
-async fn write(door: &Door, offset: u64, data: Bytes) {
+async fn write(door: &VolumeHandle, offset: u64, data: Bytes) {
     let (answer, answered) = oneshot::channel();
     door.requests.send(Request::Write { offset, data, durable: false, answer }).await.unwrap();
     tokio::time::timeout(PATIENT, answered).await.unwrap().unwrap().unwrap();
 }
 
-async fn flush(door: &Door) {
+async fn flush(door: &VolumeHandle) {
     let (answer, answered) = oneshot::channel();
     door.requests.send(Request::Flush { answer }).await.unwrap();
     tokio::time::timeout(PATIENT, answered).await.unwrap().unwrap().unwrap();
@@ -119,7 +119,7 @@ async fn open_with_peer(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_server_writes_is_on_both_over_tls() {
+async fn writes_reach_both_servers_over_tls() {
     let folder = TempDir::new().unwrap();
     let (kiki, lala) = two(&folder);
     let (here, mut events) = kiki.volumes.open_path(kiki.order(&lala.name, true)).await.unwrap();
@@ -156,7 +156,7 @@ async fn what_one_server_writes_is_on_both_over_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_that_is_counted_on_is_not_made_anew_and_one_area_is_opened_once() {
+async fn an_expected_replica_is_not_recreated_and_an_area_is_opened_once() {
     let folder = TempDir::new().unwrap();
     let (kiki, lala) = two(&folder);
     let lost = kiki.volumes.open(kiki.order(&lala.name, false)).await;
@@ -181,7 +181,7 @@ async fn a_copy_that_is_counted_on_is_not_made_anew_and_one_area_is_opened_once(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r31_a_primary_of_an_older_epoch_is_told_so() {
+async fn r31_a_primary_of_an_older_epoch_is_notified() {
     let folder = TempDir::new().unwrap();
     let (kiki, lala) = two(&folder);
     let mut here = kiki.volumes.open(kiki.order(&lala.name, true)).await.unwrap();

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_about_other_addresses_say_nothing() {
+    fn frames_about_other_addresses_are_ignored() {
         for (one, other) in [(ip("10.1.0.88"), ip("10.1.0.89")), (ip("fd00::1"), ip("fd00::2"))] {
             for frame in announcements(ME, one) {
                 assert_eq!(sighting(&frame, other), None);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_frames_say_nothing() {
+    fn truncated_frames_are_ignored() {
         for address in [ip("10.1.0.88"), ip("fd00::1")] {
             let frame = announcements(ME, address).remove(0);
             let needed = if address.is_ipv4() { frame.len() } else { ND_OPTIONS };
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn multicast_senders_are_nobody() {
+    fn multicast_senders_are_ignored() {
         let address = ip("10.1.0.88");
         let frame = announcements(Mac([0x33, 0x33, 0, 0, 0, 1]), address).remove(0);
         assert_eq!(sighting(&frame, address), None);

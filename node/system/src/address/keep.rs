@@ -15,7 +15,7 @@ const OWN_FIRST: Duration = Duration::from_secs(1);
 
 /// The state of the address in one snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct AddressState {
     /// Why the interface cannot carry the address.
     pub(super) lacks: Option<DeviceState>,
     /// The address is on the interface.
@@ -39,14 +39,14 @@ pub(super) enum Step {
 
 /// State kept between snapshots.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Past {
+pub(super) struct RestoreState {
     /// Since when the link has been down.
     pub(super) dark: Option<Instant>,
     absent: Option<Instant>,
     had_others: bool,
 }
 
-impl Past {
+impl RestoreState {
     /// Whether the address was on its interface in the last snapshot. It is announced only then.
     pub(super) fn is_in_place(&self) -> bool {
         self.absent.is_none()
@@ -58,7 +58,7 @@ impl Past {
     }
 
     /// Processes one snapshot.
-    pub(super) fn next(&mut self, seen: Seen, now: Instant) -> Step {
+    pub(super) fn next(&mut self, seen: AddressState, now: Instant) -> Step {
         let dark = self.dark;
         self.dark = seen.lacks.is_some().then(|| dark.unwrap_or(now));
         if seen.present {
@@ -81,26 +81,26 @@ impl Past {
 mod tests {
     use super::*;
 
-    const UP: Seen = Seen { lacks: None, present: true, others: true };
-    const GONE: Seen = Seen { present: false, ..UP };
-    const ALL_GONE: Seen = Seen { others: false, ..GONE };
-    const NO_CABLE: Seen = Seen { lacks: Some(DeviceState::NoCarrier), ..UP };
-    const NO_DEVICE: Seen = Seen { lacks: Some(DeviceState::Missing), ..ALL_GONE };
+    const UP: AddressState = AddressState { lacks: None, present: true, others: true };
+    const GONE: AddressState = AddressState { present: false, ..UP };
+    const ALL_GONE: AddressState = AddressState { others: false, ..GONE };
+    const NO_CABLE: AddressState = AddressState { lacks: Some(DeviceState::NoCarrier), ..UP };
+    const NO_DEVICE: AddressState = AddressState { lacks: Some(DeviceState::Missing), ..ALL_GONE };
 
     /// The steps for a series of snapshots, each with its time in milliseconds.
-    fn steps(looks: &[(u64, Seen)]) -> Vec<Step> {
-        let (mut past, began) = (Past::default(), Instant::now());
+    fn steps(looks: &[(u64, AddressState)]) -> Vec<Step> {
+        let (mut past, began) = (RestoreState::default(), Instant::now());
         looks.iter().map(|(at, seen)| past.next(*seen, began + Duration::from_millis(*at))).collect()
     }
 
     #[test]
-    fn a_cable_that_was_out_is_followed_by_an_announcement() {
+    fn a_link_outage_is_followed_by_an_announcement() {
         let looks = [(0, UP), (10, NO_CABLE), (500, NO_CABLE), (600, UP), (700, UP)];
         assert_eq!(steps(&looks), [Step::Rest, Step::Rest, Step::Rest, Step::Announce, Step::Rest]);
     }
 
     #[test]
-    fn what_was_removed_just_now_is_put_back_at_once() {
+    fn a_just_removed_address_is_restored_at_once() {
         assert_eq!(steps(&[(0, UP), (10, GONE)]), [Step::Rest, Step::PutBack { ask: false }]);
     }
 
@@ -111,7 +111,7 @@ mod tests {
         let looks = [(0, UP), (10, ALL_GONE), (1010, ALL_GONE)];
         assert_eq!(steps(&looks)[2], Step::PutBack { ask: true });
         // Where there never was one, nothing is waited for.
-        let alone = Seen { others: false, ..UP };
+        let alone = AddressState { others: false, ..UP };
         assert_eq!(steps(&[(0, alone), (10, ALL_GONE)])[1], Step::PutBack { ask: false });
     }
 
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn who_could_not_hear_the_others_asks_first() {
+    fn a_host_that_could_not_hear_the_others_probes_first() {
         let looks = [(0, UP), (10, NO_CABLE), (5000, GONE), (5010, GONE)];
         assert_eq!(steps(&looks)[2..], [Step::PutBack { ask: true }, Step::PutBack { ask: true }]);
     }

@@ -46,7 +46,7 @@ pub use self::{
     watch::{Watch, WatchOptions, watch},
 };
 use self::{
-    netlink::{Configured, Link, Netlink},
+    netlink::{InterfaceAddress, Link, Netlink},
     packet::PacketSocket,
 };
 
@@ -188,7 +188,7 @@ pub fn linked(device: &str) -> Result<(), AddressError> {
 ///
 /// # Errors
 /// If netlink fails.
-pub fn home_of(address: IpAddr) -> Result<Option<String>, AddressError> {
+pub fn interface_of(address: IpAddr) -> Result<Option<String>, AddressError> {
     let mut netlink = Netlink::open()?;
     let links = netlink.links()?;
     let all = netlink.addresses()?;
@@ -203,12 +203,12 @@ pub fn home_of(address: IpAddr) -> Result<Option<String>, AddressError> {
 fn remove_one(
     netlink: &mut Netlink,
     device: &str,
-    found: &Configured,
-    before: &[Configured],
+    found: &InterfaceAddress,
+    before: &[InterfaceAddress],
 ) -> Result<(), AddressError> {
     // Removing the primary address of an IPv4 subnet also removes the secondary ones. They are not ours, so
     // they are promoted or added again.
-    let dependent: Vec<&Configured> = before
+    let dependent: Vec<&InterfaceAddress> = before
         .iter()
         .filter(|other| {
             !found.secondary
@@ -218,7 +218,7 @@ fn remove_one(
                 && subnet::same_subnet(other.address, found.address, found.prefix)
         })
         .collect();
-    let _until_it_is_gone = (!dependent.is_empty()).then(|| Promoting::on(device));
+    let _until_it_is_gone = (!dependent.is_empty()).then(|| PromoteSecondaries::enable(device));
     match netlink.delete(found.index, found.address, found.prefix) {
         Ok(()) => {}
         Err(error) if matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::NotFound) => {}
@@ -239,13 +239,13 @@ fn remove_one(
 
 /// Enables `promote_secondaries` until dropped. Without it, the interface briefly loses its last address, and
 /// its routes with it.
-struct Promoting {
+struct PromoteSecondaries {
     setting: String,
     before: Option<String>,
 }
 
-impl Promoting {
-    fn on(device: &str) -> Self {
+impl PromoteSecondaries {
+    fn enable(device: &str) -> Self {
         let setting = format!("/proc/sys/net/ipv4/conf/{device}/promote_secondaries");
         let before = fs::read_to_string(&setting).ok().filter(|value| value.trim() == "0");
         if before.is_some() {
@@ -255,7 +255,7 @@ impl Promoting {
     }
 }
 
-impl Drop for Promoting {
+impl Drop for PromoteSecondaries {
     fn drop(&mut self) {
         if let Some(before) = &self.before {
             let _as_it_was = fs::write(&self.setting, before);
@@ -269,7 +269,11 @@ fn find_link(netlink: &mut Netlink, device: &str) -> Result<Link, AddressError> 
     })
 }
 
-fn find_held<'a>(held: &HeldAddress, links: &[Link], addresses: &'a [Configured]) -> Option<&'a Configured> {
+fn find_held<'a>(
+    held: &HeldAddress,
+    links: &[Link],
+    addresses: &'a [InterfaceAddress],
+) -> Option<&'a InterfaceAddress> {
     let index = links.iter().find(|link| link.name == held.device)?.index;
     addresses
         .iter()
@@ -292,3 +296,7 @@ fn refused(held: &HeldAddress, error: io::Error) -> AddressError {
         _ => AddressError::kernel("add the address", error),
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::interface_of as home_of;

@@ -62,7 +62,7 @@ pub(super) struct Link {
 
 /// One address on one interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Configured {
+pub(super) struct InterfaceAddress {
     pub(super) index: u32,
     pub(super) address: IpAddr,
     pub(super) prefix: u8,
@@ -74,7 +74,7 @@ pub(super) struct Configured {
 
 /// A route on its interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Routed {
+pub(super) struct InterfaceRoute {
     pub(super) index: u32,
     pub(super) route: Route,
 }
@@ -107,7 +107,7 @@ impl Netlink {
     }
 
     /// All addresses of all interfaces.
-    pub(super) fn addresses(&mut self) -> Result<Vec<Configured>, AddressError> {
+    pub(super) fn addresses(&mut self) -> Result<Vec<InterfaceAddress>, AddressError> {
         let messages = self.dump(libc::RTM_GETADDR, "list addresses")?;
         let addresses = messages.iter().filter(|(kind, _)| *kind == libc::RTM_NEWADDR);
         Ok(addresses.filter_map(|(_, body)| read_address(body)).collect())
@@ -153,14 +153,14 @@ impl Netlink {
     }
 
     /// All IPv4 routes in the main table that have a preferred source.
-    pub(super) fn routes(&mut self) -> Result<Vec<Routed>, AddressError> {
+    pub(super) fn routes(&mut self) -> Result<Vec<InterfaceRoute>, AddressError> {
         let messages = self.dump(libc::RTM_GETROUTE, "list routes")?;
         let routes = messages.iter().filter(|(kind, _)| *kind == libc::RTM_NEWROUTE);
         Ok(routes.filter_map(|(_, body)| read_route(body)).collect())
     }
 
     /// Adds a route; fails with [`io::ErrorKind::AlreadyExists`] if one has the same destination and metric.
-    pub(super) fn add_route(&mut self, route: &Routed) -> io::Result<()> {
+    pub(super) fn add_route(&mut self, route: &InterfaceRoute) -> io::Result<()> {
         let flags = libc::NLM_F_ACK | libc::NLM_F_CREATE | libc::NLM_F_EXCL;
         self.request(libc::RTM_NEWROUTE, flags, &route_body(route)).map(|_| ())
     }
@@ -184,12 +184,12 @@ impl Netlink {
     }
 
     /// Removes exactly this route.
-    pub(super) fn delete_route(&mut self, route: &Routed) -> io::Result<()> {
+    pub(super) fn delete_route(&mut self, route: &InterfaceRoute) -> io::Result<()> {
         self.request(libc::RTM_DELROUTE, libc::NLM_F_ACK, &route_body(route)).map(|_| ())
     }
 
     /// Dumps a list, and retries if it changed during the dump.
-    fn dump(&mut self, kind: u16, what: &'static str) -> Result<Vec<Kinded>, AddressError> {
+    fn dump(&mut self, kind: u16, what: &'static str) -> Result<Vec<TypedMessage>, AddressError> {
         let body = [0; LINK_HEADER]; // also long enough for addresses: family "any"
         for _ in 0..16 {
             let answer = self
@@ -241,10 +241,10 @@ impl Netlink {
 }
 
 /// A message's type and its body.
-type Kinded = (u16, Vec<u8>);
+type TypedMessage = (u16, Vec<u8>);
 
 struct Answer {
-    messages: Vec<Kinded>,
+    messages: Vec<TypedMessage>,
     /// Something changed in the middle of the list.
     torn: bool,
 }
@@ -342,7 +342,7 @@ fn address_body(index: u32, address: IpAddr, prefix: u8) -> Vec<u8> {
     body
 }
 
-fn route_body(Routed { index, route }: &Routed) -> Vec<u8> {
+fn route_body(InterfaceRoute { index, route }: &InterfaceRoute) -> Vec<u8> {
     let scope = if route.via.is_some() { libc::RT_SCOPE_UNIVERSE } else { libc::RT_SCOPE_LINK };
     let (subnet, prefix) = route.to;
     let mut body = vec![libc::AF_INET as u8, prefix, 0, 0];
@@ -394,7 +394,7 @@ fn with_other_source(
     Some(changed)
 }
 
-fn read_route(body: &[u8]) -> Option<Routed> {
+fn read_route(body: &[u8]) -> Option<InterfaceRoute> {
     let [family, prefix, _, _, table, ..] = bytes_at::<ROUTE_HEADER>(body, 0)?;
     if i32::from(family) != libc::AF_INET || table != libc::RT_TABLE_MAIN {
         return None;
@@ -413,7 +413,7 @@ fn read_route(body: &[u8]) -> Option<Routed> {
         }
     }
     let route = Route { to: (subnet, prefix), source: source?, via, metric };
-    Some(Routed { index: index?, route })
+    Some(InterfaceRoute { index: index?, route })
 }
 
 fn read_link(body: &[u8]) -> Option<Link> {
@@ -439,7 +439,7 @@ fn read_link(body: &[u8]) -> Option<Link> {
     })
 }
 
-fn read_address(body: &[u8]) -> Option<Configured> {
+fn read_address(body: &[u8]) -> Option<InterfaceAddress> {
     let [family, prefix, flags, _] = bytes_at(body, 0)?;
     let index = u32::from_ne_bytes(bytes_at(body, 4)?);
     let (mut local, mut peer, mut label, mut flags) = (None, None, None, u32::from(flags));
@@ -454,7 +454,7 @@ fn read_address(body: &[u8]) -> Option<Configured> {
         }
     }
     let secondary = family == libc::AF_INET as u8 && flags & IFA_F_SECONDARY != 0;
-    Some(Configured { index, address: local.or(peer)?, prefix, secondary, label })
+    Some(InterfaceAddress { index, address: local.or(peer)?, prefix, secondary, label })
 }
 
 /// A NUL-terminated string.
@@ -516,7 +516,7 @@ mod tests {
         let (far, everywhere) = ((Ipv4Addr::new(10, 9, 0, 0), 16), (Ipv4Addr::UNSPECIFIED, 0));
         for (to, via, metric) in [(far, None, None), (everywhere, Some(Ipv4Addr::new(10, 1, 0, 1)), Some(7))]
         {
-            let route = Routed { index: 3, route: Route { to, source, via, metric } };
+            let route = InterfaceRoute { index: 3, route: Route { to, source, via, metric } };
             assert_eq!(read_route(&route_body(&route)), Some(route));
         }
         assert_eq!(read_route(&[libc::AF_INET as u8; 11]), None);

@@ -23,8 +23,8 @@ use super::{
     AddressSpec, HeldAddress,
     error::{AddressError, DeviceState},
     find_held,
-    keep::Seen,
-    netlink::{Changes, Configured, Link, Netlink},
+    keep::AddressState,
+    netlink::{Changes, InterfaceAddress, Link, Netlink},
     plan, subnet,
 };
 
@@ -42,13 +42,13 @@ const GRACE: Duration = Duration::from_millis(200);
 
 /// A snapshot of the interfaces and addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Sight {
+pub(super) struct NetworkSnapshot {
     pub(super) links: Vec<Link>,
-    pub(super) addresses: Vec<Configured>,
+    pub(super) addresses: Vec<InterfaceAddress>,
 }
 
-impl Sight {
-    fn take() -> Result<Self, AddressError> {
+impl NetworkSnapshot {
+    fn capture() -> Result<Self, AddressError> {
         let mut netlink = Netlink::open()?;
         Ok(Self { links: netlink.links()?, addresses: netlink.addresses()? })
     }
@@ -58,14 +58,14 @@ impl Sight {
     }
 
     /// The state of a held address.
-    pub(super) fn of(&self, held: &HeldAddress) -> Seen {
+    pub(super) fn address_state(&self, held: &HeldAddress) -> AddressState {
         let link = self.link(&held.device);
         let others = self.addresses.iter().any(|other| {
             Some(other.index) == link.map(|link| link.index)
                 && other.address != held.address
                 && subnet::same_subnet(other.address, held.address, held.prefix)
         });
-        Seen {
+        AddressState {
             lacks: link.map_or(Some(DeviceState::Missing), plan::lacks),
             present: find_held(held, &self.links, &self.addresses).is_some(),
             others,
@@ -91,32 +91,32 @@ impl Sight {
 /// Tracks the machine's network. Clones share one task, which ends with the last of them.
 #[derive(Clone, Debug)]
 pub struct Network {
-    sight: watch::Receiver<Option<Arc<Sight>>>,
+    sight: watch::Receiver<Option<Arc<NetworkSnapshot>>>,
     /// The number of link subscribers.
     closely: Arc<AtomicUsize>,
-    _follower: Arc<Follower>,
+    _follower: Arc<NetworkTask>,
 }
 
 /// Counts as a link subscriber until dropped.
-struct Closely(Arc<AtomicUsize>);
+struct LinkSubscription(Arc<AtomicUsize>);
 
-impl Closely {
+impl LinkSubscription {
     fn begin(followers: &Arc<AtomicUsize>) -> Self {
         followers.fetch_add(1, Ordering::Relaxed);
         Self(followers.clone())
     }
 }
 
-impl Drop for Closely {
+impl Drop for LinkSubscription {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 #[derive(Debug)]
-struct Follower(JoinHandle<()>);
+struct NetworkTask(JoinHandle<()>);
 
-impl Drop for Follower {
+impl Drop for NetworkTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -132,7 +132,7 @@ impl Network {
                 |error| tracing::warn!(%error, "no netlink notifications; polling the network instead"),
             )
             .ok();
-        let (show, sight) = watch::channel(Sight::take().ok().map(Arc::new));
+        let (show, sight) = watch::channel(NetworkSnapshot::capture().ok().map(Arc::new));
         let closely = Arc::new(AtomicUsize::new(0));
         let followed = closely.clone();
         let follower = tokio::spawn(async move {
@@ -151,7 +151,7 @@ impl Network {
                     told = Some(Instant::now());
                 }
                 // Not on a runtime thread: another program may hold the kernel's lock for long.
-                match spawn_blocking(Sight::take).await {
+                match spawn_blocking(NetworkSnapshot::capture).await {
                     Ok(Ok(now)) => {
                         show.send_if_modified(|before| {
                             let news = before.as_deref() != Some(&now);
@@ -167,11 +167,11 @@ impl Network {
                 sleep(AT_MOST_EVERY).await;
             }
         });
-        Self { sight, closely, _follower: Arc::new(Follower(follower)) }
+        Self { sight, closely, _follower: Arc::new(NetworkTask(follower)) }
     }
 
     /// The latest snapshot, if any.
-    pub(super) fn sight(&mut self) -> Option<Arc<Sight>> {
+    pub(super) fn sight(&mut self) -> Option<Arc<NetworkSnapshot>> {
         self.sight.borrow_and_update().clone()
     }
 
@@ -191,7 +191,7 @@ impl Network {
             sight.is_some_and(|sight| sight.link(&device).is_some_and(|link| plan::lacks(link).is_none()))
         };
         let (say, linked) = watch::channel(look(&mut network));
-        let closely = Closely::begin(&self.closely);
+        let closely = LinkSubscription::begin(&self.closely);
         tokio::spawn(async move {
             let _closely = closely;
             loop {

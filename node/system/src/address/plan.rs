@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::{
     AddressSpec, HeldAddress,
     error::{AddressError, DeviceState},
-    netlink::{Configured, Link},
+    netlink::{InterfaceAddress, Link},
     subnet,
 };
 
@@ -16,7 +16,7 @@ const LOOPBACK: &str = "lo";
 pub(super) fn choose(
     spec: &AddressSpec,
     links: &[Link],
-    addresses: &[Configured],
+    addresses: &[InterfaceAddress],
 ) -> Result<HeldAddress, AddressError> {
     let AddressSpec { address, prefix, .. } = *spec;
     subnet::check(address, prefix)?;
@@ -35,7 +35,7 @@ pub(super) fn choose(
 pub(super) fn interface<'a>(
     spec: &AddressSpec,
     links: &'a [Link],
-    addresses: &[Configured],
+    addresses: &[InterfaceAddress],
 ) -> Result<&'a Link, AddressError> {
     let AddressSpec { address, prefix, ref device, .. } = *spec;
     let link = match device {
@@ -71,7 +71,7 @@ fn carrying<'a>(
     address: IpAddr,
     prefix: u8,
     links: &'a [Link],
-    addresses: &[Configured],
+    addresses: &[InterfaceAddress],
 ) -> Option<&'a Link> {
     links
         .iter()
@@ -92,7 +92,7 @@ fn name_of(index: u32, links: &[Link]) -> String {
 }
 
 /// Lists the configured addresses of the same family, for an error message.
-fn describe(address: IpAddr, links: &[Link], addresses: &[Configured]) -> String {
+fn describe(address: IpAddr, links: &[Link], addresses: &[InterfaceAddress]) -> String {
     let there: Vec<String> = addresses
         .iter()
         .filter(|one| one.address.is_ipv4() == address.is_ipv4() && !one.address.is_loopback())
@@ -123,9 +123,9 @@ mod tests {
         }
     }
 
-    fn on(index: u32, text: &str) -> Configured {
+    fn on(index: u32, text: &str) -> InterfaceAddress {
         let (address, prefix) = text.split_once('/').unwrap();
-        Configured {
+        InterfaceAddress {
             index,
             address: address.parse().unwrap(),
             prefix: prefix.parse().unwrap(),
@@ -144,7 +144,7 @@ mod tests {
         AddressSpec { address: address.parse().unwrap(), prefix, device, label: None }
     }
 
-    fn machine() -> (Vec<Link>, Vec<Configured>) {
+    fn machine() -> (Vec<Link>, Vec<InterfaceAddress>) {
         (
             vec![link(1, "lo"), link(2, "eth0"), link(3, "eth1"), link(4, "bond0")],
             vec![on(1, "127.0.0.1/8"), on(2, "192.168.0.1/24"), on(3, "10.1.0.85/24"), on(3, "fd00::85/64")],

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::{
     AddressError,
-    netlink::{Netlink, Routed},
+    netlink::{InterfaceRoute, Netlink},
     subnet,
 };
 
@@ -30,7 +30,7 @@ impl Route {
         let mut netlink = Netlink::open()?;
         let addresses = netlink.addresses()?;
         let Some(home) = addresses.iter().find(|one| one.address == self.source) else { return Ok(false) };
-        let route = Routed { index: home.index, route: *self };
+        let route = InterfaceRoute { index: home.index, route: *self };
         netlink.add_route(&route).map_err(|error| AddressError::kernel("add the route", error))?;
         Ok(true)
     }

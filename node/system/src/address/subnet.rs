@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_host_address_is_refused() {
+    fn a_non_host_address_is_refused() {
         let refused = [
             ("10.1.0.255", 24),
             ("10.1.0.0", 24),

@@ -23,7 +23,7 @@ use super::{
     error::{AddressError, Loss},
     find_link,
     frame::{Mac, Sighting},
-    keep::{Past, Step},
+    keep::{RestoreState, Step},
     netlink::{Link, Netlink},
     network::Network,
     packet::{Listener, PacketSocket, close_elsewhere},
@@ -75,14 +75,14 @@ impl WatchOptions {
 #[derive(Debug)]
 pub struct Watch {
     task: Option<JoinHandle<()>>,
-    ours: Ours,
+    ours: RestorePermit,
     /// A loopback address is never lost, but the receiver must not believe that the watch ended.
     _never: Option<oneshot::Sender<Loss>>,
 }
 
 /// Whether the address may be restored. Locked during a restore, so that none happens after the watch is
 /// dropped.
-type Ours = Arc<Mutex<bool>>;
+type RestorePermit = Arc<Mutex<bool>>;
 
 impl Drop for Watch {
     fn drop(&mut self) {
@@ -104,7 +104,7 @@ pub fn watch(
     options: WatchOptions,
 ) -> (Watch, oneshot::Receiver<Loss>) {
     let (report, lost) = oneshot::channel();
-    let ours = Ours::new(Mutex::new(true));
+    let ours = RestorePermit::new(Mutex::new(true));
     if held.loopback {
         return (Watch { task: None, ours, _never: Some(report) }, lost);
     }
@@ -112,7 +112,7 @@ pub fn watch(
         held: held.clone(),
         options,
         ours: ours.clone(),
-        past: Past::default(),
+        past: RestoreState::default(),
         on: None,
         listener: None,
         own: Vec::new(),
@@ -136,8 +136,8 @@ pub fn watch(
 struct Watcher {
     held: HeldAddress,
     options: WatchOptions,
-    ours: Ours,
-    past: Past,
+    ours: RestorePermit,
+    past: RestoreState,
     /// The interface as it was when the listener was opened.
     on: Option<Link>,
     listener: Option<Listener>,
@@ -199,7 +199,7 @@ impl Watcher {
         if let Err(error @ AddressError::Duplicate { .. }) = probe_duplicate(&self.held).await {
             tracing::warn!(%error, "the lost server still answers for the address; taking it over regardless");
             self.options.settle = self.options.settle.max(CONTESTED);
-            self.announce_anew();
+            self.restart_announcements();
         }
     }
 
@@ -241,10 +241,10 @@ impl Watcher {
         let Some(sight) = network.sight() else { return Ok(()) };
         self.own = own_macs(&sight.links);
         self.listen_on(sight.link(&self.held.device));
-        match self.past.next(sight.of(&self.held), Instant::now()) {
+        match self.past.next(sight.address_state(&self.held), Instant::now()) {
             Step::Rest => Ok(()),
             Step::Announce => {
-                self.announce_anew();
+                self.restart_announcements();
                 Ok(())
             }
             Step::PutBack { ask } => self.put_back(ask).await,
@@ -292,7 +292,7 @@ impl Watcher {
                     tracing::warn!(
                         "TSK-1411: {address} was removed from {device}, not by Tasuki; it is back"
                     );
-                    self.announce_anew();
+                    self.restart_announcements();
                 }
                 Ok(())
             }
@@ -303,7 +303,7 @@ impl Watcher {
         }
     }
 
-    fn announce_anew(&mut self) {
+    fn restart_announcements(&mut self) {
         self.burst = Instant::now();
         self.announce();
     }

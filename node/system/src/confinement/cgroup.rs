@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_group_can_have_is_an_error_that_names_the_limit() {
+    fn an_impossible_limit_is_an_error_that_names_it() {
         let (root, cell) = hierarchy();
         fs::write(root.path().join("root/cgroup.controllers"), "cpu").unwrap();
         let limits = ProgramLimits { memory: Some(1 << 30), ..ProgramLimits::default() };
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_version_started_is_found_where_it_is_and_new_things_are_made_in_the_services_group() {
+    fn old_processes_are_found_in_place_and_new_ones_go_in_the_service_cgroup() {
         let folder = tempfile::tempdir().unwrap();
         let (path, other) = (folder.path().join("service/tasuki/kiki"), folder.path().join("tasuki/kiki"));
         fs::create_dir_all(path.join("web.new")).unwrap();
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_delegated_when_systemd_says_so_of_it_or_of_the_one_around_it() {
+    fn a_cgroup_is_delegated_when_systemd_marks_it_or_its_parent() {
         let folder = tempfile::tempdir().unwrap();
         let (service, guard) = (folder.path().join("service"), folder.path().join("service/guard"));
         fs::create_dir_all(&guard).unwrap();

@@ -164,7 +164,7 @@ mod tests {
 
     /// The test acts as systemd, which starts another command after the service has ended.
     #[test]
-    fn r10_what_comes_after_the_end_is_ended_too() {
+    fn r10_processes_started_after_the_kill_are_killed_too() {
         let name = format!("tasuki-test-unit-{}", std::process::id());
         let made = UnitGroup::at(&name).filter(|group| fs::create_dir(group.path()).is_ok());
         let Some(group) = made else {

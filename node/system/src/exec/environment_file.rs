@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_without_the_secret() {
+    fn errors_are_reported_without_the_secret() {
         for wrong in [
             "hunter2",
             "=hunter2",

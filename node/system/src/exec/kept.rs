@@ -43,12 +43,12 @@ pub struct Line {
 
 /// The output log of one server. Clones share it.
 #[derive(Clone, Debug)]
-pub(super) struct Kept(Arc<Inner>);
+pub(super) struct OutputLog(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     folder: PathBuf,
-    waiting: Mutex<BTreeMap<String, Waiting>>,
+    waiting: Mutex<BTreeMap<String, PendingOutput>>,
     /// Held while files are written.
     files: Mutex<Files>,
     /// Set once the thread runs.
@@ -57,7 +57,7 @@ struct Inner {
 
 /// What one resource printed since the last round.
 #[derive(Debug, Default)]
-struct Waiting {
+struct PendingOutput {
     parts: VecDeque<(WallTime, Vec<u8>)>,
     bytes: usize,
     lost: usize,
@@ -70,14 +70,14 @@ struct Files {
     swept: Option<Instant>,
 }
 
-impl Kept {
+impl OutputLog {
     pub(super) fn new(folder: PathBuf) -> Self {
         let (waiting, files, wake) = (Mutex::default(), Mutex::default(), Mutex::default());
         Self(Arc::new(Inner { folder, waiting, files, wake }))
     }
 
     /// Buffers output. Never waits for the disk.
-    pub(super) fn take(&self, name: &str, printed: &[u8]) {
+    pub(super) fn buffer_output(&self, name: &str, printed: &[u8]) {
         let mut all = locked(&self.0.waiting);
         let waiting = all.entry(name.to_owned()).or_default();
         waiting.bytes += printed.len();
@@ -161,7 +161,7 @@ impl Inner {
         }
     }
 
-    fn append(&self, files: &mut Files, name: &str, waiting: &Waiting) -> io::Result<()> {
+    fn append(&self, files: &mut Files, name: &str, waiting: &PendingOutput) -> io::Result<()> {
         let path = self.path(name);
         let mut file = open(&self.folder, &path)?;
         let mut within = match files.within.get(name) {
@@ -272,7 +272,7 @@ mod tests {
 
     use super::*;
 
-    fn texts(kept: &Kept, most: usize) -> Vec<String> {
+    fn texts(kept: &OutputLog, most: usize) -> Vec<String> {
         kept.last("g.r", most, WallTime(0)).unwrap().into_iter().map(|line| line.text).collect()
     }
 
@@ -281,12 +281,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let place = folder.path().join("output");
         let before = now();
-        let kept = Kept::new(place.clone());
-        kept.take("g.r", b"one\ntwo, \x1b[31mr");
-        kept.take("g.r", b"ed\n\n12 monkeys\nand no end");
+        let kept = OutputLog::new(place.clone());
+        kept.buffer_output("g.r", b"one\ntwo, \x1b[31mr");
+        kept.buffer_output("g.r", b"ed\n\n12 monkeys\nand no end");
         assert_eq!(texts(&kept, 10), ["one", "two, \u{1b}[31mred", "", "12 monkeys", "and no end"]);
-        let next = Kept::new(place);
-        next.take("g.r", b" yet\nafter it\n");
+        let next = OutputLog::new(place);
+        next.buffer_output("g.r", b" yet\nafter it\n");
         assert_eq!(texts(&next, 2), ["and no end yet", "after it"]);
         let lines = next.last("g.r", 10, WallTime(0)).unwrap();
         assert!(lines.iter().all(|line| line.at >= before && line.at <= now()), "{lines:?}");
@@ -297,17 +297,17 @@ mod tests {
     #[test]
     fn of_too_much_the_last_part_is_kept_and_the_rest_is_counted() {
         let folder = tempfile::tempdir().unwrap();
-        let kept = Kept::new(folder.path().join("output"));
+        let kept = OutputLog::new(folder.path().join("output"));
         let part = [b"x".repeat(9_999), b"\n".to_vec()].concat();
         for _ in 0..1000 {
-            kept.take("g.r", &part);
+            kept.buffer_output("g.r", &part);
         }
-        kept.take("g.r", b"the last words\n");
+        kept.buffer_output("g.r", b"the last words\n");
         assert_eq!(texts(&kept, 1), ["the last words"]);
         assert!(texts(&kept, 1000).iter().any(|line| line.ends_with("bytes are missing here")));
         for round in 0..20 {
-            kept.take("g.r", &b"y\n".repeat(50_000));
-            kept.take("g.r", format!("{round}\n").as_bytes());
+            kept.buffer_output("g.r", &b"y\n".repeat(50_000));
+            kept.buffer_output("g.r", format!("{round}\n").as_bytes());
             assert_eq!(texts(&kept, 1), [round.to_string()]);
         }
         for file in fs::read_dir(folder.path().join("output")).unwrap() {

@@ -37,7 +37,7 @@ const ROUNDS: usize = 100;
 /// Forks. The child returns to run the command, with its own report pipe, and the parent supervises it and
 /// never returns. Call it inside the command's `cgroup`.
 #[allow(unsafe_code)] // fork has no safe wrapper
-pub(super) fn go_on_under_a_keeper(cgroup: &Path, report: &mut File) -> Result<(), String> {
+pub(super) fn fork_under_subreaper(cgroup: &Path, report: &mut File) -> Result<(), String> {
     let failed = |error: &dyn std::fmt::Display| format!("cannot fork the command: {error}");
     set_child_subreaper(true).map_err(|error| failed(&error))?;
     let (executed, writer) = io::pipe().map_err(|error| failed(&error))?;

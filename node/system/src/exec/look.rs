@@ -16,7 +16,7 @@ use tokio::{io::AsyncReadExt, net::unix::pipe, runtime::Handle, sync::oneshot, t
 
 use super::{
     ExecError, Launcher, reason,
-    spawn::{Begun, Place, Run, describe},
+    spawn::{Run, RunScope, SpawnedChild, describe},
     wait_for_end,
 };
 use crate::{
@@ -30,7 +30,7 @@ const KEPT: usize = 4096;
 
 /// A check program to run.
 #[derive(Clone, Copy, Debug)]
-pub struct Look<'a> {
+pub struct CheckProgram<'a> {
     /// Program and arguments.
     pub command: &'a [String],
     /// The user to run as. By default, Tasuki's own.
@@ -44,7 +44,7 @@ pub struct Look<'a> {
 
 /// The result of a check program.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct CheckOutput {
     /// The program's exit code.
     pub code: i32,
     /// The line that it marked as its reason, or else its first line of output.
@@ -53,8 +53,8 @@ pub struct Seen {
 
 impl Launcher {
     /// Runs a program to its end.
-    pub(super) async fn run_look(&self, look: Look<'_>) -> Result<Seen, ExecError> {
-        run_look(look, self.layout.data_dir(), ()).await
+    pub(super) async fn run_look(&self, look: CheckProgram<'_>) -> Result<CheckOutput, ExecError> {
+        run_check(look, self.layout.data_dir(), ()).await
     }
 }
 
@@ -64,27 +64,31 @@ impl Launcher {
 ///
 /// # Errors
 /// If it could not be run, timed out, or was killed by a signal.
-pub async fn run_look(look: Look<'_>, base: &Path, place: impl Send + 'static) -> Result<Seen, ExecError> {
-    run(look, base, place, &mut Printed::up_to(KEPT)).await
+pub async fn run_check(
+    look: CheckProgram<'_>,
+    base: &Path,
+    place: impl Send + 'static,
+) -> Result<CheckOutput, ExecError> {
+    run(look, base, place, &mut OutputBuffer::up_to(KEPT)).await
 }
 
 /// Runs a program to its end; its exit code, and the first `most` bytes of what it printed.
 ///
 /// # Errors
 /// When it could not be run, took too long, or was killed by a signal.
-pub async fn read_all(look: Look<'_>, base: &Path, most: usize) -> Result<(i32, String), ExecError> {
-    let mut printed = Printed::up_to(most);
+pub async fn read_all(look: CheckProgram<'_>, base: &Path, most: usize) -> Result<(i32, String), ExecError> {
+    let mut printed = OutputBuffer::up_to(most);
     let seen = run(look, base, (), &mut printed).await?;
     Ok((seen.code, String::from_utf8_lossy(&printed.bytes).into_owned()))
 }
 
 async fn run(
-    look: Look<'_>,
+    look: CheckProgram<'_>,
     base: &Path,
     place: impl Send + 'static,
-    printed: &mut Printed,
-) -> Result<Seen, ExecError> {
-    let order = Order {
+    printed: &mut OutputBuffer,
+) -> Result<CheckOutput, ExecError> {
+    let order = OwnedCommand {
         command: look.command.to_vec(),
         user: look.user.map(str::to_owned),
         base: look.directory.unwrap_or(base).to_owned(),
@@ -92,7 +96,7 @@ async fn run(
         nice: look.nice,
         environment: look.environment.clone(),
     };
-    let what = order.run().what();
+    let what = order.run().masked_command_line();
     if let Some(ended) = within(look.limit, to_its_end(order, place, &what, printed)).await {
         return ended;
     }
@@ -103,9 +107,9 @@ async fn run(
 
 /// Kills a program and its process group on drop. Must be dropped before the child is reaped, after which its
 /// pid may be reused.
-struct Leash(Option<ProcessId>);
+struct KillOnDrop(Option<ProcessId>);
 
-impl Drop for Leash {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let there = |id: &ProcessId| stat(id.pid).is_some_and(|stat| stat.id == *id);
         let Some(leader) = self.0.filter(there) else { return };
@@ -117,7 +121,7 @@ impl Drop for Leash {
 }
 
 /// An owned copy of the command, for the spawning thread.
-struct Order {
+struct OwnedCommand {
     command: Vec<String>,
     user: Option<String>,
     base: PathBuf,
@@ -127,12 +131,12 @@ struct Order {
 }
 
 /// A spawned program. The field order matters: `leash` must be dropped first.
-struct Leashed {
-    leash: Leash,
-    begun: Begun,
+struct GuardedChild {
+    leash: KillOnDrop,
+    begun: SpawnedChild,
 }
 
-impl Order {
+impl OwnedCommand {
     fn run(&self) -> Run<'_> {
         Run {
             command: &self.command,
@@ -140,7 +144,7 @@ impl Order {
             directory: self.directory.as_deref(),
             user: self.user.as_deref(),
             environment: self.environment.clone(),
-            place: Place::WithNode { nice: self.nice },
+            place: RunScope::WithNode { nice: self.nice },
             leaves: false,
             open_files: None,
         }
@@ -153,7 +157,7 @@ impl Order {
         place: impl Send + 'static,
         what: &str,
         output: File,
-    ) -> Result<Leashed, ExecError> {
+    ) -> Result<GuardedChild, ExecError> {
         let gone =
             |_| ExecError::io(what)(io::Error::other("the thread that starts check programs has ended"));
         let found = spawn_blocking(move || self.run().find_program().map(|program| (self, program, place)));
@@ -169,7 +173,7 @@ impl Order {
                     drop(place);
                 });
             }
-            let leashed = begun.map(|begun| Leashed { leash: Leash(begun.id), begun });
+            let leashed = begun.map(|begun| GuardedChild { leash: KillOnDrop(begun.id), begun });
             let _unwanted_it_is_dropped_and_so_killed = tell.send(leashed);
         });
         starter().and_then(|starter| starter.send(work).ok()).ok_or_else(|| gone(()))?;
@@ -193,18 +197,18 @@ fn starter() -> Option<&'static mpsc::Sender<Work>> {
 }
 
 async fn to_its_end(
-    order: Order,
+    order: OwnedCommand,
     place: impl Send + 'static,
     what: &str,
-    printed: &mut Printed,
-) -> Result<Seen, ExecError> {
+    printed: &mut OutputBuffer,
+) -> Result<CheckOutput, ExecError> {
     let failed = || ExecError::io(what);
     let (output, writer) = io::pipe().map_err(failed())?;
     let mut output = pipe::Receiver::from_owned_fd(OwnedFd::from(output)).map_err(failed())?;
     let begun = order.begin_elsewhere(place, what, File::from(OwnedFd::from(writer))).await?;
     let id = begun.begun.id;
     let mut child = None; // declared before the leash, so dropped after it
-    let Leashed { leash, begun } = begun;
+    let GuardedChild { leash, begun } = begun;
     let child = child.insert(begun.executed().await?.child);
     if let Some(process) = id.and_then(|id| id.open()) {
         tokio::select! {
@@ -217,7 +221,7 @@ async fn to_its_end(
     drop(leash);
     let status = child.wait().await.map_err(failed())?;
     match status.code() {
-        Some(code) => Ok(Seen { code, first_line: first_line(printed) }),
+        Some(code) => Ok(CheckOutput { code, first_line: first_line(printed) }),
         None => {
             let line = first_line(printed);
             let output = if line.is_empty() { line } else { format!("; it printed: {line}") };
@@ -228,7 +232,7 @@ async fn to_its_end(
 }
 
 /// Reads for ever, so that the program never blocks on a full pipe.
-async fn drain(output: &mut pipe::Receiver, printed: &mut Printed) -> std::convert::Infallible {
+async fn drain(output: &mut pipe::Receiver, printed: &mut OutputBuffer) -> std::convert::Infallible {
     let mut buffer = [0; 1024];
     loop {
         match output.read(&mut buffer).await {
@@ -240,7 +244,7 @@ async fn drain(output: &mut pipe::Receiver, printed: &mut Printed) -> std::conve
 
 /// Reads the remaining output directly from the pipe: the runtime may report the exit before it reports the
 /// last output as readable.
-fn take_waiting(output: &pipe::Receiver, printed: &mut Printed) {
+fn take_waiting(output: &pipe::Receiver, printed: &mut OutputBuffer) {
     let mut buffer = [0; KEPT];
     while printed.bytes.len() < printed.most
         && let Ok(length @ 1..) = rustix::io::read(output, &mut buffer)
@@ -250,12 +254,12 @@ fn take_waiting(output: &pipe::Receiver, printed: &mut Printed) {
 }
 
 /// Captured output, up to `most` bytes.
-struct Printed {
+struct OutputBuffer {
     bytes: Vec<u8>,
     most: usize,
 }
 
-impl Printed {
+impl OutputBuffer {
     fn up_to(most: usize) -> Self {
         Self { bytes: Vec::new(), most }
     }
@@ -266,7 +270,7 @@ impl Printed {
     }
 }
 
-fn first_line(printed: &Printed) -> String {
+fn first_line(printed: &OutputBuffer) -> String {
     let text = harmless(&String::from_utf8_lossy(&printed.bytes), false);
     let first = || text.lines().map(str::trim).find(|line| !line.is_empty());
     reason(&text).or_else(first).unwrap_or_default().to_owned()

@@ -31,13 +31,13 @@ use tokio::{process::Child, sync::oneshot, task::spawn_blocking};
 pub use self::{
     error::ExecError,
     kept::Line,
-    look::{Look, Seen, read_all, run_look},
+    look::{CheckOutput, CheckProgram, read_all, run_check},
     trampoline::{TRAMPOLINE_COMMAND, trampoline},
 };
 use self::{
     output::{Output, Outputs, reason},
-    spawn::{Place, Run, describe},
-    stop::KILL_PATIENCE,
+    spawn::{Run, RunScope, describe},
+    stop::KILL_EXIT_TIMEOUT,
 };
 use crate::{
     clock,
@@ -50,7 +50,7 @@ use crate::{
 };
 
 /// Resolves with a description when a program exits by itself.
-pub type Ended = oneshot::Receiver<String>;
+pub type ExitReceiver = oneshot::Receiver<String>;
 
 /// One program, as a request describes it.
 #[derive(Clone, Copy, Debug)]
@@ -71,24 +71,24 @@ pub struct Program<'a> {
 
 /// A program that is up.
 #[derive(Debug)]
-pub struct Started {
+pub struct StartedProgram {
     /// Resolves at its end, if it is asynchronous.
-    pub ended: Option<Ended>,
+    pub ended: Option<ExitReceiver>,
     /// Warnings about its start, for the operator.
     pub remarks: Vec<String>,
 }
 
-impl Started {
-    fn quietly(ended: Option<Ended>) -> Self {
+impl StartedProgram {
+    fn quietly(ended: Option<ExitReceiver>) -> Self {
         Self { ended, remarks: Vec::new() }
     }
 }
 
 /// Whether a program runs here.
 #[derive(Debug)]
-pub enum Found {
+pub enum ProgramStatus {
     /// It runs; the receiver is there if it is asynchronous.
-    Running(Option<Ended>),
+    Running(Option<ExitReceiver>),
     /// Nothing of it runs.
     Stopped,
 }
@@ -122,14 +122,14 @@ impl Launcher {
     ///
     /// # Errors
     /// If it is not up. None of its processes run then, unless the error says so.
-    pub async fn start(&self, program: Program<'_>) -> Result<Started, ExecError> {
+    pub async fn start(&self, program: Program<'_>) -> Result<StartedProgram, ExecError> {
         let cell = self.cell(&program, Part::Main);
-        if let Some(Adoptable::Up(process)) = self.look(&program)? {
+        if let Some(RecordedState::Up(process)) = self.find_adoptable(&program)? {
             if cell.is_frozen().map_err(ExecError::io(cell_name(&cell)))? {
                 tracing::info!(group = %program.group, resource = %program.resource, "thawed");
                 cell.thaw().map_err(ExecError::io(cell_name(&cell)))?;
             }
-            return Ok(Started::quietly(self.watch_adopted(&program, process)));
+            return Ok(StartedProgram::quietly(self.watch_adopted(&program, process)));
         }
         // Remove the remains of an interrupted start.
         self.kill(&cell).await?;
@@ -158,25 +158,26 @@ impl Launcher {
         let (output, file) = self.output(&program)?;
         let waited = tokio::time::timeout(limit, async {
             let mut executed = run.begin(file)?.executed().await?;
-            let status = executed.child.wait().await.map_err(ExecError::io(run.what()))?;
+            let status = executed.child.wait().await.map_err(ExecError::io(run.masked_command_line()))?;
             if !status.success() {
                 return Err(failed(&run, status, &output));
             }
-            let left = executed.left().await.map_err(ExecError::io(run.what()))?;
+            let left = executed.left().await.map_err(ExecError::io(run.masked_command_line()))?;
             match left.failure {
-                Some(why) => Err(ExecError::Elsewhere { what: run.what(), why }),
+                Some(why) => Err(ExecError::Elsewhere { what: run.masked_command_line(), why }),
                 None => Ok(()),
             }
         });
-        let too_long = |_| ExecError::Timeout { what: told(&run.what(), &cell, &output), limit };
+        let too_long =
+            |_| ExecError::Timeout { what: told(&run.masked_command_line(), &cell, &output), limit };
         waited.await.map_err(too_long)?
     }
 
-    async fn start_in(&self, program: &Program<'_>, cell: &Cell) -> Result<Started, ExecError> {
+    async fn start_in(&self, program: &Program<'_>, cell: &Cell) -> Result<StartedProgram, ExecError> {
         let config = program.config;
         let open_files = config.limits.open_files;
         let run = Run { leaves: config.wait, open_files, ..self.run(program, &config.start, cell) };
-        let unlimited = hold_to(cell, &config.limits).map_err(ExecError::io(run.what()))?;
+        let unlimited = hold_to(cell, &config.limits).map_err(ExecError::io(run.masked_command_line()))?;
         self.record(program, Phase::Starting, None, None)?;
         let (output, file) = self.output(program)?;
         let begun = run.begin(file)?;
@@ -187,7 +188,8 @@ impl Launcher {
         }
         let limit = config.start_timeout;
         let deadline = tokio::time::Instant::now() + limit;
-        let too_long = |_| ExecError::Timeout { what: told(&run.what(), cell, &output), limit };
+        let too_long =
+            |_| ExecError::Timeout { what: told(&run.masked_command_line(), cell, &output), limit };
 
         let mut executed = tokio::time::timeout_at(deadline, begun.executed()).await.map_err(too_long)??;
         if !config.wait {
@@ -197,23 +199,23 @@ impl Launcher {
             self.record(program, Phase::Up, process, None)?;
             bring_back_later(cell, process);
             let ended = Some(watch_child(executed.child, output));
-            return Ok(Started { ended, remarks: unlimited.into_iter().collect() });
+            return Ok(StartedProgram { ended, remarks: unlimited.into_iter().collect() });
         }
         let ended = tokio::time::timeout_at(deadline, executed.child.wait()).await.map_err(too_long)?;
-        let status = ended.map_err(ExecError::io(run.what()))?;
+        let status = ended.map_err(ExecError::io(run.masked_command_line()))?;
         if !status.success() {
             return Err(failed(&run, status, &output));
         }
-        let left = executed.left().await.map_err(ExecError::io(run.what()))?;
+        let left = executed.left().await.map_err(ExecError::io(run.masked_command_line()))?;
         if let Some(why) = left.failure {
-            return Err(ExecError::Elsewhere { what: run.what(), why });
+            return Err(ExecError::Elsewhere { what: run.masked_command_line(), why });
         }
-        let runs = !cell.members().map_err(ExecError::io(run.what()))?.is_empty();
+        let runs = !cell.members().map_err(ExecError::io(run.masked_command_line()))?.is_empty();
         if !runs && !program.may_live_elsewhere {
             self.refuse_what_lives_elsewhere(program, &run).await?;
         }
         self.record(program, Phase::Up, process, Some(runs))?;
-        Ok(Started { ended: None, remarks: unlimited.into_iter().chain(left.remarks).collect() })
+        Ok(StartedProgram { ended: None, remarks: unlimited.into_iter().chain(left.remarks).collect() })
     }
 
     /// If a start left no process but its check succeeds, another service manager runs the service, and would
@@ -226,7 +228,7 @@ impl Launcher {
         let config = program.config;
         let Some(check) = &config.check else { return Ok(()) };
         let environment = run.environment.clone();
-        let look = Look {
+        let look = CheckProgram {
             command: &check.command,
             user: config.user.as_deref(),
             directory: config.directory.as_deref(),
@@ -244,7 +246,7 @@ impl Launcher {
         let but =
             stopped.err().map_or(String::new(), |error| format!("; it may still be running here: {error}"));
         let why = "exited and left nothing that Tasuki could stop, but its check succeeds: another service manager (systemd, a container engine) runs it, and would keep it running here after a failover";
-        Err(ExecError::Elsewhere { what: run.what(), why: format!("{why}{but}") })
+        Err(ExecError::Elsewhere { what: run.masked_command_line(), why: format!("{why}{but}") })
     }
 
     /// Whether a program runs here; a running one is adopted. Starts and stops nothing. A frozen program
@@ -252,18 +254,18 @@ impl Launcher {
     ///
     /// # Errors
     /// If the records or processes cannot be read.
-    pub fn probe(&self, program: Program<'_>) -> Result<Found, ExecError> {
+    pub fn probe(&self, program: Program<'_>) -> Result<ProgramStatus, ExecError> {
         let cell = self.cell(&program, Part::Main);
         if cell.is_frozen().map_err(ExecError::io(cell_name(&cell)))? {
-            return Ok(Found::Stopped);
+            return Ok(ProgramStatus::Stopped);
         }
-        Ok(match self.look(&program)? {
-            None | Some(Adoptable::Left) => Found::Stopped,
-            Some(Adoptable::Up(process)) => Found::Running(self.watch_adopted(&program, process)),
-            Some(Adoptable::Broken(why)) => {
+        Ok(match self.find_adoptable(&program)? {
+            None | Some(RecordedState::Left) => ProgramStatus::Stopped,
+            Some(RecordedState::Up(process)) => ProgramStatus::Running(self.watch_adopted(&program, process)),
+            Some(RecordedState::Broken(why)) => {
                 let (tell, ended) = oneshot::channel();
                 let _received = tell.send(why.to_owned());
-                Found::Running(Some(ended))
+                ProgramStatus::Running(Some(ended))
             }
         })
     }
@@ -315,7 +317,7 @@ impl Launcher {
     /// If a killed process does not exit.
     pub async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
         let cell = self.confinement.cell(group, resource, Part::Main);
-        self.end(&cell, Duration::ZERO, clock::now() + KILL_PATIENCE).await?;
+        self.end(&cell, Duration::ZERO, clock::now() + KILL_EXIT_TIMEOUT).await?;
         self.kill(&self.confinement.cell(group, resource, Part::Stop)).await?;
         self.records.remove(group, resource).map_err(ExecError::io("record"))
     }
@@ -357,34 +359,34 @@ impl Launcher {
         }
     }
 
-    fn look(&self, program: &Program<'_>) -> Result<Option<Adoptable>, ExecError> {
+    fn find_adoptable(&self, program: &Program<'_>) -> Result<Option<RecordedState>, ExecError> {
         let name = || format!("{}/{}", program.group, program.resource);
         let record = self.records.read(program.group, program.resource).map_err(ExecError::io(name()))?;
         let members = self.cell(program, Part::Main).members().map_err(ExecError::io(name()))?;
         let Some(record) = record else {
             let left = "it has running processes but no record";
-            return Ok((!members.is_empty()).then_some(Adoptable::Broken(left)));
+            return Ok((!members.is_empty()).then_some(RecordedState::Broken(left)));
         };
         // Without a lease, another server may have owned it meanwhile.
         if record.content.at_lease_end != AtLeaseEnd::Stop && record.epoch != program.epoch {
-            return Ok(Some(Adoptable::Left));
+            return Ok(Some(RecordedState::Left));
         }
         let record = record.content;
         let process = record.process.filter(|process| process.open().is_some());
         Ok(match record.phase {
-            Phase::Starting => Some(Adoptable::Broken("its start was interrupted")),
+            Phase::Starting => Some(RecordedState::Broken("its start was interrupted")),
             // The processes that it left have exited. Only a cgroup proves that: a mark can be removed.
             Phase::Up if record.left == Some(true) && members.is_empty() && !self.confinement.is_marked() => {
                 None
             }
-            Phase::Up if record.wait => Some(Adoptable::Up(None)),
-            Phase::Up if process.is_some() => Some(Adoptable::Up(process)),
+            Phase::Up if record.wait => Some(RecordedState::Up(None)),
+            Phase::Up if process.is_some() => Some(RecordedState::Up(process)),
             Phase::Up if members.is_empty() => None,
-            Phase::Up => Some(Adoptable::Broken("its program has ended; children of it still run")),
+            Phase::Up => Some(RecordedState::Broken("its program has ended; children of it still run")),
         })
     }
 
-    fn watch_adopted(&self, program: &Program<'_>, process: Option<ProcessId>) -> Option<Ended> {
+    fn watch_adopted(&self, program: &Program<'_>, process: Option<ProcessId>) -> Option<ExitReceiver> {
         let watched = process.filter(|_| !program.config.wait)?;
         let (tell, ended) = oneshot::channel();
         match watched.open() {
@@ -409,7 +411,7 @@ impl Launcher {
             directory: config.directory.as_deref(),
             user: config.user.as_deref(),
             environment,
-            place: Place::Cell(cell),
+            place: RunScope::Cell(cell),
             leaves: false,
             open_files: None,
         }
@@ -451,7 +453,7 @@ impl Launcher {
 }
 
 /// A program's state according to its record and its processes.
-enum Adoptable {
+enum RecordedState {
     /// Up, with its main process if it is asynchronous.
     Up(Option<ProcessId>),
     /// It has processes or a record, but is not up.
@@ -469,7 +471,7 @@ fn hold_to(cell: &Cell, limits: &ProgramLimits) -> io::Result<Option<String>> {
     Ok(cell.limit(limits).err().map(|error| format!("TSK-1084: it runs without its limits here: {error}")))
 }
 
-fn watch_child(mut child: Child, output: Output) -> Ended {
+fn watch_child(mut child: Child, output: Output) -> ExitReceiver {
     let (tell, ended) = oneshot::channel();
     tokio::spawn(async move {
         let how = match child.wait().await {
@@ -509,7 +511,12 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 }
 
 fn failed(run: &Run<'_>, status: std::process::ExitStatus, output: &Output) -> ExecError {
-    ExecError::Failed { what: run.what(), how: describe(status), code: status.code(), output: output.last() }
+    ExecError::Failed {
+        what: run.masked_command_line(),
+        how: describe(status),
+        code: status.code(),
+        output: output.last(),
+    }
 }
 
 /// Describes a command that timed out, with its processes and the end of its output.
@@ -534,3 +541,10 @@ fn told(what: &str, cell: &Cell, output: &Output) -> String {
 fn cell_name(cell: &Cell) -> String {
     format!("{}/{}", cell.group, cell.resource)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    CheckOutput as Seen, CheckProgram as Look, ExitReceiver as Ended, ProgramStatus as Found,
+    StartedProgram as Started, run_check as run_look,
+};

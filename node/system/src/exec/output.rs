@@ -3,7 +3,7 @@
 //! A program writes to a named pipe that it also holds open for reading, so it survives a restart of the
 //! node, and the next node finds the pipe. A thread of the node copies the pipe to the file and rotates that.
 //! Output that cannot be written, as on a full disk, is dropped, so that it never fails a program. The file
-//! is in memory and lasts for one boot; [`Kept`] is the persistent copy.
+//! is in memory and lasts for one boot; [`OutputLog`] is the persistent copy.
 
 use std::{
     collections::BTreeMap,
@@ -31,7 +31,7 @@ use tasuki_core::{
     types::REASON,
 };
 
-use super::kept::{Kept, Line};
+use super::kept::{Line, OutputLog};
 use crate::{printed::harmless, records};
 
 /// A file is rotated at this size. One older file is kept.
@@ -56,12 +56,12 @@ pub(super) struct Outputs(Arc<Inner>);
 struct Inner {
     logs: PathBuf,
     pipes: PathBuf,
-    kept: Kept,
-    open: Mutex<Open>,
+    kept: OutputLog,
+    open: Mutex<OpenPipes>,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct OpenPipes {
     /// Set once the thread runs.
     ready: Option<Arc<Epoll>>,
     /// Indices into `all`.
@@ -69,15 +69,15 @@ struct Open {
     all: Vec<Stream>,
 }
 
-type Stream = Arc<Mutex<Moving>>;
+type Stream = Arc<Mutex<PipeCopier>>;
 
 /// One pipe, and the file that it goes to.
 #[derive(Debug)]
-struct Moving {
+struct PipeCopier {
     pipe: File,
     path: PathBuf,
     name: String,
-    kept: Kept,
+    kept: OutputLog,
 }
 
 /// The output of one run of one command.
@@ -90,7 +90,7 @@ pub(super) struct Output {
 impl Outputs {
     /// `kept` is the directory of the persistent copy.
     pub(super) fn new(logs: PathBuf, pipes: PathBuf, kept: PathBuf) -> Self {
-        Self(Arc::new(Inner { logs, pipes, kept: Kept::new(kept), open: Mutex::default() }))
+        Self(Arc::new(Inner { logs, pipes, kept: OutputLog::new(kept), open: Mutex::default() }))
     }
 
     /// At most `most` of a resource's last lines since `since`, oldest first. Reads the disk.
@@ -163,7 +163,7 @@ impl Outputs {
         let at = open.all.len();
         ready.add(pipe.as_fd(), EpollEvent::new(EpollFlags::EPOLLIN, at as u64))?;
         let (path, kept) = (self.0.logs.join(format!("{name}.log")), self.0.kept.clone());
-        let stream = Arc::new(Mutex::new(Moving { pipe, path, name: name.to_owned(), kept }));
+        let stream = Arc::new(Mutex::new(PipeCopier { pipe, path, name: name.to_owned(), kept }));
         open.all.push(stream.clone());
         open.names.insert(name.to_owned(), at);
         Ok(stream)
@@ -184,7 +184,7 @@ impl Inner {
     }
 }
 
-fn locked(stream: &Stream) -> MutexGuard<'_, Moving> {
+fn locked(stream: &Stream) -> MutexGuard<'_, PipeCopier> {
     stream.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -206,7 +206,7 @@ fn move_all(inner: &Weak<Inner>, ready: &Epoll) {
     }
 }
 
-impl Moving {
+impl PipeCopier {
     /// Copies pending output, at most one pipe's capacity. Returns the file's new length.
     fn catch_up(&mut self) -> u64 {
         let mut buffer = [0; 1 << 16];
@@ -215,7 +215,7 @@ impl Moving {
             match self.pipe.read(&mut buffer) {
                 Ok(length @ 1..) => {
                     moved += length;
-                    self.kept.take(&self.name, &buffer[..length]);
+                    self.kept.buffer_output(&self.name, &buffer[..length]);
                     if let Err(error) = self.keep(&buffer[..length]) {
                         tracing::debug!(path = %self.path.display(), %error, "output was dropped");
                     }
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_lines_of_this_run_are_told() {
+    fn only_the_last_lines_of_this_run_are_reported() {
         let bench = Bench::new();
         let (_, mut file) = bench.open();
         writeln!(file, "of the run before").unwrap();
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_steers_no_terminal() {
+    fn reported_output_has_no_terminal_controls() {
         let bench = Bench::new();
         let (output, mut file) = bench.open();
         writeln!(file, "\u{1b}[31mno route\u{1b}[0m\u{1b}[2J für Käse").unwrap();
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_prints_as_fast_as_it_can_is_neither_stopped_nor_kept_whole() {
+    fn an_output_flood_is_neither_blocked_nor_kept_whole() {
         let bench = Bench::new();
         let (output, mut file) = bench.open();
         let chunk = vec![b'x'; 100_000];
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_while_nobody_reads_is_found_by_the_next_node() {
+    fn output_without_a_reader_is_found_by_the_next_node() {
         let mut bench = Bench::new();
         let (_, mut file) = bench.open();
         bench.outputs = bench.next();
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_printed_is_there_after_a_boot() {
+    fn output_survives_a_reboot() {
         let bench = Bench::new();
         let (_, mut file) = bench.open();
         writeln!(file, "before").unwrap();
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_dropped() {
+    fn unwritable_output_is_dropped() {
         let bench = Bench::new();
         fs::create_dir(bench.folder.path().join("g.r.log")).unwrap();
         let (output, mut file) = bench.open();

@@ -38,7 +38,7 @@ pub(super) struct Run<'a> {
     pub(super) directory: Option<&'a Path>,
     pub(super) user: Option<&'a str>,
     pub(super) environment: BTreeMap<String, String>,
-    pub(super) place: Place<'a>,
+    pub(super) place: RunScope<'a>,
     /// The command exits by itself, and the processes that it leaves belong to its resource.
     pub(super) leaves: bool,
     /// The limit on open files per process. By default, Tasuki's own.
@@ -47,7 +47,7 @@ pub(super) struct Run<'a> {
 
 /// Where a command runs.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Place<'a> {
+pub(super) enum RunScope<'a> {
     /// In its resource's cell, where it outlives the node.
     Cell(&'a Cell),
     /// As a child that dies with the node.
@@ -56,14 +56,14 @@ pub(super) enum Place<'a> {
 
 /// A program that runs.
 #[derive(Debug)]
-pub(super) struct Executed {
+pub(super) struct RunningChild {
     pub(super) child: Child,
     left: pipe::Receiver,
 }
 
 /// The report on the processes that a command left.
 #[derive(Debug, Default)]
-pub(super) struct Left {
+pub(super) struct EscapeReport {
     pub(super) remarks: Vec<String>,
     /// Why the start failed although the command succeeded.
     pub(super) failure: Option<String>,
@@ -71,7 +71,7 @@ pub(super) struct Left {
 
 /// A spawned process that may still be the trampoline.
 #[derive(Debug)]
-pub(super) struct Begun {
+pub(super) struct SpawnedChild {
     pub(super) child: Child,
     pub(super) id: Option<ProcessId>,
     report: pipe::Receiver,
@@ -80,20 +80,20 @@ pub(super) struct Begun {
 
 impl Run<'_> {
     /// The command line for messages, with passwords masked.
-    pub(super) fn what(&self) -> String {
+    pub(super) fn masked_command_line(&self) -> String {
         without_secrets(self.command.iter().map(String::as_str))
     }
 
     /// Finds the program and spawns it.
-    pub(super) fn begin(&self, output: fs::File) -> Result<Begun, ExecError> {
+    pub(super) fn begin(&self, output: fs::File) -> Result<SpawnedChild, ExecError> {
         self.begin_as(&self.find_program()?, output)
     }
 
     /// Spawns `program`.
-    pub(super) fn begin_as(&self, program: &Path, output: fs::File) -> Result<Begun, ExecError> {
-        let what = self.what();
+    pub(super) fn begin_as(&self, program: &Path, output: fs::File) -> Result<SpawnedChild, ExecError> {
+        let what = self.masked_command_line();
         let failed = |source| ExecError::Io { what: what.clone(), source };
-        if let Place::Cell(cell) = self.place {
+        if let RunScope::Cell(cell) = self.place {
             cell.prepare().map_err(failed)?;
         }
         let (report, report_writer) = io::pipe().map_err(failed)?;
@@ -103,7 +103,7 @@ impl Run<'_> {
         command.arg0("tasuki").arg(TRAMPOLINE_COMMAND);
         command.arg("--parent").arg(std::process::id().to_string());
         match self.place {
-            Place::Cell(cell) => {
+            RunScope::Cell(cell) => {
                 if let Some(cgroup) = cell.cgroup() {
                     command.arg("--cgroup").arg(cgroup);
                 }
@@ -111,7 +111,7 @@ impl Run<'_> {
                     command.arg("--left").arg("kept");
                 }
             }
-            Place::WithNode { nice } => {
+            RunScope::WithNode { nice } => {
                 command.arg("--nice").arg(nice.to_string()).arg("--end").arg("with-node");
             }
         }
@@ -125,7 +125,7 @@ impl Run<'_> {
         command.arg("--").arg(program).args(self.command.iter().skip(1));
         command.env_clear().env("PATH", self.path());
         command.envs(machine()).envs(&self.environment);
-        if let Place::Cell(cell) = self.place {
+        if let RunScope::Cell(cell) = self.place {
             let (mark, value) = cell.mark();
             command.env(mark, value);
         }
@@ -135,7 +135,7 @@ impl Run<'_> {
         let child = command.spawn().map_err(failed)?;
         let id = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(ProcessId::of);
         let report = pipe::Receiver::from_owned_fd(OwnedFd::from(report)).map_err(failed)?;
-        Ok(Begun { child, id, report, what })
+        Ok(SpawnedChild { child, id, report, what })
     }
 
     fn path(&self) -> String {
@@ -162,13 +162,13 @@ impl Run<'_> {
     }
 }
 
-impl Begun {
+impl SpawnedChild {
     /// Waits until the trampoline has executed the program.
-    pub(super) async fn executed(mut self) -> Result<Executed, ExecError> {
+    pub(super) async fn executed(mut self) -> Result<RunningChild, ExecError> {
         let mut first = [0];
         let read = self.report.read(&mut first).await.map_err(ExecError::io(self.what.clone()))?;
         if read == 0 || first == [EXECUTED] {
-            return Ok(Executed { child: self.child, left: self.report });
+            return Ok(RunningChild { child: self.child, left: self.report });
         }
         let mut why = first.to_vec();
         self.report.read_to_end(&mut why).await.map_err(ExecError::io(self.what.clone()))?;
@@ -178,12 +178,12 @@ impl Begun {
     }
 }
 
-impl Executed {
+impl RunningChild {
     /// Reads the report, after the command has exited.
-    pub(super) async fn left(mut self) -> io::Result<Left> {
+    pub(super) async fn left(mut self) -> io::Result<EscapeReport> {
         let mut text = String::new();
         self.left.read_to_string(&mut text).await?;
-        let mut left = Left::default();
+        let mut left = EscapeReport::default();
         for line in text.lines() {
             match line.strip_prefix(FAILURE) {
                 Some(why) => left.failure = Some(why.to_owned()),

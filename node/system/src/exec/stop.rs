@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// How long killed processes may take to exit. Longer suggests a hung disk.
-pub(super) const KILL_PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const KILL_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Processes that survive the stop command get SIGTERM after this.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(1);
 
@@ -63,10 +63,12 @@ impl Launcher {
         let limit = program.config.stop_timeout;
         let waited = timeout(limit, async {
             let mut child = run.begin(file)?.executed().await?.child;
-            child.wait().await.map_err(ExecError::io(run.what()))
+            child.wait().await.map_err(ExecError::io(run.masked_command_line()))
         });
         let result = match waited.await {
-            Err(_) => Err(ExecError::Timeout { what: told(&run.what(), &cell, &output), limit }),
+            Err(_) => {
+                Err(ExecError::Timeout { what: told(&run.masked_command_line(), &cell, &output), limit })
+            }
             Ok(Ok(status)) if !status.success() => Err(failed(&run, status, &output)),
             Ok(other) => other.map(|_| ()),
         };
@@ -100,7 +102,7 @@ impl Launcher {
     pub(super) async fn kill(&self, cell: &Cell) -> Result<(), ExecError> {
         let killed = cell.clone();
         let result = spawn_blocking(move || {
-            killed.kill_and_wait(clock::now() + KILL_PATIENCE)?;
+            killed.kill_and_wait(clock::now() + KILL_EXIT_TIMEOUT)?;
             killed.remove().map_err(ConfinementError::Io)
         });
         let result = result.await.map_err(|error| ConfinementError::Io(std::io::Error::other(error)));

@@ -31,7 +31,7 @@ const LOCKED_MEMORY: u64 = 8 << 20;
 
 /// The parsed arguments.
 #[derive(Debug, Default)]
-struct Order {
+struct TrampolineArgs {
     /// The node's pid. If the node has exited, nothing is started.
     parent: i32,
     cgroup: Option<PathBuf>,
@@ -70,8 +70,8 @@ fn take_report() -> std::io::Result<File> {
     Ok(File::from(report))
 }
 
-fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Order, String> {
-    let mut order = Order::default();
+fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<TrampolineArgs, String> {
+    let mut order = TrampolineArgs::default();
     while let Some(name) = arguments.next() {
         if name == "--" {
             order.command = arguments.collect();
@@ -96,7 +96,7 @@ fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Order, String>
     Err("no command".to_owned())
 }
 
-fn become_program(order: Order, report: &mut File) -> Result<Infallible, String> {
+fn become_program(order: TrampolineArgs, report: &mut File) -> Result<Infallible, String> {
     let failed = |step: &str, error: &dyn std::fmt::Display| format!("{step}: {error}");
     // The guard cannot find this process until it is in its cgroup, so it must not outlive the node. The node
     // may have died before the signal was set, hence the check of the parent.
@@ -112,7 +112,7 @@ fn become_program(order: Order, report: &mut File) -> Result<Infallible, String>
     SigSet::empty().thread_set_mask().map_err(|error| failed("signal mask", &error))?;
 
     if let Some(cgroup) = order.cgroup.as_deref().filter(|_| order.leaves) {
-        left::go_on_under_a_keeper(cgroup, report)?;
+        left::fork_under_subreaper(cgroup, report)?;
     }
 
     crate::scheduling::expose_to_oom_killer(None);

@@ -7,7 +7,7 @@ use tasuki_core::config::is_secret;
 
 use super::{
     FenceError, find_program,
-    run::{Ended, Run},
+    run::{ProgramExit, Run},
 };
 
 /// One fence agent and one of the servers that it can fence.
@@ -24,7 +24,7 @@ pub struct Agent<'a> {
 }
 
 impl Agent<'_> {
-    pub(super) async fn call(&self, action: &str, limit: Duration) -> Result<Ended, FenceError> {
+    pub(super) async fn call(&self, action: &str, limit: Duration) -> Result<ProgramExit, FenceError> {
         let program = find_program(self.program)?;
         let secrets = self.parameters.iter().filter(|(name, _)| is_secret(name));
         let run = Run {
@@ -33,7 +33,7 @@ impl Agent<'_> {
             input: self.input(action),
             environment: &BTreeMap::new(),
             secrets: secrets.map(|(_, value)| value.as_str()).collect(),
-            what: self.what(action),
+            what: self.describe(action),
         };
         run.to_its_end(limit).await
     }
@@ -49,7 +49,7 @@ impl Agent<'_> {
         text
     }
 
-    pub(super) fn what(&self, action: &str) -> String {
+    pub(super) fn describe(&self, action: &str) -> String {
         format!("{} ({action} {})", self.program.display(), self.port)
     }
 }

@@ -17,7 +17,7 @@ use std::{
 
 use super::FenceError;
 use crate::scsi::{
-    Disk, Order, RealDisk, ScsiError, WRITE_EXCLUSIVE_REGISTRANTS_ONLY, keys, order, reservation,
+    Disk, RealDisk, ReserveOutAction, ScsiError, WRITE_EXCLUSIVE_REGISTRANTS_ONLY, keys, order, reservation,
 };
 
 /// A server's reservation key: unique per server and cluster, and the same on all paths and across restarts.
@@ -37,7 +37,7 @@ pub fn key_of(lineage: &str, server: &str) -> u64 {
 /// # Errors
 /// For the first disk on which no path could be registered.
 pub async fn register(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), FenceError> {
-    on_each(disks, limit, Opened::ToWrite, move |ways| on_all(ways, |disk| let_in(disk, own))).await
+    on_each(disks, limit, OpenMode::ToWrite, move |ways| on_all(ways, |disk| let_in(disk, own))).await
 }
 
 /// Registers paths that have returned, on disks where this server is still registered through another path.
@@ -46,24 +46,24 @@ pub async fn register(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<
 /// # Errors
 /// For the first disk that fails.
 pub async fn keep(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), FenceError> {
-    let Some(turn) = Turn::take(&disks) else { return Ok(()) };
-    let look = move |ways: &mut [Way<RealDisk>]| {
+    let Some(turn) = CheckInProgress::try_acquire(&disks) else { return Ok(()) };
+    let look = move |ways: &mut [DiskPath<RealDisk>]| {
         let _until_it_is_over = &turn;
         complete(ways, own)
     };
-    on_each(disks, limit, Opened::ToLook, look).await
+    on_each(disks, limit, OpenMode::ToLook, look).await
 }
 
 /// The disks that are being checked, so that a hung disk blocks one thread instead of one per check.
-static LOOKED_AT: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+static BEING_CHECKED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// Marks disks as being checked, until dropped.
-struct Turn(Vec<PathBuf>);
+struct CheckInProgress(Vec<PathBuf>);
 
-impl Turn {
+impl CheckInProgress {
     /// `None` if one of them is being checked already.
-    fn take(disks: &[PathBuf]) -> Option<Self> {
-        let mut looked_at = LOOKED_AT.lock().unwrap_or_else(PoisonError::into_inner);
+    fn try_acquire(disks: &[PathBuf]) -> Option<Self> {
+        let mut looked_at = BEING_CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
         if disks.iter().any(|disk| looked_at.contains(disk)) {
             return None;
         }
@@ -72,9 +72,9 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for CheckInProgress {
     fn drop(&mut self) {
-        let mut looked_at = LOOKED_AT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut looked_at = BEING_CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
         looked_at.retain(|disk| !self.0.contains(disk));
     }
 }
@@ -84,7 +84,8 @@ impl Drop for Turn {
 /// # Errors
 /// For the first disk that fails.
 pub async fn cut_off(disks: Vec<PathBuf>, own: u64, target: u64, limit: Duration) -> Result<(), FenceError> {
-    on_each(disks, limit, Opened::ToWrite, move |ways| on_one(ways, |disk| shut_out(disk, own, target))).await
+    on_each(disks, limit, OpenMode::ToWrite, move |ways| on_one(ways, |disk| shut_out(disk, own, target)))
+        .await
 }
 
 /// Checks that all disks respond, are reserved, and have this server registered on every working path.
@@ -92,16 +93,16 @@ pub async fn cut_off(disks: Vec<PathBuf>, own: u64, target: u64, limit: Duration
 /// # Errors
 /// For the first disk that fails.
 pub async fn monitor(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), FenceError> {
-    on_each(disks, limit, Opened::ToLook, move |ways| look(ways, own)).await
+    on_each(disks, limit, OpenMode::ToLook, move |ways| look(ways, own)).await
 }
 
 /// One path to a disk: its device, or why it cannot be opened.
-struct Way<D> {
+struct DiskPath<D> {
     name: PathBuf,
     disk: Result<D, String>,
 }
 
-impl<D: Disk> Way<D> {
+impl<D: Disk> DiskPath<D> {
     fn keys(&mut self) -> Result<Vec<u64>, String> {
         let disk = self.disk.as_mut().map_err(|why| why.clone())?;
         keys(disk).map_err(|error| format!("cannot read its keys: {error}"))
@@ -112,14 +113,14 @@ impl<D: Disk> Way<D> {
 async fn on_each(
     disks: Vec<PathBuf>,
     limit: Duration,
-    opened: Opened,
-    act: impl Fn(&mut [Way<RealDisk>]) -> Result<(), String> + Send + 'static,
+    opened: OpenMode,
+    act: impl Fn(&mut [DiskPath<RealDisk>]) -> Result<(), String> + Send + 'static,
 ) -> Result<(), FenceError> {
     let limit_ms = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
     let all = tokio::task::spawn_blocking(move || {
         for path in disks {
-            let open = |name: PathBuf| Way { disk: open(&name, opened, limit_ms), name };
-            let mut ways: Vec<Way<RealDisk>> = paths::of(&path).into_iter().map(open).collect();
+            let open = |name: PathBuf| DiskPath { disk: open(&name, opened, limit_ms), name };
+            let mut ways: Vec<DiskPath<RealDisk>> = paths::of(&path).into_iter().map(open).collect();
             act(&mut ways).map_err(|why| FenceError::Disk { disk: path.clone(), why })?;
         }
         Ok(())
@@ -139,19 +140,22 @@ async fn on_each(
 
 /// Checks open a disk read-only, because udev rescans it whenever a writable descriptor is closed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Opened {
+enum OpenMode {
     ToLook,
     ToWrite,
 }
 
-fn open(path: &Path, opened: Opened, limit_ms: u32) -> Result<RealDisk, String> {
-    let file = OpenOptions::new().read(true).write(opened == Opened::ToWrite).open(path);
+fn open(path: &Path, opened: OpenMode, limit_ms: u32) -> Result<RealDisk, String> {
+    let file = OpenOptions::new().read(true).write(opened == OpenMode::ToWrite).open(path);
     let file = file.map_err(|error| format!("it cannot be opened: {error}"))?;
     Ok(RealDisk { file, limit_ms })
 }
 
 /// Runs `act` on every path. Fails only if all do.
-fn on_all<D: Disk>(ways: &mut [Way<D>], act: impl Fn(&mut D) -> Result<(), String>) -> Result<(), String> {
+fn on_all<D: Disk>(
+    ways: &mut [DiskPath<D>],
+    act: impl Fn(&mut D) -> Result<(), String>,
+) -> Result<(), String> {
     let mut done = false;
     let mut failed = Vec::new();
     for way in ways {
@@ -171,7 +175,10 @@ fn on_all<D: Disk>(ways: &mut [Way<D>], act: impl Fn(&mut D) -> Result<(), Strin
 }
 
 /// Runs `act` on each path until one succeeds.
-fn on_one<D: Disk>(ways: &mut [Way<D>], act: impl Fn(&mut D) -> Result<(), String>) -> Result<(), String> {
+fn on_one<D: Disk>(
+    ways: &mut [DiskPath<D>],
+    act: impl Fn(&mut D) -> Result<(), String>,
+) -> Result<(), String> {
     let mut first = None;
     for way in ways {
         match way.disk.as_mut().map_err(|why| why.clone()).and_then(&act) {
@@ -183,15 +190,15 @@ fn on_one<D: Disk>(ways: &mut [Way<D>], act: impl Fn(&mut D) -> Result<(), Strin
 }
 
 /// The number of this server's registrations, and the number of working paths.
-fn count<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(usize, usize), String> {
-    let answers: Vec<Result<Vec<u64>, String>> = ways.iter_mut().map(Way::keys).collect();
+fn count<D: Disk>(ways: &mut [DiskPath<D>], own: u64) -> Result<(usize, usize), String> {
+    let answers: Vec<Result<Vec<u64>, String>> = ways.iter_mut().map(DiskPath::keys).collect();
     let answering = answers.iter().filter(|answer| answer.is_ok()).count();
     let keys = answers.into_iter().reduce(|one, other| one.or(other));
     let keys = keys.unwrap_or_else(|| Err("it has no path".to_owned()))?;
     Ok((keys.iter().filter(|key| **key == own).count(), answering))
 }
 
-fn look<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(), String> {
+fn look<D: Disk>(ways: &mut [DiskPath<D>], own: u64) -> Result<(), String> {
     match count(ways, own)? {
         (0, _) => Err("this server is not registered there".to_owned()),
         (registered, paths) if registered < paths => {
@@ -201,7 +208,7 @@ fn look<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(), String> {
     }
 }
 
-fn complete<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(), String> {
+fn complete<D: Disk>(ways: &mut [DiskPath<D>], own: u64) -> Result<(), String> {
     // The disk keeps the registration of a failed path.
     let (before, _) = count(ways, own)?;
     if before == 0 || before >= ways.len() {
@@ -211,17 +218,17 @@ fn complete<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(), String> {
     for way in ways.iter_mut() {
         let Ok(disk) = &mut way.disk else { continue };
         // A no-op on a registered path, and a conflict otherwise.
-        if !matches!(order(disk, Order::Register, own, own), Err(ScsiError::Conflict)) {
+        if !matches!(order(disk, ReserveOutAction::Register, own, own), Err(ScsiError::Conflict)) {
             continue;
         }
-        order(disk, Order::RegisterAndIgnoreExistingKey, own, 0)
+        order(disk, ReserveOutAction::RegisterAndIgnoreExistingKey, own, 0)
             .map_err(|error| format!("cannot register this server on another path: {error}"))?;
         added += 1;
         let registered = way.keys()?.iter().filter(|key| **key == own).count();
         if registered < before + added {
             // It was fenced just now: the earlier registrations are gone, and this one must not stay.
             let Ok(disk) = &mut way.disk else { continue };
-            order(disk, Order::Register, own, 0).map_err(|error| {
+            order(disk, ReserveOutAction::Register, own, 0).map_err(|error| {
                 format!("this server was fenced, but may still write through one path: {error}")
             })?;
             return Err("this server was fenced".to_owned());
@@ -232,14 +239,14 @@ fn complete<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(), String> {
 }
 
 fn let_in(disk: &mut impl Disk, own: u64) -> Result<(), String> {
-    order(disk, Order::RegisterAndIgnoreExistingKey, own, 0)
+    order(disk, ReserveOutAction::RegisterAndIgnoreExistingKey, own, 0)
         .map_err(|error| format!("cannot register this server: {error}"))?;
     reserve(disk, own)
 }
 
 /// Ensures that only registered servers may write.
 fn reserve(disk: &mut impl Disk, own: u64) -> Result<(), String> {
-    match order(disk, Order::Reserve, own, 0) {
+    match order(disk, ReserveOutAction::Reserve, own, 0) {
         // Another server's reservation serves too, if it has the same type.
         Ok(()) | Err(ScsiError::Conflict) => {}
         Err(error) => return Err(format!("cannot reserve it: {error}")),
@@ -261,11 +268,11 @@ fn protected(disk: &mut impl Disk) -> Result<(), String> {
 fn shut_out(disk: &mut impl Disk, own: u64, target: u64) -> Result<(), String> {
     let read = |disk: &mut _| keys(disk).map_err(|error| format!("cannot read its keys: {error}"));
     // Our key may be registered only on another path, so register this one.
-    order(disk, Order::RegisterAndIgnoreExistingKey, own, 0)
+    order(disk, ReserveOutAction::RegisterAndIgnoreExistingKey, own, 0)
         .map_err(|error| format!("cannot register this server: {error}"))?;
     reserve(disk, own)?;
     if read(disk)?.contains(&target) {
-        order(disk, Order::PreemptAndAbort, own, target)
+        order(disk, ReserveOutAction::PreemptAndAbort, own, target)
             .map_err(|error| format!("cannot remove key {target:#018x}: {error}"))?;
     }
     if read(disk)?.contains(&target) {

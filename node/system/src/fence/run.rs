@@ -44,7 +44,7 @@ pub(super) struct Run<'a> {
 }
 
 /// The result of a program that exited by itself.
-pub(super) struct Ended {
+pub(super) struct ProgramExit {
     pub(super) code: Option<i32>,
     /// For messages: `ended with exit code 1`.
     pub(super) how: String,
@@ -70,9 +70,9 @@ pub fn find_program(program: &Path) -> Result<PathBuf, FenceError> {
 }
 
 /// Kills the process group of a program that has not been waited for. Dropped before its child.
-struct Leash(Option<Pid>);
+struct KillOnDrop(Option<Pid>);
 
-impl Drop for Leash {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
             let _nothing_of_it_is_left = kill_process_group(group, Signal::KILL);
@@ -82,14 +82,14 @@ impl Drop for Leash {
 
 impl Run<'_> {
     /// Runs it to its end, for at most `limit`.
-    pub(super) async fn to_its_end(&self, limit: Duration) -> Result<Ended, FenceError> {
+    pub(super) async fn to_its_end(&self, limit: Duration) -> Result<ProgramExit, FenceError> {
         let mut printed = Vec::new();
         match timeout(limit, self.run(&mut printed)).await {
             Ok(ended) => {
                 let status =
                     ended.map_err(|source| FenceError::NotRun { what: self.what.clone(), source })?;
                 let output = self.shown(&printed);
-                Ok(Ended { code: status.code(), how: describe(status), output })
+                Ok(ProgramExit { code: status.code(), how: describe(status), output })
             }
             Err(_) => {
                 let output = self.shown(&printed);
@@ -109,7 +109,7 @@ impl Run<'_> {
             .kill_on_drop(true)
             .spawn()?;
         let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-        let mut leash = Leash(pid);
+        let mut leash = KillOnDrop(pid);
         let mut stdin = child.stdin.take();
         let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
         let mut told = Vec::new();

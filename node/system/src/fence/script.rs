@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use super::{
     FenceError, find_program,
-    run::{Ended, Run},
+    run::{ProgramExit, Run},
 };
 
 /// One script and one of the servers that it can fence.
@@ -24,7 +24,7 @@ pub struct Script<'a> {
 }
 
 impl Script<'_> {
-    pub(super) async fn call(&self, action: &str, limit: Duration) -> Result<Ended, FenceError> {
+    pub(super) async fn call(&self, action: &str, limit: Duration) -> Result<ProgramExit, FenceError> {
         let program = find_program(self.program)?;
         let mode = if action == "status" { "0" } else { "1" };
         let environment = BTreeMap::from([
@@ -38,12 +38,12 @@ impl Script<'_> {
             input: String::new(),
             environment: &environment,
             secrets: Vec::new(),
-            what: self.what(action),
+            what: self.describe(action),
         };
         run.to_its_end(limit).await
     }
 
-    pub(super) fn what(&self, action: &str) -> String {
+    pub(super) fn describe(&self, action: &str) -> String {
         format!("{} {action} {}", self.program.display(), self.port)
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{FenceError, agent::Agent, run::Ended, script::Script};
+use super::{FenceError, agent::Agent, run::ProgramExit, script::Script};
 
 /// Interval of status polls.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
@@ -25,7 +25,7 @@ enum Power {
     Off,
 }
 
-fn power(ended: &Ended) -> Option<Power> {
+fn power(ended: &ProgramExit) -> Option<Power> {
     match ended.code {
         Some(0) => Some(Power::On),
         Some(2) => Some(Power::Off),
@@ -84,28 +84,28 @@ impl Switch<'_> {
                     Some(Power::Off) => "it is off".to_owned(),
                     None => format!("its status {}{}", ended.how, ended.output),
                 };
-                return Err(FenceError::NotReadBack { what: self.what(action), limit, last });
+                return Err(FenceError::NotReadBack { what: self.describe(action), limit, last });
             }
             sleep(ASK_AGAIN).await;
         }
     }
 
-    async fn call(&self, action: &str, limit: Duration) -> Result<Ended, FenceError> {
+    async fn call(&self, action: &str, limit: Duration) -> Result<ProgramExit, FenceError> {
         match self {
             Self::Agent(agent) => agent.call(action, limit).await,
             Self::Script(script) => script.call(action, limit).await,
         }
     }
 
-    fn what(&self, action: &str) -> String {
+    fn describe(&self, action: &str) -> String {
         match self {
-            Self::Agent(agent) => agent.what(action),
-            Self::Script(script) => script.what(action),
+            Self::Agent(agent) => agent.describe(action),
+            Self::Script(script) => script.describe(action),
         }
     }
 
-    fn failed(&self, action: &str, ended: Ended) -> FenceError {
-        FenceError::Failed { what: self.what(action), how: ended.how, output: ended.output }
+    fn failed(&self, action: &str, ended: ProgramExit) -> FenceError {
+        FenceError::Failed { what: self.describe(action), how: ended.how, output: ended.output }
     }
 }
 

@@ -193,18 +193,18 @@ impl Cleaner {
             work.push((name, if undo.only_programs { Work::Processes } else { stop }));
             target.agent = Some(undo);
         }
-        self.take(Event::Found { work, deadline });
+        self.on_event(Event::Found { work, deadline });
         complete
     }
 
     /// Does what is due, without waiting for anything.
     pub(super) fn step(&mut self) {
-        self.take(Event::Tick);
+        self.on_event(Event::Tick);
         while let Some(action) = self.due.pop_front() {
             match action {
                 Action::Kill(name) => {
                     let outcome = self.targets.get(&name).map_or(Ok(()), Target::kill);
-                    self.take(Event::Tried(name, Part::Processes, outcome));
+                    self.on_event(Event::Tried(name, Part::Processes, outcome));
                 }
                 Action::RemoveAddress(name) => self.remove_addresses(name),
                 Action::Call(name, call) => self.call(name, call),
@@ -218,7 +218,7 @@ impl Cleaner {
         }
     }
 
-    fn take(&mut self, event: Event) {
+    fn on_event(&mut self, event: Event) {
         for action in self.cleanup.on(event, clock::now()) {
             match action {
                 Action::Forget(name, part) => self.gone.push((name, part)),
@@ -241,7 +241,7 @@ impl Cleaner {
         let all = remove(&self.targets, &names);
         for name in names {
             let outcome = all.clone().or_else(|_| remove(&self.targets, std::slice::from_ref(&name)));
-            self.take(Event::Tried(name, Part::Address, outcome));
+            self.on_event(Event::Tried(name, Part::Address, outcome));
         }
     }
 
@@ -255,14 +255,14 @@ impl Cleaner {
         });
         match started {
             Some(pid) => drop(self.calls.insert(pid, name)),
-            None => self.take(Event::Exited(name, None)),
+            None => self.on_event(Event::Exited(name, None)),
         }
     }
 
     /// A child of the guard has exited, with this code or by a signal.
     pub(super) fn exited(&mut self, pid: Pid, code: Option<i32>) {
         if let Some(name) = self.calls.remove(&pid) {
-            self.take(Event::Exited(name, code));
+            self.on_event(Event::Exited(name, code));
         }
     }
 
@@ -301,7 +301,7 @@ impl Cleaner {
                     let mut removed = target.cells.iter().try_for_each(Cell::remove);
                     if removed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::ResourceBusy) {
                         // A program that the node was starting has entered the cgroup since it was empty.
-                        self.take(Event::Found {
+                        self.on_event(Event::Found {
                             work: vec![(name, Work::Processes)],
                             deadline: clock::now(),
                         });

@@ -19,7 +19,7 @@ use nix::{
 };
 use tasuki_core::{
     config::OnHang,
-    membership::hang::{LOOKS_A_LEASE, Watched},
+    membership::hang::{LOOKS_A_LEASE, WatchedComponent},
     registry::state::AfterStop,
     time::Timestamp,
 };
@@ -31,15 +31,16 @@ use tokio::{
 use super::{
     GuardError,
     protocol::{
-        ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE, ToGuard, ToNode, hear, say,
+        ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE, ToGuard, ToNode,
+        receive_message, send_message,
     },
 };
 use crate::{clock, process::ProcessId, readable::readable, scheduling};
 
 /// Timeout for the guard's first message.
-const WELCOME_PATIENCE: Duration = Duration::from_secs(5);
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an essential message may wait for room in the socket.
-const ROOM_PATIENCE: Duration = Duration::from_secs(1);
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Makes the kernel kill the node when its guard dies, since nothing would then stop it at lease expiry. Call
 /// it first in `main`, before a second thread exists.
@@ -91,14 +92,14 @@ struct Shared {
     /// The timeout of the guard's watchdog.
     watchdog: Option<Duration>,
     /// Per part, the boot-clock times of its last heartbeat and of the last one sent to the guard.
-    alive: [Signs; Watched::ALL.len()],
+    alive: [HeartbeatTimes; WatchedComponent::ALL.len()],
     /// Minimum interval between heartbeats to the guard, in nanoseconds.
     alive_every: AtomicU64,
     stop: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
-struct Signs {
+struct HeartbeatTimes {
     given: AtomicU64,
     told: AtomicU64,
 }
@@ -176,21 +177,22 @@ impl GuardClient {
     }
 
     /// A liveness heartbeat from one part of this process. Cheap: at most five per lease reach the guard.
-    pub fn alive(&self, part: Watched) {
+    pub fn alive(&self, part: WatchedComponent) {
         let Some(signs) = self.shared.alive.get(part as usize) else { return };
         let at = clock::now();
         signs.given.store(at.0, Ordering::Relaxed);
         let told = Timestamp(signs.told.load(Ordering::Relaxed));
         let often = Duration::from_nanos(self.shared.alive_every.load(Ordering::Relaxed));
         // If the socket is full, this heartbeat is dropped and the next one replaces it.
-        if at.since(told) >= often && say(&self.shared.socket, &ToGuard::Alive { part, at }).is_ok() {
+        if at.since(told) >= often && send_message(&self.shared.socket, &ToGuard::Alive { part, at }).is_ok()
+        {
             signs.told.store(at.0, Ordering::Relaxed);
         }
     }
 
     /// The time of a part's last heartbeat.
     #[must_use]
-    pub fn last_alive(&self, part: Watched) -> Option<Timestamp> {
+    pub fn last_alive(&self, part: WatchedComponent) -> Option<Timestamp> {
         let given = self.shared.alive.get(part as usize)?.given.load(Ordering::Relaxed);
         (given > 0).then_some(Timestamp(given))
     }
@@ -215,7 +217,7 @@ impl GuardClient {
         if !state.ending.is_empty() {
             return;
         }
-        match say(&self.shared.socket, &ToGuard::Renew { end }) {
+        match send_message(&self.shared.socket, &ToGuard::Renew { end }) {
             Ok(()) => state.lease_end = state.lease_end.max(Some(end)),
             // Not counted as renewed. Either the next renewal gets through, or the guard self-fences.
             Err(error) => tracing::warn!(%error, "cannot send a lease renewal to the guard"),
@@ -283,9 +285,9 @@ impl Shared {
     /// Sends an essential message, or exits: a node that cannot reach its guard must not continue. A guard
     /// that does not read still self-fences at lease expiry.
     fn insist(&self, message: &ToGuard) {
-        let deadline = clock::now() + ROOM_PATIENCE;
+        let deadline = clock::now() + SEND_TIMEOUT;
         loop {
-            match say(&self.socket, message) {
+            match send_message(&self.socket, message) {
                 Ok(()) => return,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && clock::now() < deadline => {
                     let mut waiting = [PollFd::new(self.socket.as_fd(), PollFlags::POLLOUT)];
@@ -302,7 +304,7 @@ impl Shared {
     async fn listen(&self, socket: AsyncFd<OwnedFd>) {
         loop {
             let Ok(mut ready) = socket.readable().await else { return };
-            match ready.try_io(|socket| hear::<ToNode>(socket.get_ref())) {
+            match ready.try_io(|socket| receive_message::<ToNode>(socket.get_ref())) {
                 Ok(Ok(Some(ToNode::LeaseEnded { id }))) => {
                     if let Some(waiting) = self.state().ending.remove(&id) {
                         let _gave_up = waiting.send(());
@@ -323,8 +325,8 @@ impl Shared {
 }
 
 fn hear_welcome(socket: &OwnedFd) -> io::Result<Option<ToNode>> {
-    let millis = u16::try_from(WELCOME_PATIENCE.as_millis()).unwrap_or(u16::MAX);
+    let millis = u16::try_from(WELCOME_TIMEOUT.as_millis()).unwrap_or(u16::MAX);
     let mut waiting = [PollFd::new(socket.as_fd(), PollFlags::POLLIN)];
     poll(&mut waiting, PollTimeout::from(millis))?;
-    hear(socket)
+    receive_message(socket)
 }

@@ -21,7 +21,7 @@ use std::{fmt, time::Duration};
 use tasuki_core::{
     config::OnHang,
     group::cleanup::poll_interval,
-    membership::hang::{Patience, SignsOfLife, Watched},
+    membership::hang::{HangDetector, HangTimeout, WatchedComponent},
     planted::{self, Planted},
     registry::state::AfterStop,
     time::Timestamp,
@@ -57,7 +57,7 @@ pub enum Event {
     AskedToReset { why: String },
     /// A liveness heartbeat from one part of the node.
     Alive {
-        part: Watched,
+        part: WatchedComponent,
         /// When it was sent, which may be well before it was received.
         at: Timestamp,
     },
@@ -159,9 +159,9 @@ pub enum Action {
 pub struct Decider {
     budget: Duration,
     /// How long a part of the node may be silent (`misscount`).
-    patience: Patience,
+    patience: HangTimeout,
     on_hang: OnHang,
-    signs: SignsOfLife,
+    signs: HangDetector,
     lease_end: Option<Timestamp>,
     phase: Phase,
     node: Node,
@@ -187,13 +187,13 @@ enum Phase {
         cause: Cause,
         deadline: Timestamp,
         overdue: bool,
-        then: Then,
+        then: AfterCleanup,
     },
     Done,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Then {
+enum AfterCleanup {
     Serve,
     Acknowledge { id: u64 },
     End { after: AfterStop },
@@ -211,7 +211,7 @@ const EARLY: Duration = Duration::from_secs(2);
 const STARTS_AT_ONCE: u32 = 3;
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// How long a node may take to exit after it has stopped cleanly.
-const LEAVE_PATIENCE: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after a node could not be executed.
 const START_RETRY: Duration = Duration::from_millis(50);
 /// How long after its budget the guard waits for resources before it reports them as leftovers. An agent's
@@ -224,9 +224,9 @@ impl Decider {
     pub fn new(budget: Duration, lease: Duration) -> Self {
         Self {
             budget,
-            patience: Patience::new(lease),
+            patience: HangTimeout::new(lease),
             on_hang: OnHang::default(),
-            signs: SignsOfLife::default(),
+            signs: HangDetector::default(),
             lease_end: None,
             phase: Phase::Serving,
             node: Node::Ended { start_at: Timestamp(u64::MAX) },
@@ -247,7 +247,7 @@ impl Decider {
     pub fn set_times(&mut self, budget: Duration, lease: Duration, on_hang: OnHang, now: Timestamp) {
         self.budget = budget;
         if self.signs.is_empty() {
-            self.patience = Patience::new(lease); // no heartbeat uses the old interval yet
+            self.patience = HangTimeout::new(lease); // no heartbeat uses the old interval yet
         } else {
             self.patience.set(lease, now);
         }
@@ -337,7 +337,7 @@ impl Decider {
         }
     }
 
-    fn alive(&mut self, part: Watched, at: Timestamp, now: Timestamp) -> Vec<Action> {
+    fn alive(&mut self, part: WatchedComponent, at: Timestamp, now: Timestamp) -> Vec<Action> {
         match self.signs.heard(part, at, self.patience.at(now)) {
             Some(hang) => self.hung(hang.to_string(), now),
             None => Vec::new(),
@@ -393,18 +393,18 @@ impl Decider {
         if self.phase != Phase::Serving {
             return Vec::new();
         }
-        self.stop_all(Cause::GivenBack, now + self.budget, Then::Acknowledge { id })
+        self.stop_all(Cause::GivenBack, now + self.budget, AfterCleanup::Acknowledge { id })
     }
 
     fn left(&mut self, after: AfterStop, now: Timestamp) -> Vec<Action> {
         match &mut self.phase {
             Phase::Stopping { then, .. } => {
-                *then = Then::End { after };
+                *then = AfterCleanup::End { after };
                 Vec::new()
             }
             Phase::Done => Vec::new(),
             Phase::Serving | Phase::Leaving { .. } => {
-                self.phase = Phase::Leaving { after, until: now + LEAVE_PATIENCE };
+                self.phase = Phase::Leaving { after, until: now + EXIT_TIMEOUT };
                 Vec::new()
             }
         }
@@ -425,7 +425,7 @@ impl Decider {
         self.signs.forget();
         match self.phase {
             Phase::Leaving { after, .. } => {
-                self.stop_all(Cause::Leaving, now + self.budget, Then::End { after })
+                self.stop_all(Cause::Leaving, now + self.budget, AfterCleanup::End { after })
             }
             _ => self.tick(now),
         }
@@ -434,8 +434,8 @@ impl Decider {
     fn asked_to_end(&mut self, now: Timestamp) -> Vec<Action> {
         let second = std::mem::replace(&mut self.ending, true);
         match &mut self.phase {
-            Phase::Stopping { then: then @ Then::Serve, .. } => {
-                *then = Then::End { after: AfterStop::Nothing };
+            Phase::Stopping { then: then @ AfterCleanup::Serve, .. } => {
+                *then = AfterCleanup::End { after: AfterStop::Nothing };
                 Vec::new()
             }
             Phase::Done => Vec::new(),
@@ -452,18 +452,18 @@ impl Decider {
         self.lease_end = None;
         let mut actions = vec![Action::Remember(None)];
         match then {
-            Then::Acknowledge { id } => {
+            AfterCleanup::Acknowledge { id } => {
                 actions.push(Action::Acknowledge { id });
                 // The node may have exited meanwhile, or the guard may have been asked to.
                 actions.extend(self.tick(now));
             }
-            Then::Serve => {
+            AfterCleanup::Serve => {
                 // It was killed on purpose, which is not an early exit.
                 self.early_ends = 0;
                 self.node = Node::Ended { start_at: now };
                 actions.extend(self.tick(now));
             }
-            Then::End { after } => {
+            AfterCleanup::End { after } => {
                 self.phase = Phase::Done;
                 actions.push(Action::End { after });
             }
@@ -488,12 +488,12 @@ impl Decider {
             return actions;
         }
         actions.extend(match then {
-            Then::Serve => self.all_stopped(now),
+            AfterCleanup::Serve => self.all_stopped(now),
             // No guard follows this one, so every agent gets one whole attempt.
-            Then::End { .. } if stuck => self.all_stopped(now),
+            AfterCleanup::End { .. } if stuck => self.all_stopped(now),
             // R7: never acknowledged. The other servers wait for the lease to expire.
-            Then::Acknowledge { .. } if stuck => self.stand_down(Cause::Leaving, now + self.budget),
-            Then::End { .. } | Then::Acknowledge { .. } => Vec::new(),
+            AfterCleanup::Acknowledge { .. } if stuck => self.stand_down(Cause::Leaving, now + self.budget),
+            AfterCleanup::End { .. } | AfterCleanup::Acknowledge { .. } => Vec::new(),
         });
         actions
     }
@@ -516,12 +516,12 @@ impl Decider {
                 actions
             }
             Phase::Leaving { after, until } if *until <= now => {
-                let then = Then::End { after: *after };
+                let then = AfterCleanup::End { after: *after };
                 self.stop_all(Cause::Leaving, now + self.budget, then)
             }
             Phase::Serving => match (self.node, self.end()) {
                 (Node::Ended { .. }, Some(after)) => {
-                    self.stop_all(Cause::Leaving, now + self.budget, Then::End { after })
+                    self.stop_all(Cause::Leaving, now + self.budget, AfterCleanup::End { after })
                 }
                 (Node::Ended { start_at }, None) if start_at <= now => {
                     self.node = Node::Runs { since: now };
@@ -543,15 +543,15 @@ impl Decider {
     fn stand_down(&mut self, cause: Cause, deadline: Timestamp) -> Vec<Action> {
         let then = match &self.phase {
             Phase::Done => return Vec::new(),
-            Phase::Leaving { after, .. } | Phase::Stopping { then: Then::End { after }, .. } => {
-                Then::End { after: *after }
+            Phase::Leaving { after, .. } | Phase::Stopping { then: AfterCleanup::End { after }, .. } => {
+                AfterCleanup::End { after: *after }
             }
-            _ => self.end().map_or(Then::Serve, |after| Then::End { after }),
+            _ => self.end().map_or(AfterCleanup::Serve, |after| AfterCleanup::End { after }),
         };
         self.stop_all(cause, deadline, then)
     }
 
-    fn stop_all(&mut self, cause: Cause, deadline: Timestamp, then: Then) -> Vec<Action> {
+    fn stop_all(&mut self, cause: Cause, deadline: Timestamp, then: AfterCleanup) -> Vec<Action> {
         let mut actions = Vec::new();
         if cause != Cause::GivenBack {
             self.signs.forget();

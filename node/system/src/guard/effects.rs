@@ -37,7 +37,7 @@ use crate::{
 
 /// Performs the guard's actions on this server.
 #[derive(Debug)]
-pub(super) struct Hands {
+pub(super) struct GuardEffects {
     layout: Layout,
     pub(super) confinement: Confinement,
     boot: BootId,
@@ -56,7 +56,7 @@ pub(super) struct Hands {
 
 #[derive(Debug)]
 struct Stop {
-    /// The arguments of [`Hands::stop_all`]. With other ones, another stop begins.
+    /// The arguments of [`GuardEffects::stop_all`]. With other ones, another stop begins.
     with_node: bool,
     spare: bool,
     spared: BTreeSet<Name>,
@@ -74,7 +74,7 @@ struct NodeProcess {
 
 /// File content that is valid for one boot only.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct OfBoot<T> {
+pub(super) struct BootScoped<T> {
     pub(super) boot: BootId,
     pub(super) content: T,
 }
@@ -82,7 +82,7 @@ pub(super) struct OfBoot<T> {
 /// The lease file has a fixed length, so that one write replaces it.
 const LEASE_FILE_LENGTH: usize = 128;
 
-impl Hands {
+impl GuardEffects {
     pub(super) fn new(
         layout: Layout,
         confinement: Confinement,
@@ -116,7 +116,7 @@ impl Hands {
     }
 
     pub(super) fn remember(&self, end: Option<Timestamp>) -> io::Result<()> {
-        let mut text = serde_json::to_vec(&OfBoot { boot: self.boot.clone(), content: end })?;
+        let mut text = serde_json::to_vec(&BootScoped { boot: self.boot.clone(), content: end })?;
         text.resize(LEASE_FILE_LENGTH, b' ');
         self.lease_file.write_all_at(&text, 0)
     }
@@ -193,14 +193,14 @@ impl Hands {
         let missing = || io::Error::other("the node exited immediately");
         let id = i32::try_from(child.id()).ok().and_then(ProcessId::of).ok_or_else(missing)?;
         let fd = id.open().ok_or_else(missing)?;
-        let text = serde_json::to_vec(&OfBoot { boot: self.boot.clone(), content: id })?;
+        let text = serde_json::to_vec(&BootScoped { boot: self.boot.clone(), content: id })?;
         // The kernel kills a node whose guard dies. This file covers the moment before the node sets that
         // signal.
         if let Err(error) = fs::write(self.layout.node_process(), text) {
             tracing::warn!(%error, "cannot record the node's pid");
         }
         let watchdog_ms = watchdog.and_then(|timeout| u64::try_from(timeout.as_millis()).ok());
-        protocol::say(&ours, &ToNode::Welcome { lease_end, watchdog_ms })?;
+        protocol::send_message(&ours, &ToNode::Welcome { lease_end, watchdog_ms })?;
         self.node = Some(NodeProcess { id, fd, socket: Some(ours) });
         Ok(id.pid)
     }
@@ -346,9 +346,9 @@ impl Hands {
         self.node.as_ref().is_some_and(|node| node.id.pid == pid.as_raw())
     }
 
-    pub(super) fn tell(&self, message: &ToNode) {
+    pub(super) fn send_to_node(&self, message: &ToNode) {
         if let Some(socket) = self.node_socket()
-            && let Err(error) = protocol::say(socket, message)
+            && let Err(error) = protocol::send_message(socket, message)
         {
             tracing::warn!(%error, ?message, "cannot send to the node");
         }
@@ -366,7 +366,7 @@ fn open_lease_file(layout: &Layout) -> io::Result<File> {
 }
 
 pub(super) fn read_of_boot<T: for<'de> Deserialize<'de>>(text: &[u8], boot: &BootId) -> Option<T> {
-    let file: OfBoot<T> = serde_json::from_slice(text).ok()?;
+    let file: BootScoped<T> = serde_json::from_slice(text).ok()?;
     (file.boot == *boot).then_some(file.content)
 }
 

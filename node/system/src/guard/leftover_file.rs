@@ -5,7 +5,7 @@ use std::{fs, io, path::PathBuf};
 
 use tasuki_core::{ids::BootId, registry::leftovers::Leftovers};
 
-use super::effects::{OfBoot, read_of_boot};
+use super::effects::{BootScoped, read_of_boot};
 use crate::layout::Layout;
 
 /// One such file. It has a single writer.
@@ -40,7 +40,10 @@ impl LeftoverFile {
     /// When the run directory cannot be written.
     pub fn write(&self, leftovers: &Leftovers) -> io::Result<()> {
         let unfinished = self.path.with_extension("new");
-        fs::write(&unfinished, serde_json::to_vec(&OfBoot { boot: self.boot.clone(), content: leftovers })?)?;
+        fs::write(
+            &unfinished,
+            serde_json::to_vec(&BootScoped { boot: self.boot.clone(), content: leftovers })?,
+        )?;
         fs::rename(unfinished, &self.path)
     }
 }

@@ -52,7 +52,7 @@ pub use self::{
 };
 use self::{
     decide::{Action, Cause, Decider, Event, WatchdogRule},
-    effects::Hands,
+    effects::GuardEffects,
     protocol::{ToGuard, ToNode},
     watchdog::Watchdog,
 };
@@ -123,7 +123,7 @@ pub fn run(options: GuardOptions) -> Result<ExitCode, GuardError> {
 struct Guard {
     options: GuardOptions,
     decider: Decider,
-    hands: Hands,
+    hands: GuardEffects,
     clock_watch: ClockWatch,
     timer: TimerFd,
     signals: SignalFd,
@@ -169,7 +169,7 @@ impl Guard {
         let signals = SignalFd::with_flags(&mask, flags).map_err(system("signals"))?;
         let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, flags).map_err(system("timer"))?;
-        let hands = Hands::new(layout, confinement, boot, options.node_command.clone())
+        let hands = GuardEffects::new(layout, confinement, boot, options.node_command.clone())
             .map_err(GuardError::io("runtime directory"))?;
         // The last step that may fail: opening the watchdog starts it.
         let watchdog = match &options.watchdog {
@@ -305,7 +305,7 @@ impl Guard {
     fn handle_packets(&mut self) {
         for _ in 0..PACKETS_AT_ONCE {
             let Some(socket) = self.hands.node_socket() else { return };
-            let event = match protocol::hear(socket) {
+            let event = match protocol::receive_message(socket) {
                 Ok(Some(ToGuard::Times { lease, guard_budget, on_hang })) => {
                     self.options.lease = lease;
                     self.options.guard_budget = guard_budget;
@@ -393,8 +393,8 @@ impl Guard {
                     tracing::error!(%error, "cannot record the lease expiry");
                 }
             }
-            Action::Acknowledge { id } => self.hands.tell(&ToNode::LeaseEnded { id }),
-            Action::TellNodeToStop => self.hands.tell(&ToNode::Stop),
+            Action::Acknowledge { id } => self.hands.send_to_node(&ToNode::LeaseEnded { id }),
+            Action::TellNodeToStop => self.hands.send_to_node(&ToNode::Stop),
             Action::End { after } => self.end(after),
         }
         None

@@ -11,7 +11,7 @@ use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tasuki_core::{
     config::OnHang,
-    membership::hang::Watched,
+    membership::hang::WatchedComponent,
     registry::state::AfterStop,
     time::{Timestamp, millis},
 };
@@ -65,7 +65,7 @@ pub enum ToGuard {
     },
     /// A liveness heartbeat from one part of the node.
     Alive {
-        part: Watched,
+        part: WatchedComponent,
         /// Boot clock.
         at: Timestamp,
     },
@@ -121,7 +121,7 @@ pub fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
 ///
 /// # Errors
 /// `WouldBlock` when the other side does not read; anything else when it is gone.
-pub fn say(socket: impl AsFd, message: &impl Serialize) -> io::Result<()> {
+pub fn send_message(socket: impl AsFd, message: &impl Serialize) -> io::Result<()> {
     let packet = serde_json::to_vec(message)?;
     if packet.len() > PACKET_LIMIT {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "packet too long"));
@@ -134,7 +134,7 @@ pub fn say(socket: impl AsFd, message: &impl Serialize) -> io::Result<()> {
 ///
 /// # Errors
 /// `WouldBlock` when there is none; `InvalidData` when it cannot be understood.
-pub fn hear<T: DeserializeOwned>(socket: impl AsFd) -> io::Result<Option<T>> {
+pub fn receive_message<T: DeserializeOwned>(socket: impl AsFd) -> io::Result<Option<T>> {
     let mut packet = [0; PACKET_LIMIT];
     let (length, _) = match recv(socket, &mut packet[..], RecvFlags::DONTWAIT) {
         Err(rustix::io::Errno::CONNRESET) => return Ok(None),
@@ -146,3 +146,7 @@ pub fn hear<T: DeserializeOwned>(socket: impl AsFd) -> io::Result<Option<T>> {
     let text = packet.get(..length).unwrap_or_default();
     serde_json::from_slice(text).map(Some).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{receive_message as hear, send_message as say};

@@ -31,7 +31,7 @@ use tasuki_system::{
 use crate::{
     Test,
     node::ask,
-    support::{Place, each_confinement, eventually},
+    support::{ServerDirs, each_confinement, eventually},
 };
 
 pub const TESTS: &[Test] = &[
@@ -66,7 +66,7 @@ fn priority() {
         println!("skipped, because nobody may have real-time priority here");
         return;
     }
-    let guard = Guard::start(Place::new(true));
+    let guard = Guard::start(ServerDirs::new(true));
     let stat = format!("/proc/{}/stat", guard.child.id());
     eventually("the guard has the highest priority", || {
         let stat = fs::read_to_string(&stat).unwrap();
@@ -103,20 +103,20 @@ pub fn play(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
 /// A running guard, killed at the end.
 pub struct Guard {
     child: Child,
-    pub place: Place,
+    pub place: ServerDirs,
 }
 
 impl Guard {
-    pub fn start(place: Place) -> Self {
+    pub fn start(place: ServerDirs) -> Self {
         let child = Self::spawn(&place, Stdio::inherit());
         Self { child, place }
     }
 
-    fn spawn(place: &Place, errors: Stdio) -> Child {
+    fn spawn(place: &ServerDirs, errors: Stdio) -> Child {
         Self::spawn_by(Command::new(std::env::current_exe().unwrap()), place, errors)
     }
 
-    fn spawn_by(mut command: Command, place: &Place, errors: Stdio) -> Child {
+    fn spawn_by(mut command: Command, place: &ServerDirs, errors: Stdio) -> Child {
         let layout = &place.layout;
         command
             .arg("__guard")
@@ -162,10 +162,10 @@ impl Guard {
     }
 
     /// Kills the guard alone, as a bug or an operator would.
-    pub fn kill(mut self) -> Place {
+    pub fn kill(mut self) -> ServerDirs {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        let place = Place::new(self.place.marked);
+        let place = ServerDirs::new(self.place.marked);
         std::mem::replace(&mut self.place, place)
     }
 }
@@ -187,7 +187,7 @@ pub fn has_ended(process: &OwnedFd, patience: PollTimeout) -> bool {
 
 fn lease_end(disturb: impl Fn(i32)) {
     each_confinement(|marked| {
-        let guard = Guard::start(Place::new(marked));
+        let guard = Guard::start(ServerDirs::new(marked));
         guard.renew(20_000);
         let processes = guard.start_program();
         guard.ask("give-back");
@@ -219,7 +219,7 @@ fn lease_end(disturb: impl Fn(i32)) {
 
 fn node_killed() {
     each_confinement(|marked| {
-        let guard = Guard::start(Place::new(marked));
+        let guard = Guard::start(ServerDirs::new(marked));
         let end = guard.renew(20_000);
         let before = guard.start_program();
         let node = guard.node();
@@ -233,7 +233,7 @@ fn node_killed() {
 
 fn given_back() {
     each_confinement(|marked| {
-        let guard = Guard::start(Place::new(marked));
+        let guard = Guard::start(ServerDirs::new(marked));
         guard.renew(20_000);
         let processes = guard.start_program();
         let node = guard.node();
@@ -245,7 +245,7 @@ fn given_back() {
 }
 
 fn stand_down() {
-    let guard = Guard::start(Place::new(false));
+    let guard = Guard::start(ServerDirs::new(false));
     guard.renew(20_000);
     guard.start_program();
     let node = guard.node();
@@ -257,7 +257,7 @@ fn stand_down() {
 
 /// Under a guard that leaves its machine as it is: the reset itself would end the tests.
 fn reset() {
-    let guard = Guard::start(Place::new(false));
+    let guard = Guard::start(ServerDirs::new(false));
     guard.renew(20_000);
     guard.start_program();
     let node = guard.node();
@@ -268,7 +268,7 @@ fn reset() {
 }
 
 fn guard_killed() {
-    let guard = Guard::start(Place::new(false));
+    let guard = Guard::start(ServerDirs::new(false));
     let node = ProcessId::of(guard.node()).unwrap().open().unwrap();
     let _place = guard.kill();
     assert!(has_ended(&node, PollTimeout::from(5000_u16)));
@@ -276,7 +276,7 @@ fn guard_killed() {
 
 fn guard_replaced() {
     each_confinement(|marked| {
-        let guard = Guard::start(Place::new(marked));
+        let guard = Guard::start(ServerDirs::new(marked));
         let end = guard.renew(20_000);
         let before = guard.start_program();
         let guard = Guard::start(guard.kill());
@@ -288,7 +288,7 @@ fn guard_replaced() {
 
 fn guard_replaced_late() {
     each_confinement(|marked| {
-        let guard = Guard::start(Place::new(marked));
+        let guard = Guard::start(ServerDirs::new(marked));
         guard.renew(20_000);
         let before = guard.start_program();
         let place = guard.kill();
@@ -334,7 +334,7 @@ impl Drop for Network {
 /// Also what takes longer than the budget, or fails at first.
 fn undone() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         let text = r#"echo "$WHAT" >> "$LOG"
             case $WHAT in
             slow) sleep 1 ;;
@@ -375,7 +375,7 @@ fn addresses() {
     };
     network.ip("addr add 10.77.0.1/24 dev d0").unwrap();
     network.ip("addr add 10.77.0.9/24 dev d0").unwrap();
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let mut command = Command::new("nsenter");
     command.arg(format!("--net=/run/netns/{}", network.0)).arg(std::env::current_exe().unwrap());
     let child = Guard::spawn_by(command, &place, Stdio::inherit());
@@ -408,7 +408,7 @@ fn units() {
         std::fs::write(group.path().join("cgroup.procs"), child.id().to_string()).unwrap();
         child
     };
-    let guard = Guard::start(Place::new(false));
+    let guard = Guard::start(ServerDirs::new(false));
     let mut service = start();
     let process = ProcessId::of(i32::try_from(service.id()).unwrap()).unwrap().open().unwrap();
     let end = guard.renew(1000);
@@ -427,7 +427,7 @@ fn units() {
 }
 
 fn leave() {
-    let mut guard = Guard::start(Place::new(false));
+    let mut guard = Guard::start(ServerDirs::new(false));
     guard.renew(20_000);
     let processes = guard.start_program();
     send(i32::try_from(guard.child.id()).unwrap(), Signal::SIGTERM);
@@ -449,7 +449,7 @@ fn session_share() {
     if own.is_none() || !permitted.is_ok_and(|status| status.success()) {
         return println!("skipped, because this kernel has no sched_autogroup, or does not permit to use it");
     }
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let mut leader = Command::new("setsid");
     leader.arg(std::env::current_exe().unwrap());
     let child = Guard::spawn_by(leader, &place, Stdio::inherit());
@@ -462,13 +462,13 @@ fn session_share() {
     }
     drop(guard);
     // Started by hand, it shares its session with others and leaves it as it is.
-    let guard = Guard::start(Place::new(false));
+    let guard = Guard::start(ServerDirs::new(false));
     guard.node();
     assert_eq!((session_nice(guard.child.id()), session_nice(std::process::id())), (own, own));
 }
 
 fn one_guard() {
-    let guard = Guard::start(Place::new(false));
+    let guard = Guard::start(ServerDirs::new(false));
     guard.node();
     let second = Guard::spawn(&guard.place, Stdio::piped());
     let output = second.wait_with_output().unwrap();

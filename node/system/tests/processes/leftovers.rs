@@ -19,7 +19,7 @@ use tasuki_system::{
 use crate::{
     Test,
     guard::{Guard, send},
-    support::{Place, each_confinement, eventually},
+    support::{ServerDirs, each_confinement, eventually},
 };
 
 pub const TESTS: &[Test] = &[
@@ -33,7 +33,7 @@ pub const TESTS: &[Test] = &[
 ];
 
 /// Records an agent as a node does. Each call is logged as `resource action`, and then runs `script`.
-fn agent(place: &Place, group: &str, resource: &str, script: &str, variables: &[(&str, &str)]) {
+fn agent(place: &ServerDirs, group: &str, resource: &str, script: &str, variables: &[(&str, &str)]) {
     let text = format!("cd {}\necho {resource} $1 >>calls\n{script}", place.path().display());
     let command = vec![place.script(resource, &text).display().to_string(), "stop".to_owned()];
     let variables = variables.iter().chain(&[("PATH", "/usr/bin:/bin")]);
@@ -42,23 +42,23 @@ fn agent(place: &Place, group: &str, resource: &str, script: &str, variables: &[
     records(place).write(&group.into(), &resource.into(), Epoch(1), undo).unwrap();
 }
 
-fn records(place: &Place) -> Records<Undo> {
+fn records(place: &ServerDirs) -> Records<Undo> {
     Records::new(place.layout.records_of("ocf"), clock::boot_id().unwrap())
 }
 
-fn calls(place: &Place) -> Vec<String> {
+fn calls(place: &ServerDirs) -> Vec<String> {
     fs::read_to_string(place.path().join("calls")).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
 /// The groups that the guard lists as left over.
-fn leftovers(place: &Place) -> Vec<String> {
+fn leftovers(place: &ServerDirs) -> Vec<String> {
     let left = LeftoverFile::of_guard(&place.layout, clock::boot_id().unwrap()).read().unwrap();
     left.keys().map(ToString::to_string).collect()
 }
 
 /// A guard with a node and a long lease.
 fn leased(marked: bool) -> Guard {
-    let guard = Guard::start(Place::new(marked));
+    let guard = Guard::start(ServerDirs::new(marked));
     guard.renew(60_000);
     guard
 }
@@ -160,7 +160,7 @@ fn state_d() {
 }
 
 fn run_directory_deleted() {
-    let guard = Guard::start(Place::new(false));
+    let guard = Guard::start(ServerDirs::new(false));
     let end = guard.renew(3000);
     agent(&guard.place, "g", "address", "", &[]);
     // The guard copies new records at least twice a second, and does not announce it.

@@ -18,7 +18,7 @@ use tasuki_core::{
 use tasuki_system::{
     clock,
     confinement::Confinement,
-    exec::{Found, Launcher, Program},
+    exec::{Launcher, Program, ProgramStatus},
     guard::{GuardClient, die_with_parent},
     layout::Layout,
 };
@@ -103,8 +103,8 @@ async fn obey(words: &[&str], guard: &GuardClient, launcher: &Launcher) -> Strin
             let (group, resource) = ("g".into(), ResourceName::new(*name));
             let epoch = Epoch(epoch.first().map_or(1, |epoch| epoch.parse().unwrap()));
             match launcher.probe(Program { epoch, ..program(&group, &resource, &config) }).unwrap() {
-                Found::Running(_) => "running".to_owned(),
-                Found::Stopped => "stopped".to_owned(),
+                ProgramStatus::Running(_) => "running".to_owned(),
+                ProgramStatus::Stopped => "stopped".to_owned(),
             }
         }
         ["give-back"] => {

@@ -15,13 +15,13 @@ use tasuki_core::{
 };
 use tasuki_system::{
     confinement::Part,
-    exec::{Ended, ExecError, Found, Launcher, Look, Program, Seen, run_look},
+    exec::{CheckOutput, CheckProgram, ExecError, ExitReceiver, Launcher, Program, ProgramStatus, run_check},
 };
 use tokio::sync::oneshot;
 
 use crate::{
     Test,
-    support::{Place, config, each_confinement, eventually},
+    support::{ServerDirs, config, each_confinement, eventually},
 };
 
 pub const TESTS: &[Test] = &[
@@ -46,7 +46,7 @@ pub const TESTS: &[Test] = &[
     ("programs_are_held_to_their_limits_or_it_is_said", limits),
     ("a_look_has_an_exit_code_and_a_first_line", look),
     ("a_look_that_takes_too_long_is_killed_with_what_it_started", look_timeout),
-    ("a_look_that_nobody_waits_for_ends", look_abandoned),
+    ("an_abandoned_probe_ends", look_abandoned),
     ("a_look_has_its_user_folder_and_nice_value", look_settings),
 ];
 
@@ -75,11 +75,11 @@ impl Resource {
         }
     }
 
-    fn start(&self, launcher: &Launcher) -> Result<Option<Ended>, ExecError> {
+    fn start(&self, launcher: &Launcher) -> Result<Option<ExitReceiver>, ExecError> {
         block_on(launcher.start(self.program())).map(|started| started.ended)
     }
 
-    fn members(&self, place: &Place) -> Vec<i32> {
+    fn members(&self, place: &ServerDirs) -> Vec<i32> {
         let cell = place.confinement().cell(&self.group, &self.resource, Part::Main);
         let mut pids: Vec<i32> = cell.members().unwrap().iter().map(|member| member.pid).collect();
         pids.sort_unstable();
@@ -96,7 +96,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 fn synchronous() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         let text = format!("echo started $CLP_EVENT $COLOUR; touch {}/done", place.path().display());
         let resource = Resource::new(config(&place.script("start.sh", &text), true));
         assert!(resource.start(&place.launcher()).unwrap().is_none());
@@ -104,16 +104,16 @@ fn synchronous() {
         let log = fs::read_to_string(place.layout.logs().join("g.r.log")).unwrap();
         assert_eq!(log, "started START green\n");
         let again = place.launcher();
-        assert!(matches!(again.probe(resource.program()), Ok(Found::Running(None))));
+        assert!(matches!(again.probe(resource.program()), Ok(ProgramStatus::Running(None))));
         assert_eq!(again.running().unwrap().len(), 1);
         block_on(again.stop(resource.program())).unwrap();
-        assert!(matches!(again.probe(resource.program()), Ok(Found::Stopped)));
+        assert!(matches!(again.probe(resource.program()), Ok(ProgramStatus::Stopped)));
     });
 }
 
 fn failed_start() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         let script = place.script("start.sh", "sleep 100 & echo no licence found; exit 3");
         let resource = Resource::new(config(&script, true));
         let error = resource.start(&place.launcher()).unwrap_err().to_string();
@@ -125,7 +125,7 @@ fn failed_start() {
 
 fn start_timeout() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         let mut config = config(&place.script("start.sh", "echo waiting for the disk; sleep 4321"), true);
         config.start_timeout = Duration::from_millis(700);
         let resource = Resource::new(config);
@@ -138,7 +138,7 @@ fn start_timeout() {
 }
 
 fn end_is_noticed() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let fifo = place.path().join("fifo");
     nix::unistd::mkfifo(&fifo, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let text = format!("echo serving; read word < {}; echo $word >&2; exit 1", fifo.display());
@@ -159,7 +159,7 @@ fn end_is_noticed() {
 
 fn daemons() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         let text = "(setsid sh -c 'sleep 1111 & sleep 2222 & wait' >/dev/null 2>&1 &)\nexit 0";
         let resource = Resource::new(config(&place.script("start.sh", text), true));
         resource.start(&place.launcher()).unwrap();
@@ -171,7 +171,7 @@ fn daemons() {
 
 fn wiped_environment() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         // One that lost its environment, one that also left the session while its parent lives.
         let text = "env -i sleep 1111 &\nenv -i setsid sleep 2222 &\nsleep 3333 &\nwait";
         let resource = Resource::new(config(&place.script("start.sh", text), false));
@@ -187,14 +187,15 @@ fn wiped_environment() {
 
 fn adoption() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         let resource = Resource::new(config(&place.script("serve.sh", "sleep 1111 &\nwait"), false));
         drop(resource.start(&place.launcher()).unwrap());
         eventually("both processes", || (resource.members(&place).len() == 2).then_some(()));
         let before = resource.members(&place);
 
         let next = place.launcher();
-        let Ok(Found::Running(Some(ended))) = block_on(async { next.probe(resource.program()) }) else {
+        let Ok(ProgramStatus::Running(Some(ended))) = block_on(async { next.probe(resource.program()) })
+        else {
             panic!("not adopted")
         };
         // Starting what is up changes nothing.
@@ -202,12 +203,12 @@ fn adoption() {
         assert_eq!(resource.members(&place), before);
         block_on(next.stop(resource.program())).unwrap();
         assert!(block_on(ended).unwrap().starts_with("it ended"));
-        assert!(matches!(next.probe(resource.program()), Ok(Found::Stopped)));
+        assert!(matches!(next.probe(resource.program()), Ok(ProgramStatus::Stopped)));
     });
 }
 
 fn interrupted() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let resource = Resource::new(config(&place.script("start.sh", "sleep 1111"), true));
     let launcher = place.launcher();
     // The node "dies" while the start command runs.
@@ -215,7 +216,7 @@ fn interrupted() {
         let start = tokio::time::timeout(Duration::from_millis(300), launcher.start(resource.program()));
         assert!(start.await.is_err());
     });
-    let Ok(Found::Running(Some(ended))) = place.launcher().probe(resource.program()) else {
+    let Ok(ProgramStatus::Running(Some(ended))) = place.launcher().probe(resource.program()) else {
         panic!("something of it runs")
     };
     assert_eq!(block_on(ended).unwrap(), "its start was interrupted");
@@ -223,7 +224,7 @@ fn interrupted() {
 
 fn stop_command() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         let pid_file = place.path().join("pid");
         let start = place.script("start.sh", &format!("sleep 1111 & echo $! > {}", pid_file.display()));
         let mut config = config(&start, true);
@@ -240,7 +241,7 @@ fn stop_command() {
 
 fn stopped_all_the_same() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         let start = place.script("start.sh", "sleep 1111 &");
         let fails = place.script("fails.sh", "echo it is dead already; exit 1");
         let hangs = place.script("hangs.sh", "sleep 2222");
@@ -266,7 +267,7 @@ fn stopped_all_the_same() {
 }
 
 fn stop_of_what_only_configures() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let set = place.path().join("set");
     let mut config = config(&place.script("set.sh", &format!("touch {}", set.display())), true);
     let unset = place.script("unset.sh", &format!("rm {}", set.display()));
@@ -282,7 +283,7 @@ fn stop_of_what_only_configures() {
 }
 
 fn restart_of_a_daemon() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     if place.confinement().is_marked() {
         println!("skipped, because no control groups can be made here");
         return;
@@ -296,13 +297,13 @@ fn restart_of_a_daemon() {
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).unwrap();
     }
     eventually("its end", || resource.members(&place).is_empty().then_some(()));
-    assert!(matches!(place.launcher().probe(resource.program()), Ok(Found::Stopped)));
+    assert!(matches!(place.launcher().probe(resource.program()), Ok(ProgramStatus::Stopped)));
     resource.start(&place.launcher()).unwrap();
     assert_eq!(resource.members(&place).len(), 1);
 }
 
 fn brought_back() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let cell = place.confinement().cell(&"g".into(), &"r".into(), Part::Main);
     let Some(cgroup) = cell.cgroup() else {
         println!("skipped, because no control groups can be made here");
@@ -336,7 +337,7 @@ fn brought_back() {
 }
 
 fn lives_elsewhere() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let runs = place.path().join("runs");
     // To the launcher a file is as far away as another service manager's daemon.
     let mut config = config(&place.script("start.sh", &format!("touch {}", runs.display())), true);
@@ -356,11 +357,11 @@ fn lives_elsewhere() {
     let meant = Program { may_live_elsewhere: true, ..resource.program() };
     block_on(place.launcher().start(meant)).unwrap();
     assert!(runs.exists());
-    assert!(matches!(place.launcher().probe(meant), Ok(Found::Running(None))));
+    assert!(matches!(place.launcher().probe(meant), Ok(ProgramStatus::Running(None))));
 }
 
 fn postgres_without_its_disk() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/scripts/postgres/stop.sh");
     let ended = place.path().join("ended-by-quit");
     // What answers 4 when its folder cannot be read, and a server that runs all the same.
@@ -388,7 +389,7 @@ fn postgres_without_its_disk() {
 
 fn stubborn() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         let ready = place.path().join("ready");
         let text = format!("trap '' TERM\ntouch {}\nwhile true; do sleep 1; done", ready.display());
         let mut config = config(&place.script("serve.sh", &text), false);
@@ -404,7 +405,7 @@ fn stubborn() {
 }
 
 fn bad_scripts() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let missing = Resource::new(config(&place.path().join("nowhere.sh"), true));
     let error = missing.start(&place.launcher()).unwrap_err().to_string();
     assert!(error.starts_with("TSK-1301") && error.contains("nowhere.sh"), "{error}");
@@ -426,7 +427,7 @@ fn user() {
         println!("skipped, because only root can become another user");
         return;
     }
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let mut config = config(&place.script("who.sh", "echo $(id -un) $USER $(pwd); exit 1"), true);
     config.user = Some("nobody".to_owned());
     config.directory = Some("/usr".into());
@@ -436,7 +437,7 @@ fn user() {
 
 fn limits() {
     each_confinement(|marked| {
-        let place = Place::new(marked);
+        let place = ServerDirs::new(marked);
         // As under the shipped unit, whose guard locks its memory.
         let locked = getrlimit(Limit::Memlock);
         let unlimited = Rlimit { current: None, maximum: None };
@@ -475,8 +476,8 @@ fn looking<'a>(
     command: &'a [String],
     environment: &'a BTreeMap<String, String>,
     limit: Duration,
-) -> Look<'a> {
-    Look { command, user: None, directory: None, nice: 0, limit, environment }
+) -> CheckProgram<'a> {
+    CheckProgram { command, user: None, directory: None, nice: 0, limit, environment }
 }
 
 fn command(script: &Path) -> Vec<String> {
@@ -493,52 +494,52 @@ fn runs(word: &str) -> bool {
 const LONG: Duration = Duration::from_secs(10);
 
 fn look() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let environment = [("CLP_EVENT".to_owned(), "START".to_owned())].into();
     // What it leaves in the background keeps its output open: the end of the program counts.
     let text = "echo; echo \"  half of $CLP_EVENT\"; echo more; sleep 7654 & exit 4";
     let script = command(&place.script("check.sh", text));
     let began = Instant::now();
-    let seen = block_on(run_look(looking(&script, &environment, LONG), place.path(), ())).unwrap();
-    assert_eq!(seen, Seen { code: 4, first_line: "half of START".into() });
+    let seen = block_on(run_check(looking(&script, &environment, LONG), place.path(), ())).unwrap();
+    assert_eq!(seen, CheckOutput { code: 4, first_line: "half of START".into() });
     assert!(began.elapsed() < LONG / 2);
     eventually("what it left is gone", || (!runs("sleep\u{0}7654")).then_some(()));
 
     // More than a pipe holds.
     let script =
         command(&place.script("much.sh", "i=0; while [ $i -lt 20000 ]; do echo line $i; i=$((i+1)); done"));
-    let seen = block_on(run_look(looking(&script, &environment, LONG), place.path(), ())).unwrap();
-    assert_eq!(seen, Seen { code: 0, first_line: "line 0".into() });
+    let seen = block_on(run_check(looking(&script, &environment, LONG), place.path(), ())).unwrap();
+    assert_eq!(seen, CheckOutput { code: 0, first_line: "line 0".into() });
 
     let script = command(&place.script("dies.sh", "echo alas; kill -9 $$"));
     let error =
-        block_on(run_look(looking(&script, &environment, LONG), place.path(), ())).unwrap_err().to_string();
+        block_on(run_check(looking(&script, &environment, LONG), place.path(), ())).unwrap_err().to_string();
     assert!(error.contains("killed by SIGKILL; it printed: alas"), "{error}");
     let nothing = vec!["/nowhere/check.sh".to_owned()];
-    let error = block_on(run_look(looking(&nothing, &environment, LONG), place.path(), ())).unwrap_err();
+    let error = block_on(run_check(looking(&nothing, &environment, LONG), place.path(), ())).unwrap_err();
     assert!(matches!(error, ExecError::Missing { .. }), "{error}");
 }
 
 fn look_timeout() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let script = command(&place.script("check.sh", "echo asking; sleep 8765 & sleep 8764"));
     let environment = BTreeMap::new();
     let limit = Duration::from_millis(500);
     let error =
-        block_on(run_look(looking(&script, &environment, limit), place.path(), ())).unwrap_err().to_string();
+        block_on(run_check(looking(&script, &environment, limit), place.path(), ())).unwrap_err().to_string();
     assert!(error.contains("check.sh; it printed: asking ran longer than 500ms"), "{error}");
     eventually("all of it is killed", || (!runs("sleep\u{0}876")).then_some(()));
 }
 
 fn look_abandoned() {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let begun = place.path().join("begun");
     let script = command(&place.script("check.sh", &format!("touch {}; sleep 5432", begun.display())));
     let (end, ended) = oneshot::channel::<()>();
     block_on(async move {
         let task = tokio::spawn(async move {
             let environment = BTreeMap::new();
-            run_look(looking(&script, &environment, LONG), Path::new("/"), end).await.map(drop)
+            run_check(looking(&script, &environment, LONG), Path::new("/"), end).await.map(drop)
         });
         while !begun.exists() || !runs("sleep\u{0}5432") {
             tokio::task::yield_now().await;
@@ -555,11 +556,12 @@ fn look_settings() {
         println!("skipped, because only root can become another user");
         return;
     }
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     let script = command(&place.script("who.sh", "echo $(id -un) $(pwd) $(nice)"));
     let environment = BTreeMap::new();
     let directory = Some(Path::new("/usr"));
-    let look = Look { user: Some("nobody"), directory, nice: 7, ..looking(&script, &environment, LONG) };
-    let seen = block_on(run_look(look, place.path(), ())).unwrap();
+    let look =
+        CheckProgram { user: Some("nobody"), directory, nice: 7, ..looking(&script, &environment, LONG) };
+    let seen = block_on(run_check(look, place.path(), ())).unwrap();
     assert_eq!(seen.first_line, "nobody /usr 7");
 }

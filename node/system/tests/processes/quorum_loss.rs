@@ -13,7 +13,7 @@ use tasuki_system::{
 use crate::{
     Test,
     guard::{BUDGET, Guard, has_ended},
-    support::{Place, eventually},
+    support::{ServerDirs, eventually},
 };
 
 pub const TESTS: &[Test] = &[
@@ -77,7 +77,7 @@ impl Counter {
 
 /// A guard with groups that can be frozen, where there are any.
 fn guard() -> Option<Guard> {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     if !place.confinement().can_freeze() {
         println!("skipped, because there is no freezer of control groups (version 2) here");
         return None;
@@ -175,7 +175,7 @@ fn given_back() {
 }
 
 fn marked() {
-    let guard = Guard::start(Place::new(true));
+    let guard = Guard::start(ServerDirs::new(true));
     guard.renew(LEASE);
     let counter = Counter::new(&guard, "r");
     counter.start(&guard, "freeze", 7);

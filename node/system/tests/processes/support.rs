@@ -11,13 +11,13 @@ use tasuki_core::config::ExecConfig;
 use tasuki_system::{clock, confinement::Confinement, exec::Launcher, layout::Layout};
 
 /// A server's folders, removed with everything that still runs in them.
-pub struct Place {
+pub struct ServerDirs {
     folder: tempfile::TempDir,
     pub layout: Layout,
     pub marked: bool,
 }
 
-impl Place {
+impl ServerDirs {
     pub fn new(marked: bool) -> Self {
         // In memory, as the run folder of a real server is.
         let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
@@ -48,7 +48,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ServerDirs {
     fn drop(&mut self) {
         let confinement = self.confinement();
         for cell in confinement.cells().unwrap_or_default() {
@@ -61,7 +61,7 @@ impl Drop for Place {
 
 /// Both kinds of confinement, where there are both.
 pub fn each_confinement(test: impl Fn(bool)) {
-    let place = Place::new(false);
+    let place = ServerDirs::new(false);
     if place.confinement().is_marked() {
         println!("control groups: skipped, because none can be made here");
     } else {

@@ -24,9 +24,9 @@ use tasuki_core::{
 };
 use tasuki_storage::volume::{Area, AreaError, FileArea, Management};
 use tasuki_volume::{
-    block::{Door, Request},
+    block::{Request, VolumeHandle},
     path::{
-        Options, Reception, Volume, VolumeEvent,
+        Options, StreamAcceptor, Volume, VolumeEvent,
         stream::{TcpDialer, tcp},
     },
 };
@@ -48,7 +48,7 @@ pub const PORT: u16 = 29051;
 const AHEAD: u64 = 4096;
 
 /// A replica's paths, its server and its peer.
-pub struct Here<'a> {
+pub struct ReplicaPaths<'a> {
     pub meta: &'a Path,
     pub data: &'a Path,
     pub server: &'a str,
@@ -71,7 +71,7 @@ pub fn options(patience: u64, rate: u64) -> Options {
 
 /// Opens the replica, and accepts connections from primaries.
 pub async fn begin(
-    here: &Here<'_>,
+    here: &ReplicaPaths<'_>,
     options: Options,
     port: u16,
 ) -> (Arc<Volume>, mpsc::UnboundedReceiver<VolumeEvent>) {
@@ -84,7 +84,7 @@ pub async fn begin(
     let data = Arc::new(FileArea::data(here.data, None).unwrap());
     let (volume, events) =
         Volume::open(data, management.unwrap(), &peers, options, Arc::new(TcpDialer)).unwrap();
-    let reception = Arc::new(Reception::default());
+    let reception = Arc::new(StreamAcceptor::default());
     reception.add("data".into(), &volume);
     let listener = TcpListener::bind(("0.0.0.0", port)).await.unwrap();
     tokio::spawn(async move {
@@ -96,7 +96,7 @@ pub async fn begin(
     (volume, events)
 }
 
-pub fn run(here: &Here<'_>, at: SocketAddr, options: Options) {
+pub fn run(here: &ReplicaPaths<'_>, at: SocketAddr, options: Options) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
         let (volume, events) = begin(here, options, PORT).await;
@@ -246,7 +246,7 @@ impl Driver {
 }
 
 async fn load(
-    (volume, door): (&Volume, &Door),
+    (volume, door): (&Volume, &VolumeHandle),
     seed: u64,
     from: u64,
     mut stopped: watch::Receiver<bool>,
@@ -280,14 +280,14 @@ async fn load(
     say(&format!("MARK stopped {}", next - 1));
 }
 
-async fn flush(door: &Door) {
+async fn flush(door: &VolumeHandle) {
     let (answer, done) = oneshot::channel();
     door.requests.send(Request::Flush { answer }).await.unwrap();
     done.await.unwrap().unwrap();
 }
 
 /// Reads and checks every block that may have been written. Returns their number.
-async fn look(door: &Door, seed: u64, upto: u64) -> Result<usize, String> {
+async fn look(door: &VolumeHandle, seed: u64, upto: u64) -> Result<usize, String> {
     let written = Written::upto(seed, upto + AHEAD);
     for (block, numbers) in &written.blocks {
         let (answer, read) = oneshot::channel();
@@ -314,7 +314,7 @@ fn judge(bytes: &[u8], block: u64, numbers: &[u64], upto: u64) -> Result<(), Str
 
 /// Checks that both replicas of a stopped pair are consistent and equal, and have every write in `spans`
 /// (first and last).
-pub fn compare(seed: u64, copies: [&Here<'_>; 2], spans: &[(u64, u64)]) -> Result<String, String> {
+pub fn compare(seed: u64, copies: [&ReplicaPaths<'_>; 2], spans: &[(u64, u64)]) -> Result<String, String> {
     let mut written = Written::default();
     for (first, last) in spans {
         written.add(seed, *first, *last + AHEAD);

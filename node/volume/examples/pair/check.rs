@@ -11,13 +11,13 @@ use tasuki_core::{
     ids::ServerName,
     mirror::{DiskState, state::PeerMode},
 };
-use tasuki_storage::volume::{Active, Area, FileArea, Management, MemoryArea};
-use tasuki_volume::path::{Options, Reception, VolumeEvent};
+use tasuki_storage::volume::{ActiveRegions, Area, FileArea, Management, MemoryArea};
+use tasuki_volume::path::{Options, StreamAcceptor, VolumeEvent};
 
 use crate::{
     load::{BLOCK, Line, SECTOR, block_of, geometry, mixed, numbers_of, owner, places},
     recording::Recording,
-    watched::{Block, Course},
+    watched::{Block, MetadataStats},
     write::{begin, open},
 };
 
@@ -90,7 +90,7 @@ impl Written {
 
 /// The result of a check.
 #[derive(Default)]
-struct Found {
+struct DiskFindings {
     /// Blocks in which the copies differ.
     differ: BTreeSet<u64>,
     /// Extents that the dirty maps and activity logs cover.
@@ -117,7 +117,7 @@ fn due(index: usize, first: &Management, second: &Management, line: &Line) -> Op
 }
 
 /// Checks both replicas.
-fn look(disk: &Arc<dyn Area>, written: &Written, line: &Line) -> Result<Found, String> {
+fn look(disk: &Arc<dyn Area>, written: &Written, line: &Line) -> Result<DiskFindings, String> {
     let open = |index: usize, server: &str| {
         Management::open(part(disk, index), &owner(server)).map_err(|error| error.to_string())
     };
@@ -125,7 +125,7 @@ fn look(disk: &Arc<dyn Area>, written: &Written, line: &Line) -> Result<Found, S
     let extent = geometry().extent;
     let mut named = vec![false; usize::try_from(geometry().extents()).unwrap()];
     for (management, peer) in [(&first, "lala"), (&second, "kiki")] {
-        if matches!(management.active(), Active::All { .. }) {
+        if matches!(management.active(), ActiveRegions::All { .. }) {
             return Err(format!("the log of the peer of {peer} is damaged"));
         }
         let map = management.read_map(&ServerName::from(peer)).map_err(|error| error.to_string())?;
@@ -146,7 +146,7 @@ fn look(disk: &Arc<dyn Area>, written: &Written, line: &Line) -> Result<Found, S
     let half = second.superblock().disk == DiskState::Inconsistent;
     let active = first.active().regions().count();
     let count = named.iter().filter(|named| **named).count() as u64;
-    let mut found = Found { named: count, half, active, ..Found::default() };
+    let mut found = DiskFindings { named: count, half, active, ..DiskFindings::default() };
     for (block, numbers) in &written.blocks {
         let mut copies = [vec![0; BLOCK as usize], vec![0; BLOCK as usize]];
         for (index, bytes) in copies.iter_mut().enumerate() {
@@ -184,7 +184,7 @@ fn look(disk: &Arc<dyn Area>, written: &Written, line: &Line) -> Result<Found, S
 fn resync(disk: &Arc<dyn Area>, written: &Written) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(async {
-        let reception = Arc::new(Reception::default());
+        let reception = Arc::new(StreamAcceptor::default());
         let mut first =
             open((part(disk, 0), part(disk, 1)), ("kiki", "lala"), &reception, Options::default());
         let second = open((part(disk, 2), part(disk, 3)), ("lala", "kiki"), &reception, Options::default());
@@ -265,7 +265,7 @@ fn newest_line(disk: &dyn Area) -> Line {
 
 /// The writes in flight to the first replica's management area when the power fails.
 #[derive(Clone, Copy, Debug, Default)]
-struct Amid {
+struct WritesInFlight {
     /// A log block that evicts regions.
     evicting: bool,
     /// A map page, while the log was full.
@@ -276,8 +276,8 @@ struct Amid {
 struct Replay {
     seed: u64,
     disk: MemoryArea,
-    course: Course,
-    amid: Amid,
+    course: MetadataStats,
+    amid: WritesInFlight,
     /// Entries played.
     entries: u64,
     /// Possible power-loss points, and those that were simulated.
@@ -309,7 +309,7 @@ impl Replay {
             return;
         }
         self.moments += 1;
-        let Amid { evicting, mapping } = self.amid;
+        let WritesInFlight { evicting, mapping } = self.amid;
         if !evicting && !mapping && !self.moments.is_multiple_of(STRIDE) {
             return;
         }
@@ -364,8 +364,8 @@ pub fn replay(log: &Path, seed: u64) {
     let mut it = Replay {
         seed,
         disk: MemoryArea::new(last.offset + last.size),
-        course: Course::default(),
-        amid: Amid::default(),
+        course: MetadataStats::default(),
+        amid: WritesInFlight::default(),
         entries: 0,
         moments: 0,
         losses: 0,
@@ -384,7 +384,7 @@ pub fn replay(log: &Path, seed: u64) {
         if entry.flush {
             it.lose(None);
             it.disk.flush().unwrap();
-            it.amid = Amid::default();
+            it.amid = WritesInFlight::default();
         }
         if entry.discards > 0 {
             it.disk.trim(entry.offset, entry.discards).unwrap();

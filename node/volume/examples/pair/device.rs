@@ -4,11 +4,11 @@
 use std::{io, net::SocketAddr, path::Path, thread};
 
 use tasuki_core::config::DeviceBackend;
-use tasuki_volume::device::{Device, Order};
+use tasuki_volume::device::{Device, DeviceSpec};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    apart::{Driver, Here, PORT, Peer, begin, options},
+    apart::{Driver, PORT, Peer, ReplicaPaths, begin, options},
     write::GENERATIONS,
 };
 
@@ -20,7 +20,7 @@ pub fn run(way: &str, (meta, data): (&Path, &Path), epoch: u64) {
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let here = Here { meta, data, server: "kiki", peer: "lala" };
+        let here = ReplicaPaths { meta, data, server: "kiki", peer: "lala" };
         let (volume, events) = begin(&here, options(0, 32 << 20), PORT + 1).await;
         let driver = Driver {
             me: "kiki".into(),
@@ -34,7 +34,7 @@ pub fn run(way: &str, (meta, data): (&Path, &Path), epoch: u64) {
         };
         let mut good = driver.good.subscribe();
         driver.open(events, if epoch == 1 { Peer::Blank } else { Peer::Good }).await;
-        let order = Order {
+        let order = DeviceSpec {
             name: "data".to_owned(),
             backend: Some(backend),
             door: volume.door(),

@@ -16,14 +16,14 @@ const LEDGER: u64 = 1 << 20;
 
 /// An area of the test disk.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
+pub struct DiskSpan {
     pub name: &'static str,
     pub offset: u64,
     pub size: u64,
 }
 
 /// The five areas, without gaps.
-pub fn places() -> [Place; 5] {
+pub fn places() -> [DiskSpan; 5] {
     let mut offset = 0;
     [
         ("meta1", MANAGEMENT_FILE),
@@ -33,7 +33,7 @@ pub fn places() -> [Place; 5] {
         ("ledger", LEDGER),
     ]
     .map(|(name, size)| {
-        let place = Place { name, offset, size };
+        let place = DiskSpan { name, offset, size };
         offset += size;
         place
     })

@@ -30,7 +30,7 @@ mod write;
 
 use std::path::Path;
 
-use apart::Here;
+use apart::ReplicaPaths;
 
 fn main() {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -45,15 +45,19 @@ fn main() {
         ["table"] => load::table(),
         ["sizes"] => println!("{} {}", load::places()[0].size, load::VOLUME),
         ["server", meta, data, server, peer, at, patience, rate] => {
-            let here = Here { meta: Path::new(meta), data: Path::new(data), server, peer };
+            let here = ReplicaPaths { meta: Path::new(meta), data: Path::new(data), server, peer };
             apart::run(&here, at.parse().unwrap(), apart::options(number(patience), number(rate)));
         }
         ["device", way, meta, data, epoch] => {
             device::run(way, (Path::new(meta), Path::new(data)), number(epoch));
         }
         ["compare", seed, meta1, data1, meta2, data2, spans @ ..] => {
-            let copy =
-                |meta, data, server| Here { meta: Path::new(meta), data: Path::new(data), server, peer: "" };
+            let copy = |meta, data, server| ReplicaPaths {
+                meta: Path::new(meta),
+                data: Path::new(data),
+                server,
+                peer: "",
+            };
             let copies = [copy(*meta1, *data1, "kiki"), copy(*meta2, *data2, "lala")];
             let spans: Vec<(u64, u64)> =
                 spans.chunks(2).map(|span| (number(span[0]), number(span[1]))).collect();

@@ -31,7 +31,7 @@ pub enum Block {
 
 /// Counts of what was written so far.
 #[derive(Clone, Debug, Default)]
-pub struct Course {
+pub struct MetadataStats {
     table: BTreeSet<u32>,
     /// Log blocks.
     pub logs: u64,
@@ -42,7 +42,7 @@ pub struct Course {
     pub maps_full: u64,
 }
 
-impl Course {
+impl MetadataStats {
     /// Whether the log is full or nearly so.
     pub fn is_full(&self) -> bool {
         self.table.len() + LEAVE >= LOG_SLOTS
@@ -85,7 +85,7 @@ impl Course {
 #[derive(Debug)]
 pub struct Watched {
     area: Arc<dyn Area>,
-    course: Mutex<(Course, Option<Block>)>,
+    course: Mutex<(MetadataStats, Option<Block>)>,
 }
 
 impl Watched {

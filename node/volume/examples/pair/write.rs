@@ -10,8 +10,8 @@ use tasuki_core::{
 };
 use tasuki_storage::volume::{Area, AreaError, FileArea, Management};
 use tasuki_volume::{
-    block::{BlockError, Door, Request},
-    path::{Dialer, Duplex, Options, Planted, Reception, StreamEnded, Volume, VolumeEvent, stream},
+    block::{BlockError, Request, VolumeHandle},
+    path::{Dialer, Duplex, Options, Planted, StreamAcceptor, StreamEnded, Volume, VolumeEvent, stream},
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -21,10 +21,10 @@ use crate::{
 };
 
 /// Dials in-memory streams to the given acceptor.
-pub struct Near(pub Arc<Reception>);
+pub struct MemoryDialer(pub Arc<StreamAcceptor>);
 
 #[async_trait]
-impl Dialer for Near {
+impl Dialer for MemoryDialer {
     async fn dial(&self, _: &VolumeName, _: &ServerName, _: &[SocketAddr]) -> Result<Duplex, StreamEnded> {
         let (here, there) = stream::memory(64);
         let reception = self.0.clone();
@@ -53,7 +53,7 @@ pub struct Opened {
 pub fn open(
     (meta, data): (Arc<dyn Area>, Arc<dyn Area>),
     (server, peer): (&str, &str),
-    reception: &Arc<Reception>,
+    reception: &Arc<StreamAcceptor>,
     options: Options,
 ) -> Opened {
     let management = match Management::open(meta.clone(), &owner(server)) {
@@ -61,7 +61,7 @@ pub fn open(
         opened => opened,
     };
     let peers = BTreeSet::from([ServerName::from(peer)]);
-    let dialer = Arc::new(Near(reception.clone()));
+    let dialer = Arc::new(MemoryDialer(reception.clone()));
     let (volume, events) = Volume::open(data, management.unwrap(), &peers, options, dialer).unwrap();
     Opened { volume, events }
 }
@@ -96,7 +96,7 @@ pub fn run(folder: &Path, seed: u64, writes: u64, planted: Option<Planted>) {
     runtime.block_on(async {
         let area =
             |name: &str| -> Arc<dyn Area> { Arc::new(FileArea::data(&folder.join(name), None).unwrap()) };
-        let reception = Arc::new(Reception::default());
+        let reception = Arc::new(StreamAcceptor::default());
         // A replay covers every point, so its resync need not be slow.
         let ceiling = if writes == u64::MAX { PACE } else { 0 };
         let options = Options { planted, resync_floor: PACE, resync_ceiling: ceiling, ..Options::default() };
@@ -233,7 +233,7 @@ fn is_synced(first: &mut Opened) -> bool {
     }
 }
 
-pub async fn write(door: &Door, seed: u64, number: u64) -> Answer {
+pub async fn write(door: &VolumeHandle, seed: u64, number: u64) -> Answer {
     let block = block_of(seed, number);
     let (answer, written) = oneshot::channel();
     let data = Bytes::from(content(block, number));

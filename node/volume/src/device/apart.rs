@@ -25,7 +25,7 @@ pub const NAME: &str = "apart";
 ///
 /// # Errors
 /// If the thread cannot be set up. `work` has not run then.
-pub fn apart<T: Send + 'static>(
+pub fn run_isolated<T: Send + 'static>(
     keep: &[BorrowedFd<'_>],
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
@@ -47,6 +47,10 @@ fn leave_files(keep: &[RawFd]) -> io::Result<()> {
     Ok(())
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::run_isolated as apart;
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -67,7 +71,7 @@ mod tests {
         let kept = File::open(kept).unwrap();
         let left = File::create_new(left).unwrap();
         let number = kept.as_raw_fd();
-        let (open, read) = apart(&[kept.as_fd()], move || {
+        let (open, read) = run_isolated(&[kept.as_fd()], move || {
             let links = fs::read_dir("/proc/thread-self/fd").unwrap();
             let open = links.filter(|link| link.as_ref().is_ok_and(|link| link.path().exists())).count();
             let mut text = String::new();

@@ -21,7 +21,7 @@ use nix::{
     sys::stat::{Mode, SFlag, makedev, mknod},
 };
 
-use super::{apart::apart, fuse::descriptor};
+use super::{apart::run_isolated, fuse::descriptor};
 
 /// Another program may claim a free device between our query and our claim.
 const ATTEMPTS: usize = 32;
@@ -131,7 +131,7 @@ impl LoopDevice {
             let opened = open(&node)?;
             // The driver syncs the file, which this process serves.
             let (device, settings) = (opened.as_raw_fd(), config);
-            let configured = apart(&[opened.as_fd(), file.as_fd()], move || {
+            let configured = run_isolated(&[opened.as_fd(), file.as_fd()], move || {
                 // SAFETY: `settings` has the layout that the driver reads, and lives until the call
                 // returns; `device` and the descriptor in it stay open until then.
                 unsafe { configure(device, &raw const settings) }
@@ -162,7 +162,7 @@ impl LoopDevice {
     /// Makes the device adopt the file's current size.
     pub(super) fn read_size(&self) -> io::Result<()> {
         let (node, name) = (self.node.clone(), self.name.clone());
-        apart(&[], move || {
+        run_isolated(&[], move || {
             let device = open(&node)?;
             // This makes the driver stat the backing file, which refreshes its size.
             if !has_name(&info(&device)?, &name) {
@@ -177,7 +177,7 @@ impl LoopDevice {
     /// Syncs and detaches the device. If it is in use, it goes with its last user.
     pub(super) fn let_go(&self) -> io::Result<()> {
         let node = self.node.clone();
-        let written = apart(&[], move || open(&node).and_then(|device| device.sync_all()))?;
+        let written = run_isolated(&[], move || open(&node).and_then(|device| device.sync_all()))?;
         if let Err(error) = written {
             tracing::warn!(device = %self.node.display(), %error, "cannot sync the device; its cached writes are lost");
         }
@@ -188,7 +188,7 @@ impl LoopDevice {
     pub(super) fn clear(&self) -> io::Result<()> {
         let (node, name) = (self.node.clone(), self.name.clone());
         // The driver stats the backing file.
-        apart(&[], move || detach_named(&node, &name).map(drop))?
+        run_isolated(&[], move || detach_named(&node, &name).map(drop))?
     }
 }
 

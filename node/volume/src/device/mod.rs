@@ -48,10 +48,10 @@ use record::{Record, word};
 use ublk::UblkDevice;
 use users::who_uses;
 
-use crate::block::Door;
+use crate::block::VolumeHandle;
 
 /// Where devices appear.
-pub const FOLDER: &str = "/dev/tasuki";
+pub const DEVICE_DIRECTORY: &str = "/dev/tasuki";
 /// udev and others open every device briefly. Only a program that holds it open for longer counts as a user.
 const A_MOMENT: Duration = Duration::from_secs(2);
 /// Interval of checks for users.
@@ -59,15 +59,15 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// The device to attach.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct DeviceSpec {
     /// The volume's name.
     pub name: String,
     /// By default, the best backend that the kernel has.
     pub backend: Option<DeviceBackend>,
-    pub door: Door,
+    pub door: VolumeHandle,
     /// The configured name besides `/dev/tasuki/NAME`.
     pub link: Option<PathBuf>,
-    /// The directory for the link: [`FOLDER`].
+    /// The directory for the link: [`DEVICE_DIRECTORY`].
     pub folder: PathBuf,
     /// The runtime directory, for records.
     pub run: PathBuf,
@@ -78,11 +78,11 @@ pub struct Order {
 pub struct Device {
     record: Record,
     run: PathBuf,
-    made: Made,
+    made: BackendDevice,
 }
 
 #[derive(Debug)]
-enum Made {
+enum BackendDevice {
     File(FileDevice),
     Nbd(NbdDevice),
     Ublk(UblkDevice),
@@ -93,7 +93,7 @@ impl Device {
     ///
     /// # Errors
     /// If the kernel has no backend, a name is taken, or a system call fails. Nothing is left behind.
-    pub async fn attach(order: Order) -> Result<Self, DeviceError> {
+    pub async fn attach(order: DeviceSpec) -> Result<Self, DeviceError> {
         let ways = choose(order.backend)?;
         let links = Links { own: order.folder.join(&order.name), configured: order.link.clone() };
         links.check()?;
@@ -112,7 +112,7 @@ impl Device {
         first_that_works(&ways, make).await
     }
 
-    async fn make(record: Record, door: Door, run: PathBuf) -> Result<Self, DeviceError> {
+    async fn make(record: Record, door: VolumeHandle, run: PathBuf) -> Result<Self, DeviceError> {
         let failed =
             |why| DeviceError::Failed { what: format!("create the {} device", word(record.backend)), why };
         name_space::outlives_connections().map_err(failed)?;
@@ -121,20 +121,20 @@ impl Device {
         let left = Record::read(&run, &record.name).map(|record| record.node);
         let made = match record.backend {
             DeviceBackend::Loop => {
-                Made::File(FileDevice::attach(door, &record.name, write).await.map_err(failed)?)
+                BackendDevice::File(FileDevice::attach(door, &record.name, write).await.map_err(failed)?)
             }
             DeviceBackend::Nbd => {
-                Made::Nbd(NbdDevice::attach(door, &record.name, write).await.map_err(failed)?)
+                BackendDevice::Nbd(NbdDevice::attach(door, &record.name, write).await.map_err(failed)?)
             }
             DeviceBackend::Ublk => {
                 let device = UblkDevice::attach(door, &record.name, left, write).await;
-                Made::Ublk(device.map_err(failed)?)
+                BackendDevice::Ublk(device.map_err(failed)?)
             }
         };
         let node = match &made {
-            Made::File(device) => device.node().to_owned(),
-            Made::Nbd(device) => device.node().to_owned(),
-            Made::Ublk(device) => device.node().to_owned(),
+            BackendDevice::File(device) => device.node().to_owned(),
+            BackendDevice::Nbd(device) => device.node().to_owned(),
+            BackendDevice::Ublk(device) => device.node().to_owned(),
         };
         let mut device = Self { record: Record { node, ..record }, run, made };
         if let Err(error) = device.record.links.point_to(&device.record.node) {
@@ -167,9 +167,9 @@ impl Device {
     /// If the kernel refuses.
     pub async fn resize(&self, size: u64) -> Result<(), DeviceError> {
         let done = match &self.made {
-            Made::File(device) => device.resize(size).await,
-            Made::Nbd(device) => device.resize(size).await,
-            Made::Ublk(device) => device.resize(size).await,
+            BackendDevice::File(device) => device.resize(size).await,
+            BackendDevice::Nbd(device) => device.resize(size).await,
+            BackendDevice::Ublk(device) => device.resize(size).await,
         };
         done.map_err(|why| DeviceError::Failed { what: format!("resize {}", self.node().display()), why })
     }
@@ -177,9 +177,9 @@ impl Device {
     /// Waits until the device disappears unexpectedly, and returns the error message.
     pub async fn lost(&self) -> String {
         let why = match &self.made {
-            Made::File(device) => device.gone().await,
-            Made::Nbd(device) => device.gone().await,
-            Made::Ublk(device) => device.gone().await,
+            BackendDevice::File(device) => device.gone().await,
+            BackendDevice::Nbd(device) => device.gone().await,
+            BackendDevice::Ublk(device) => device.gone().await,
         };
         format!("TSK-1839: the device {} went away: {why}", self.node().display())
     }
@@ -195,9 +195,9 @@ impl Device {
             return Err(DeviceError::InUse { node: self.node().to_owned(), users });
         }
         let gone = match &mut self.made {
-            Made::File(device) => device.detach().await.map_err(failed)?,
-            Made::Nbd(device) => device.detach().await.map_err(failed)?,
-            Made::Ublk(device) => device.detach().await.map_err(failed)?,
+            BackendDevice::File(device) => device.detach().await.map_err(failed)?,
+            BackendDevice::Nbd(device) => device.detach().await.map_err(failed)?,
+            BackendDevice::Ublk(device) => device.detach().await.map_err(failed)?,
         };
         if !gone {
             let users = self.users().await.map_err(failed)?;
@@ -211,9 +211,9 @@ impl Device {
     /// volume.
     pub async fn cut(&mut self) {
         let done = match &mut self.made {
-            Made::File(device) => device.cut().await,
-            Made::Nbd(device) => device.cut().await,
-            Made::Ublk(device) => device.cut().await,
+            BackendDevice::File(device) => device.cut().await,
+            BackendDevice::Nbd(device) => device.cut().await,
+            BackendDevice::Ublk(device) => device.cut().await,
         };
         if let Err(error) = done {
             tracing::warn!(device = %self.node().display(), %error, "a device is no longer served, but cannot be removed");
@@ -280,7 +280,7 @@ async fn first_that_works<T>(
 
 /// A device that an earlier process has left.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Left {
+pub struct LeftoverDevice {
     pub name: String,
     pub node: PathBuf,
     /// Its remaining users. It cannot be served again, and disappears with the last of them.
@@ -290,7 +290,7 @@ pub struct Left {
 /// Removes the devices that an earlier process left, for the volumes that `of` selects, and returns those
 /// that existed. Blocks.
 #[must_use]
-pub fn clean_up_left(run: &Path, of: impl Fn(&str) -> bool) -> Vec<Left> {
+pub fn clean_up_left(run: &Path, of: impl Fn(&str) -> bool) -> Vec<LeftoverDevice> {
     let mut left = Vec::new();
     for record in Record::all(run).into_iter().filter(|record| of(&record.name)) {
         let there = match record.backend {
@@ -304,7 +304,7 @@ pub fn clean_up_left(run: &Path, of: impl Fn(&str) -> bool) -> Vec<Left> {
                 record.remove(run);
                 if there {
                     let users = who_uses(&record.node).unwrap_or_default();
-                    left.push(Left { name: record.name, node: record.node, users });
+                    left.push(LeftoverDevice { name: record.name, node: record.node, users });
                 }
             }
             // Keep the record, so that the next process retries.
@@ -315,6 +315,10 @@ pub fn clean_up_left(run: &Path, of: impl Fn(&str) -> bool) -> Vec<Left> {
     }
     left
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{DEVICE_DIRECTORY as FOLDER, DeviceSpec as Order, LeftoverDevice as Left};
 
 #[cfg(test)]
 mod tests {

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use crate::block::{BlockError, Door, Request};
+use crate::block::{BlockError, Request, VolumeHandle};
 
 /// A request without its reply channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Ask {
+pub(crate) enum BlockOp {
     Read { offset: u64, length: u32 },
     Write { offset: u64, data: Bytes, durable: bool },
     Flush,
@@ -16,30 +16,30 @@ pub(crate) enum Ask {
 }
 
 /// Waits for queue space, then for the reply. Only reads return bytes.
-pub(crate) async fn ask(door: &Door, what: Ask) -> Result<Bytes, BlockError> {
+pub(crate) async fn submit_op(door: &VolumeHandle, what: BlockOp) -> Result<Bytes, BlockError> {
     match what {
-        Ask::Read { offset, length } => {
+        BlockOp::Read { offset, length } => {
             let (answer, answered) = oneshot::channel();
             send(door, Request::Read { offset, length, answer }).await?;
             let data = answered.await.map_err(|_| BlockError::Closing)??;
             // After a short read, the client would take the following bytes for its data.
             if data.len() == length as usize { Ok(data) } else { Err(BlockError::Io) }
         }
-        Ask::Write { offset, data, durable } => {
+        BlockOp::Write { offset, data, durable } => {
             simple(door, |answer| Request::Write { offset, data, durable, answer }).await
         }
-        Ask::Flush => simple(door, |answer| Request::Flush { answer }).await,
-        Ask::Trim { offset, length, durable } => {
+        BlockOp::Flush => simple(door, |answer| Request::Flush { answer }).await,
+        BlockOp::Trim { offset, length, durable } => {
             simple(door, |answer| Request::Trim { offset, length, durable, answer }).await
         }
-        Ask::Zero { offset, length, may_trim, durable } => {
+        BlockOp::Zero { offset, length, may_trim, durable } => {
             simple(door, |answer| Request::Zero { offset, length, may_trim, durable, answer }).await
         }
     }
 }
 
 async fn simple(
-    door: &Door,
+    door: &VolumeHandle,
     request: impl FnOnce(oneshot::Sender<Result<(), BlockError>>) -> Request,
 ) -> Result<Bytes, BlockError> {
     let (answer, answered) = oneshot::channel();
@@ -48,6 +48,6 @@ async fn simple(
     Ok(Bytes::new())
 }
 
-async fn send(door: &Door, request: Request) -> Result<(), BlockError> {
+async fn send(door: &VolumeHandle, request: Request) -> Result<(), BlockError> {
     door.requests.send(request).await.map_err(|_| BlockError::Closing)
 }

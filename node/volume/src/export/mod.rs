@@ -18,4 +18,8 @@ pub mod server;
 pub mod transmit;
 pub mod wire;
 
-pub use server::{Export, Offer};
+pub use server::{Export, ExportSpec};
+
+// Former names.
+#[doc(hidden)]
+pub use self::ExportSpec as Offer;

@@ -20,7 +20,7 @@ pub enum Tls {
 
 /// The export, as the handshake describes it.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct ExportInfo {
     /// Its name. The empty name selects it too.
     pub name: String,
     /// Size in bytes.
@@ -73,7 +73,7 @@ pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
 pub async fn negotiate<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     buffer: &mut BytesMut,
-    told: &Told,
+    told: &ExportInfo,
     tls: Tls,
     no_zeroes: bool,
 ) -> io::Result<Outcome> {
@@ -107,7 +107,7 @@ pub async fn negotiate<S: AsyncRead + AsyncWrite + Unpin>(
 pub fn answer(
     which: u32,
     body: Bytes,
-    told: &Told,
+    told: &ExportInfo,
     tls: Tls,
     no_zeroes: bool,
     structured: &mut bool,
@@ -167,7 +167,13 @@ pub fn answer(
 }
 
 /// `INFO` and `GO`: a name, and a list of requested information. Size and block sizes are always sent.
-fn inform(which: u32, mut body: Bytes, told: &Told, structured: bool, out: &mut BytesMut) -> Option<Outcome> {
+fn inform(
+    which: u32,
+    mut body: Bytes,
+    told: &ExportInfo,
+    structured: bool,
+    out: &mut BytesMut,
+) -> Option<Outcome> {
     let name =
         body.try_get_u32().ok().map(|length| length as usize).filter(|length| *length <= body.remaining());
     let Some(name) = name.map(|length| body.split_to(length)) else {
@@ -206,7 +212,7 @@ fn inform(which: u32, mut body: Bytes, told: &Told, structured: bool, out: &mut 
     (which == option::GO).then_some(Outcome::Transmit { structured })
 }
 
-fn means(told: &Told, name: &[u8]) -> bool {
+fn means(told: &ExportInfo, name: &[u8]) -> bool {
     name.is_empty() || name == told.name.as_bytes()
 }
 
@@ -240,3 +246,7 @@ pub(super) async fn fill<S: AsyncRead + Unpin>(
 pub(super) fn broken(why: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ExportInfo as Told;

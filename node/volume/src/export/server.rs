@@ -20,38 +20,38 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 
 use super::{
-    negotiate::{Outcome, Tls, Told, greet, negotiate},
+    negotiate::{ExportInfo, Outcome, Tls, greet, negotiate},
     transmit::{closed, transmit},
 };
-use crate::block::Door;
+use crate::block::VolumeHandle;
 
 /// Timeout of option negotiation.
-const PATIENCE: Duration = Duration::from_secs(30);
+const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum connections served. Further ones wait.
 const CONNECTIONS: usize = 128;
 /// Maximum unauthenticated TCP connections. Beyond that, the oldest is dropped.
-const STRANGERS: usize = 32;
+const MAX_UNAUTHENTICATED: usize = 32;
 /// Timeout from accepting a TCP connection to establishing TLS.
 const TO_TLS: Duration = Duration::from_secs(10);
 
 /// A volume to export.
 #[derive(Clone, Debug)]
-pub struct Offer {
+pub struct ExportSpec {
     name: String,
-    door: Door,
+    door: VolumeHandle,
 }
 
-impl Offer {
+impl ExportSpec {
     /// Clients that name no export get this volume too.
     #[must_use]
-    pub fn new(name: &str, door: Door) -> Self {
+    pub fn new(name: &str, door: VolumeHandle) -> Self {
         Self { name: name.to_owned(), door }
     }
 
     /// Its description for clients, and its handle.
-    fn told(self) -> (Told, Door) {
+    fn into_parts(self) -> (ExportInfo, VolumeHandle) {
         let Self { name, door } = self;
-        (Told { name, size: door.size.get(), block: door.block }, door)
+        (ExportInfo { name, size: door.size.get(), block: door.block }, door)
     }
 }
 
@@ -70,7 +70,7 @@ impl Export {
     ///
     /// # Errors
     /// If the socket cannot be created.
-    pub fn unix(path: &Path, offer: Offer) -> io::Result<Self> {
+    pub fn unix(path: &Path, offer: ExportSpec) -> io::Result<Self> {
         // Bound under another name, so that no client connects before the mode is set.
         let new = path.with_extension("new");
         for old in [&new, path] {
@@ -91,7 +91,7 @@ impl Export {
     ///
     /// # Errors
     /// If the address cannot be bound.
-    pub async fn tcp(at: SocketAddr, offer: Offer, tls: Arc<ServerConfig>) -> io::Result<Self> {
+    pub async fn tcp(at: SocketAddr, offer: ExportSpec, tls: Arc<ServerConfig>) -> io::Result<Self> {
         let listener = TcpListener::bind(at).await?;
         let address = listener.local_addr()?;
         let (closing, told) = watch::channel(false);
@@ -166,7 +166,7 @@ impl Connections {
     }
 }
 
-async fn accept_unix(listener: UnixListener, offer: Offer, mut closing: watch::Receiver<bool>) {
+async fn accept_unix(listener: UnixListener, offer: ExportSpec, mut closing: watch::Receiver<bool>) {
     let mut connections = Connections::new(closing.clone());
     while let Some(room) = connections.room().await {
         tokio::select! {
@@ -183,7 +183,7 @@ async fn accept_unix(listener: UnixListener, offer: Offer, mut closing: watch::R
 
 async fn accept_tcp(
     listener: TcpListener,
-    offer: Offer,
+    offer: ExportSpec,
     tls: TlsAcceptor,
     mut closing: watch::Receiver<bool>,
 ) {
@@ -199,7 +199,7 @@ async fn accept_tcp(
                         tracing::debug!(%error, "cannot set TCP_NODELAY for an NBD client");
                     }
                     strangers.retain(|stranger| !stranger.is_closed());
-                    if strangers.len() >= STRANGERS {
+                    if strangers.len() >= MAX_UNAUTHENTICATED {
                         strangers.pop_front();
                     }
                     let (stranger, gone) = oneshot::channel();
@@ -227,17 +227,17 @@ async fn refused(error: &io::Error) {
 /// Serves one client on the Unix socket.
 async fn local(
     mut stream: UnixStream,
-    offer: Offer,
+    offer: ExportSpec,
     closing: watch::Receiver<bool>,
     _room: OwnedSemaphorePermit,
 ) -> io::Result<()> {
-    let (told, door) = offer.told();
+    let (told, door) = offer.into_parts();
     let mut buffer = BytesMut::new();
     let first = async {
         let no_zeroes = greet(&mut stream, &mut buffer).await?;
         negotiate(&mut stream, &mut buffer, &told, Tls::Absent, no_zeroes).await
     };
-    match patiently(first, PATIENCE, &closing).await? {
+    match patiently(first, NEGOTIATION_TIMEOUT, &closing).await? {
         Outcome::Transmit { structured } => transmit(stream, buffer, door, structured, closing).await,
         Outcome::Ended | Outcome::StartTls => Ok(()),
     }
@@ -246,13 +246,13 @@ async fn local(
 /// Serves one TCP client. Until TLS is established, `gone` evicts it.
 async fn remote(
     mut stream: TcpStream,
-    offer: Offer,
+    offer: ExportSpec,
     closing: watch::Receiver<bool>,
     tls: TlsAcceptor,
     gone: oneshot::Receiver<()>,
     room: Arc<Semaphore>,
 ) -> io::Result<()> {
-    let (told, door) = offer.told();
+    let (told, door) = offer.into_parts();
     let mut buffer = BytesMut::new();
     let to_tls = async {
         let no_zeroes = greet(&mut stream, &mut buffer).await?;
@@ -270,7 +270,7 @@ async fn remote(
         let room = room.acquire_owned().await.map_err(io::Error::other)?;
         Ok((room, negotiate(&mut stream, &mut buffer, &told, Tls::Stands, no_zeroes).await?))
     };
-    match patiently(begin, PATIENCE, &closing).await? {
+    match patiently(begin, NEGOTIATION_TIMEOUT, &closing).await? {
         (_room, Outcome::Transmit { structured }) => {
             transmit(stream, buffer, door, structured, closing).await
         }
@@ -292,3 +292,7 @@ async fn patiently<T>(
         () = closed(&mut closing) => Err(io::ErrorKind::ConnectionAborted.into()),
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::ExportSpec as Offer;

@@ -17,11 +17,11 @@ use tokio::{
 };
 
 use super::{
-    ask::{Ask, ask},
+    ask::{BlockOp, submit_op},
     negotiate::{broken, fill},
     wire::{self, Header, REQUEST_BYTES, chunk, command, error},
 };
-use crate::block::Door;
+use crate::block::VolumeHandle;
 
 /// Maximum in flight, in units of 4 KiB: 64 MiB. A command without data counts as one unit.
 const UNITS: usize = 16 * 1024;
@@ -51,7 +51,7 @@ struct Reply {
 pub async fn transmit<S>(
     stream: S,
     buffer: BytesMut,
-    door: Door,
+    door: VolumeHandle,
     structured: bool,
     closing: watch::Receiver<bool>,
 ) -> io::Result<()>
@@ -89,7 +89,7 @@ pub(super) async fn closed(closing: &mut watch::Receiver<bool>) {
 async fn read_commands<R: AsyncRead + Unpin>(
     mut stream: R,
     mut buffer: BytesMut,
-    door: &Door,
+    door: &VolumeHandle,
     structured: bool,
     mut closing: watch::Receiver<bool>,
     replies: mpsc::UnboundedSender<Reply>,
@@ -132,7 +132,7 @@ async fn read_commands<R: AsyncRead + Unpin>(
             Ok(what) => {
                 let (door, replies) = (door.clone(), replies.clone());
                 tasks.spawn(async move {
-                    let answer = ask(&door, what).await.map_err(wire::error_number);
+                    let answer = submit_op(&door, what).await.map_err(wire::error_number);
                     replies.send(reply(&header, structured, answer, permit)).is_ok()
                 });
             }
@@ -182,7 +182,7 @@ async fn data<R: AsyncRead + Unpin>(
 }
 
 /// The request for the volume, or else the error to reply with: 0 for a no-op.
-fn translate(header: &Header, data: Bytes, size: u64, structured: bool) -> Result<Ask, u32> {
+fn translate(header: &Header, data: Bytes, size: u64, structured: bool) -> Result<BlockOp, u32> {
     let Header { flags, offset, length, .. } = *header;
     let durable = flags & command::FLAG_FUA != 0;
     let inside = offset.checked_add(u64::from(length)).is_some_and(|end| end <= size);
@@ -191,7 +191,7 @@ fn translate(header: &Header, data: Bytes, size: u64, structured: bool) -> Resul
         command::READ => {
             let known = command::FLAG_FUA | if structured { command::FLAG_DONT_FRAGMENT } else { 0 };
             if only(known) && inside && (1..=wire::LONGEST).contains(&length) {
-                Ok(Ask::Read { offset, length })
+                Ok(BlockOp::Read { offset, length })
             } else {
                 Err(error::INVALID)
             }
@@ -199,19 +199,19 @@ fn translate(header: &Header, data: Bytes, size: u64, structured: bool) -> Resul
         command::WRITE if only(command::FLAG_FUA) => match (inside, length) {
             (false, _) => Err(error::NO_SPACE),
             (true, 0) => Err(0),
-            (true, _) => Ok(Ask::Write { offset, data, durable }),
+            (true, _) => Ok(BlockOp::Write { offset, data, durable }),
         },
-        command::FLUSH if only(command::FLAG_FUA) && offset == 0 && length == 0 => Ok(Ask::Flush),
+        command::FLUSH if only(command::FLAG_FUA) && offset == 0 && length == 0 => Ok(BlockOp::Flush),
         command::TRIM if only(command::FLAG_FUA) && inside => match length {
             0 => Err(0),
-            _ => Ok(Ask::Trim { offset, length: u64::from(length), durable }),
+            _ => Ok(BlockOp::Trim { offset, length: u64::from(length), durable }),
         },
         command::WRITE_ZEROES if only(command::FLAG_FUA | command::FLAG_NO_HOLE) => match (inside, length) {
             (false, _) => Err(error::NO_SPACE),
             (true, 0) => Err(0),
             (true, _) => {
                 let may_trim = flags & command::FLAG_NO_HOLE == 0;
-                Ok(Ask::Zero { offset, length: u64::from(length), may_trim, durable })
+                Ok(BlockOp::Zero { offset, length: u64::from(length), may_trim, durable })
             }
         },
         _ => Err(error::INVALID),

@@ -89,7 +89,7 @@ impl Change {
 }
 
 /// The local replica.
-pub struct Copy {
+pub struct ReplicaStore {
     /// The cluster ID (R24).
     pub lineage: Lineage,
     pub volume: VolumeName,
@@ -130,7 +130,7 @@ impl Default for Flusher {
     }
 }
 
-impl Copy {
+impl ReplicaStore {
     /// Opens a replica for these peers. The regions in a previous process's activity log are added to every
     /// peer's dirty map. The log itself is unchanged until [`Self::begin_primary`] or [`Self::in_step`].
     ///
@@ -335,13 +335,13 @@ impl Copy {
     ///
     /// # Errors
     /// If the log is full, or the disk fails.
-    pub async fn enter(&self, first: u32, end: u32) -> Result<(), NotEntered> {
+    pub async fn enter(&self, first: u32, end: u32) -> Result<(), EnterError> {
         loop {
             let entry = self.journal().enter(first, end);
             match entry {
                 Entry::In => return Ok(()),
                 Entry::Log => self.log(first, end).await?,
-                Entry::Full => return Err(NotEntered::Full),
+                Entry::Full => return Err(EnterError::Full),
             }
         }
     }
@@ -538,7 +538,7 @@ impl Copy {
             let through = self.journal().finished();
             self.flusher().covers = through;
             let writes = self.since_flush.swap(0, Ordering::Relaxed);
-            let mut running = Running { copy: self, covers: None };
+            let mut running = RunningFlush { copy: self, covers: None };
             let flushed = if this_thread && quick {
                 timed_flush(&*self.data)
             } else {
@@ -574,7 +574,7 @@ impl Copy {
 
 /// Why a write may not begin yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NotEntered {
+pub enum EnterError {
     /// The activity log is full. Flush both legs and persist the dirty maps so that regions settle, then
     /// retry.
     Full,
@@ -582,19 +582,19 @@ pub enum NotEntered {
     Disk(DiskError),
 }
 
-impl From<DiskError> for NotEntered {
+impl From<DiskError> for EnterError {
     fn from(error: DiskError) -> Self {
         Self::Disk(error)
     }
 }
 
 /// A running flush. If its caller is cancelled, another waiter takes over.
-struct Running<'a> {
-    copy: &'a Copy,
+struct RunningFlush<'a> {
+    copy: &'a ReplicaStore,
     covers: Option<u64>,
 }
 
-impl Drop for Running<'_> {
+impl Drop for RunningFlush<'_> {
     fn drop(&mut self) {
         let mut flusher = self.copy.flusher();
         flusher.running = false;
@@ -620,3 +620,7 @@ fn change_area(area: &dyn Area, offset: u64, change: &Change) -> Result<(), Disk
     }
     Ok(())
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{EnterError as NotEntered, ReplicaStore as Copy};

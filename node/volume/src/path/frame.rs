@@ -8,7 +8,7 @@ use tasuki_core::{
     ids::{Epoch, ServerName, VolumeName},
     mirror::{
         geometry::Geometry,
-        handshake::{Hello, Unwelcome, Welcome},
+        handshake::{HandshakeRefusal, Hello, Welcome},
         history::History,
         wire,
     },
@@ -23,13 +23,13 @@ const PACK_FROM: usize = 512;
 
 /// The encoding of frames on one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Speech {
+pub struct FrameEncoding {
     /// The negotiated protocol version.
     pub wire: u32,
     pub compression: Compression,
 }
 
-impl Speech {
+impl FrameEncoding {
     /// For the handshake, which every version must understand.
     pub const GREETING: Self = Self { wire: wire::FIRST, compression: Compression::None };
 }
@@ -108,7 +108,7 @@ pub enum Body {
     /// Accepts the primary.
     Welcome(Welcome),
     /// Refuses the primary.
-    Unwelcome(Unwelcome),
+    Unwelcome(HandshakeRefusal),
     /// Acknowledges every write, trim and resync block up to this frame number.
     Done { through: u64 },
     /// Every flush up to this frame number, and everything before it, is durable.
@@ -204,7 +204,7 @@ pub enum BadFrame {
 
 /// The packet for a frame.
 #[must_use]
-pub fn encode(frame: Frame, speech: Speech) -> Packet {
+pub fn encode(frame: Frame, speech: FrameEncoding) -> Packet {
     debug_assert!(frame.body.since() <= speech.wire, "version {} has no {:?}", speech.wire, frame.body);
     let (packing, data) = pack(frame.data, speech.compression);
     let header = Header { epoch: frame.epoch.0, number: frame.number, packing, body: frame.body };
@@ -273,6 +273,10 @@ fn unpack(packing: Packing, data: Bytes) -> Result<Bytes, String> {
 #[cfg(test)]
 mod forms;
 
+// Former names.
+#[doc(hidden)]
+pub use self::FrameEncoding as Speech;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -291,7 +295,8 @@ mod tests {
         let noise: Vec<u8> = (0u32..9000).map(|at| (at.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
         for data in [Vec::new(), vec![1; 100], vec![7; 65536], noise] {
             for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {
-                let packet = encode(frame(data.clone()), Speech { compression, ..Speech::GREETING });
+                let packet =
+                    encode(frame(data.clone()), FrameEncoding { compression, ..FrameEncoding::GREETING });
                 assert!(packet.data.len() <= data.len());
                 assert_eq!(decode(packet), Ok(frame(data.clone())));
             }
@@ -300,7 +305,7 @@ mod tests {
 
     #[test]
     fn every_changed_bit_is_noticed() {
-        let packet = encode(frame(vec![3; 64]), Speech::GREETING);
+        let packet = encode(frame(vec![3; 64]), FrameEncoding::GREETING);
         for bit in 0..(packet.header.len() + packet.data.len()) * 8 {
             let (mut header, mut data) = (packet.header.to_vec(), packet.data.to_vec());
             match header.get_mut(bit / 8) {

@@ -19,7 +19,7 @@ const UNFLUSHED_LIMIT: u64 = 1024 * 1024;
 
 /// A write that a power loss could still undo.
 #[derive(Clone, Copy, Debug)]
-struct Recent {
+struct UnflushedWrite {
     number: u64,
     first: u64,
     end: u64,
@@ -28,14 +28,14 @@ struct Recent {
 /// Writes that a disk, local or remote, may have only in its cache.
 #[derive(Debug, Default)]
 struct Unflushed {
-    recent: VecDeque<Recent>,
+    recent: VecDeque<UnflushedWrite>,
     /// Overflow of `recent`.
-    old: Option<Old>,
+    old: Option<UnflushedOverflow>,
 }
 
 /// Extents of older writes, and the number of the last of these.
 #[derive(Debug)]
-struct Old {
+struct UnflushedOverflow {
     map: DirtyMap,
     through: u64,
 }
@@ -48,11 +48,12 @@ impl Unflushed {
             last.number = number;
             return;
         }
-        self.recent.push_back(Recent { number, first, end });
+        self.recent.push_back(UnflushedWrite { number, first, end });
         if self.recent.len() > ONE_BY_ONE
             && let Some(oldest) = self.recent.pop_front()
         {
-            let old = self.old.get_or_insert_with(|| Old { map: DirtyMap::new(extents), through: 0 });
+            let old =
+                self.old.get_or_insert_with(|| UnflushedOverflow { map: DirtyMap::new(extents), through: 0 });
             old.map.set(oldest.first, oldest.end);
             old.through = oldest.number;
         }
@@ -300,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn r29_what_the_peer_has_not_flushed_it_lacks_when_the_stream_ends() {
+    fn r29_unflushed_writes_are_missing_on_the_peer_when_the_stream_ends() {
         let mut it = journal();
         it.join(0);
         let one = write(&mut it, 1);

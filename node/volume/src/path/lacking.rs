@@ -2,10 +2,10 @@
 
 use tasuki_core::ids::ServerName;
 
-use super::copy::Copy;
+use super::copy::ReplicaStore;
 
 /// The spans of extents in the dirty map for `server`, in order.
-pub fn lacking(copy: &Copy, server: &ServerName) -> Vec<(u64, u64)> {
+pub fn lacking(copy: &ReplicaStore, server: &ServerName) -> Vec<(u64, u64)> {
     let journal = copy.journal();
     let mut spans = Vec::new();
     let Some(leg) = journal.slot(server).and_then(|slot| journal.legs.get(slot)) else { return spans };

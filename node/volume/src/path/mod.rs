@@ -41,12 +41,16 @@ pub use tasuki_core::mirror::events::{
 };
 
 pub use self::{
-    copy::Copy,
+    copy::ReplicaStore,
     options::Options,
-    secondary::Reception,
+    secondary::StreamAcceptor,
     stream::{Dialer, Duplex, Packet, PacketSink, PacketSource, StreamEnded},
     volume::{PathError, Volume},
 };
 
 #[cfg(feature = "planted")]
 pub use self::options::Planted;
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ReplicaStore as Copy, StreamAcceptor as Reception};

@@ -12,7 +12,7 @@ use std::{
 use tasuki_core::{
     config::Compression,
     ids::{Epoch, ServerName},
-    mirror::wire::Wires,
+    mirror::wire::WireVersions,
 };
 use tokio::sync::mpsc;
 
@@ -30,7 +30,7 @@ pub struct Options {
     pub resync_ceiling: u64,
     pub compression: Compression,
     /// The supported protocol versions.
-    pub wires: Wires,
+    pub wires: WireVersions,
     /// The directory where the losing replica of a split brain is saved before it is overwritten.
     pub saved: PathBuf,
     /// Maximum bytes of requests in flight.
@@ -53,7 +53,7 @@ impl Default for Options {
             resync_floor: 10 * 1024 * 1024,
             resync_ceiling: 0,
             compression: Compression::None,
-            wires: Wires::OURS,
+            wires: WireVersions::OURS,
             saved: PathBuf::from("/var/lib/tasuki/saved"),
             in_flight: 64 * 1024 * 1024,
             redial: Duration::from_millis(500),

@@ -7,19 +7,19 @@ use tokio::sync::oneshot;
 
 /// A table of exclusive range locks.
 #[derive(Clone, Default)]
-pub struct Ranges(Rc<RefCell<Inner>>);
+pub struct RangeLocks(Rc<RefCell<Inner>>);
 
 #[derive(Default)]
 struct Inner {
     /// Start to end; they do not overlap.
     held: BTreeMap<u64, u64>,
     /// In arrival order. A waiter never overtakes an earlier one that overlaps it.
-    waiting: Vec<(u64, u64, oneshot::Sender<Held>)>,
+    waiting: Vec<(u64, u64, oneshot::Sender<RangeGuard>)>,
 }
 
 /// A locked range, released on drop.
-pub struct Held {
-    ranges: Ranges,
+pub struct RangeGuard {
+    ranges: RangeLocks,
     start: u64,
 }
 
@@ -29,9 +29,9 @@ impl Inner {
     }
 }
 
-impl Ranges {
+impl RangeLocks {
     /// Locks the bytes `start..end`.
-    pub async fn hold(&self, start: u64, end: u64) -> Held {
+    pub async fn hold(&self, start: u64, end: u64) -> RangeGuard {
         if let Some(held) = self.try_hold(start, end) {
             return held;
         }
@@ -46,7 +46,7 @@ impl Ranges {
 
     /// The same, without waiting.
     #[must_use]
-    pub fn try_hold(&self, start: u64, end: u64) -> Option<Held> {
+    pub fn try_hold(&self, start: u64, end: u64) -> Option<RangeGuard> {
         let mut inner = self.0.borrow_mut();
         inner.waiting.retain(|(_, _, waits)| !waits.is_closed());
         let passes = inner.waiting.iter().any(|(from, to, _)| *from < end && start < *to);
@@ -54,11 +54,11 @@ impl Ranges {
             return None;
         }
         inner.held.insert(start, end);
-        Some(Held { ranges: self.clone(), start })
+        Some(RangeGuard { ranges: self.clone(), start })
     }
 }
 
-impl Drop for Held {
+impl Drop for RangeGuard {
     fn drop(&mut self) {
         let mut inner = self.ranges.0.borrow_mut();
         inner.held.remove(&self.start);
@@ -81,7 +81,7 @@ impl Drop for Held {
         drop(inner);
         for (start, to) in given {
             // If the waiter is gone, the lock is dropped and passes to the next.
-            drop(to.send(Held { ranges: self.ranges.clone(), start }));
+            drop(to.send(RangeGuard { ranges: self.ranges.clone(), start }));
         }
     }
 }
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn r30_overlapping_spans_wait_in_order_and_others_do_not() {
-        let ranges = Ranges::default();
+        let ranges = RangeLocks::default();
         let first = ranges.try_hold(0, 10).unwrap();
         let mut second = Box::pin(ranges.hold(5, 15));
         assert!((&mut second).now_or_never().is_none());
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn one_that_gave_up_waiting_is_passed_over() {
-        let ranges = Ranges::default();
+        let ranges = RangeLocks::default();
         let first = ranges.try_hold(0, 10).unwrap();
         let mut gone = Box::pin(ranges.hold(0, 10));
         assert!((&mut gone).now_or_never().is_none());

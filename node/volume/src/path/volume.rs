@@ -20,22 +20,22 @@ use tokio::{
 };
 
 use super::{
-    copy::{Copy, DiskError},
+    copy::{DiskError, ReplicaStore},
     events::{PeerView, VolumeEvent, VolumeView},
     lacking::lacking,
     options::{Options, Shared},
     primary::Engine,
-    secondary::Gate,
+    secondary::ReplicaGate,
     stream::{Dialer, Duplex, StreamEnded},
     work,
 };
-use crate::block::{Door, Size};
+use crate::block::{Size, VolumeHandle};
 
-type Order = Box<dyn FnOnce(Rc<Engine>) + Send>;
+type EngineCall = Box<dyn FnOnce(Rc<Engine>) + Send>;
 type Local<T> = Pin<Box<dyn Future<Output = T>>>;
 
 /// Capacity of each request queue.
-const DOOR: usize = 1024;
+const QUEUE_DEPTH: usize = 1024;
 
 /// Why a call to the data path failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -62,10 +62,10 @@ impl From<DiskError> for PathError {
 
 /// The data path of one volume on this server.
 pub struct Volume {
-    copy: Arc<Copy>,
+    copy: Arc<ReplicaStore>,
     shared: Arc<Shared>,
-    gate: Arc<Gate>,
-    orders: mpsc::UnboundedSender<Order>,
+    gate: Arc<ReplicaGate>,
+    orders: mpsc::UnboundedSender<EngineCall>,
 }
 
 impl Volume {
@@ -80,7 +80,7 @@ impl Volume {
         options: Options,
         dialer: Arc<dyn Dialer>,
     ) -> Result<(Arc<Self>, mpsc::UnboundedReceiver<VolumeEvent>), PathError> {
-        let opened = Copy::open(data, management, peers).map_err(DiskError::from)?;
+        let opened = ReplicaStore::open(data, management, peers).map_err(DiskError::from)?;
         let copy = Arc::new(opened);
         #[cfg(feature = "planted")]
         {
@@ -99,7 +99,7 @@ impl Volume {
             .name(format!("vol-{}", copy.volume))
             .spawn(move || run(runtime, of_engine, engine_shared, dialer, incoming))
             .map_err(DiskError::from)?;
-        let gate = Arc::new(Gate::new(copy.clone(), shared.clone()));
+        let gate = Arc::new(ReplicaGate::new(copy.clone(), shared.clone()));
         Ok((Arc::new(Self { copy, shared, gate, orders }), events))
     }
 
@@ -113,7 +113,7 @@ impl Volume {
         copy
     }
 
-    fn order(&self, what: impl FnOnce(Rc<Engine>) + Send + 'static) {
+    fn run_on_engine(&self, what: impl FnOnce(Rc<Engine>) + Send + 'static) {
         // The thread ends only with the handle.
         let _it_has_ended = self.orders.send(Box::new(what));
     }
@@ -123,7 +123,7 @@ impl Volume {
         what: impl FnOnce(Rc<Engine>) -> Local<T> + Send + 'static,
     ) -> Result<T, PathError> {
         let (answer, wait) = oneshot::channel();
-        self.order(move |engine| {
+        self.run_on_engine(move |engine| {
             work::work(async move {
                 let _who_asked_is_gone = answer.send(what(engine).await);
             });
@@ -133,7 +133,7 @@ impl Volume {
 
     /// Runs a future on the volume's thread, such as an export, whose requests then never change threads.
     pub fn spawn(&self, what: impl FnOnce() -> Local<()> + Send + 'static) {
-        self.order(move |_| {
+        self.run_on_engine(move |_| {
             work::work(what());
         });
     }
@@ -182,7 +182,7 @@ impl Volume {
     /// Connects to a peer, and reconnects until `disconnect`.
     pub fn connect(&self, peer: &ServerName, at: &[SocketAddr], epoch: Epoch) {
         let (peer, at) = (peer.clone(), at.to_vec());
-        self.order(move |engine| {
+        self.run_on_engine(move |engine| {
             if let Some(slot) = engine.slot(&peer) {
                 engine.connect(slot, at, epoch);
             }
@@ -196,7 +196,7 @@ impl Volume {
 
     fn with(&self, peer: &ServerName, what: impl FnOnce(&Rc<Engine>, usize) + Send + 'static) {
         let peer = peer.clone();
-        self.order(move |engine| {
+        self.run_on_engine(move |engine| {
             if let Some(slot) = engine.slot(&peer) {
                 what(&engine, slot);
             }
@@ -242,7 +242,7 @@ impl Volume {
 
     /// Stops the running verifications. Each ends with `Verified`.
     pub fn stop_verify(&self) {
-        self.order(|engine| engine.stop_verify());
+        self.run_on_engine(|engine| engine.stop_verify());
     }
 
     /// A peer's dirty ranges: offsets and lengths in bytes, in order.
@@ -256,12 +256,12 @@ impl Volume {
 
     /// A handle for exports and devices. Requests wait until this server is primary.
     #[must_use]
-    pub fn door(&self) -> Door {
-        let (requests, incoming) = mpsc::channel(DOOR);
-        self.order(move |engine| {
+    pub fn door(&self) -> VolumeHandle {
+        let (requests, incoming) = mpsc::channel(QUEUE_DEPTH);
+        self.run_on_engine(move |engine| {
             work::work(engine.serve(incoming));
         });
-        Door { size: Size::of(self.copy.geometry().size), block: SMALLEST_EXTENT as u32, requests }
+        VolumeHandle { size: Size::of(self.copy.geometry().size), block: SMALLEST_EXTENT as u32, requests }
     }
 
     /// Grows the volume to the smallest data area in use, and returns its size in bytes. The caller must
@@ -308,7 +308,7 @@ impl Volume {
 
     /// Fails all pending and future requests (R34).
     pub fn fail_io(&self) {
-        self.order(|engine| engine.fail());
+        self.run_on_engine(|engine| engine.fail());
     }
 
     /// Stops being primary: disconnects the peers, persists the dirty maps, and empties the activity log if
@@ -326,7 +326,7 @@ impl Volume {
         let overthrow = move || {
             async move {
                 let (answer, wait) = oneshot::channel();
-                let order: Order = Box::new(move |engine| {
+                let order: EngineCall = Box::new(move |engine| {
                     work::work(async move {
                         engine.overthrown().await;
                         let _nobody_waits = answer.send(());
@@ -405,10 +405,10 @@ impl Volume {
 
 fn run(
     runtime: tokio::runtime::Runtime,
-    copy: Arc<Copy>,
+    copy: Arc<ReplicaStore>,
     shared: Arc<Shared>,
     dialer: Arc<dyn Dialer>,
-    mut orders: mpsc::UnboundedReceiver<Order>,
+    mut orders: mpsc::UnboundedReceiver<EngineCall>,
 ) {
     let tasks = LocalSet::new();
     tasks.block_on(&runtime, async move {

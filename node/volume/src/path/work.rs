@@ -13,11 +13,11 @@ use futures::FutureExt;
 use tokio::task::{JoinHandle, spawn_local};
 
 thread_local! {
-    static BROKEN: RefCell<Broken> = RefCell::default();
+    static BROKEN: RefCell<PanicState> = RefCell::default();
 }
 
 #[derive(Default)]
-struct Broken {
+struct PanicState {
     why: Option<String>,
     waits: Option<Waker>,
 }

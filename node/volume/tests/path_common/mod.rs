@@ -22,17 +22,17 @@ use tasuki_core::{
     mirror::{
         DiskState,
         geometry::{Geometry, LOG_SLOTS},
-        history::Compared,
+        history::HistoryRelation,
         state::PeerMode,
-        wire::Wires,
+        wire::WireVersions,
     },
 };
 use tasuki_storage::volume::{Management, MemoryArea, Owner};
 use tasuki_volume::{
-    block::{BlockError, Door, Request},
+    block::{BlockError, Request, VolumeHandle},
     path::{
-        Dialer, Duplex, Options, Packet, PacketSink, PacketSource, Planted, Reception, StreamEnded, Volume,
-        VolumeEvent,
+        Dialer, Duplex, Options, Packet, PacketSink, PacketSource, Planted, StreamAcceptor, StreamEnded,
+        Volume, VolumeEvent,
         frame::{Body, Frame, decode},
         stream,
     },
@@ -63,7 +63,7 @@ pub struct Cable {
     pub cut: watch::Sender<u64>,
     pub down: AtomicBool,
     pub held: watch::Sender<bool>,
-    pub receptions: Mutex<BTreeMap<ServerName, Arc<Reception>>>,
+    pub receptions: Mutex<BTreeMap<ServerName, Arc<StreamAcceptor>>>,
     pub delivered: AtomicU64,
     /// Ends streams of resyncs beside others.
     pub cut_beside: watch::Sender<u64>,
@@ -225,8 +225,8 @@ pub struct Host {
 /// A server whose node runs.
 pub struct Up {
     pub volume: Arc<Volume>,
-    pub reception: Arc<Reception>,
-    pub door: Option<Door>,
+    pub reception: Arc<StreamAcceptor>,
+    pub door: Option<VolumeHandle>,
     /// What its path says, also to the driver.
     pub said: watch::Sender<Vec<VolumeEvent>>,
     pub driver: Option<JoinHandle<()>>,
@@ -245,7 +245,7 @@ pub struct Pair {
     /// As the next boot has it.
     pub peer_timeout: Duration,
     /// The versions of the frames, as the next boot of each has them.
-    pub wires: [Wires; 2],
+    pub wires: [WireVersions; 2],
 }
 
 impl Pair {
@@ -272,7 +272,7 @@ impl Pair {
             planted,
             slots,
             peer_timeout: Duration::from_secs(60),
-            wires: [Wires::OURS; 2],
+            wires: [WireVersions::OURS; 2],
             folder: Arc::new(tempfile::tempdir().unwrap()),
         };
         pair.boot(0);
@@ -301,7 +301,7 @@ impl Pair {
         let (data, dialer) = (Arc::new(self.hosts[number].data.clone()), Arc::new(Wire(self.cable.clone())));
         let peers = BTreeSet::from([name(1 - number)]);
         let (volume, mut events) = Volume::open(data, management, &peers, options, dialer).unwrap();
-        let reception = Arc::new(Reception::default());
+        let reception = Arc::new(StreamAcceptor::default());
         reception.add(VolumeName::from("data"), &volume);
         self.cable.receptions.lock().unwrap().insert(name(number), reception.clone());
         let said = watch::channel(Vec::new()).0;
@@ -356,7 +356,7 @@ impl Pair {
     }
 
     /// Opens the volume on a server, with its peer if that can be met, and drives it from then on.
-    pub async fn promote(&mut self, number: usize) -> Door {
+    pub async fn promote(&mut self, number: usize) -> VolumeHandle {
         let epoch = {
             let mut facts = self.facts.lock().unwrap();
             assert!(facts.good.contains(&number), "only a good copy is opened");
@@ -505,7 +505,7 @@ impl Driver {
                 let nothing =
                     differing == 0 && welcome.differing == 0 && welcome.copy.disk == DiskState::Consistent;
                 let compared = self.volume.copy().history.compare(&welcome.copy.history);
-                assert!(matches!(compared, Compared::Same | Compared::Ahead), "{compared:?}");
+                assert!(matches!(compared, HistoryRelation::Same | HistoryRelation::Ahead), "{compared:?}");
                 if good && nothing {
                     self.volume.set_peer(&peer, PeerMode::Required).await;
                 } else if self.put_out(other).await {
@@ -550,37 +550,37 @@ pub async fn until(mut is: impl FnMut() -> bool) {
 
 type Answered = oneshot::Receiver<Result<(), BlockError>>;
 
-async fn begin(door: &Door, offset: u64, data: Vec<u8>, durable: bool) -> Answered {
+async fn begin(door: &VolumeHandle, offset: u64, data: Vec<u8>, durable: bool) -> Answered {
     let (answer, answered) = oneshot::channel();
     let request = Request::Write { offset, data: data.into(), durable, answer };
     door.requests.send(request).await.unwrap();
     answered
 }
 
-pub async fn begin_write(door: &Door, offset: u64, data: Vec<u8>) -> Answered {
+pub async fn begin_write(door: &VolumeHandle, offset: u64, data: Vec<u8>) -> Answered {
     begin(door, offset, data, false).await
 }
 
 /// A write that is durable when it is answered.
-pub async fn begin_durable(door: &Door, offset: u64, data: Vec<u8>) -> Answered {
+pub async fn begin_durable(door: &VolumeHandle, offset: u64, data: Vec<u8>) -> Answered {
     begin(door, offset, data, true).await
 }
 
-pub async fn write(door: &Door, offset: u64, data: Vec<u8>) -> Result<(), BlockError> {
+pub async fn write(door: &VolumeHandle, offset: u64, data: Vec<u8>) -> Result<(), BlockError> {
     begin_write(door, offset, data).await.await.unwrap_or(Err(BlockError::Closing))
 }
 
-pub async fn begin_flush(door: &Door) -> Answered {
+pub async fn begin_flush(door: &VolumeHandle) -> Answered {
     let (answer, answered) = oneshot::channel();
     door.requests.send(Request::Flush { answer }).await.unwrap();
     answered
 }
 
-pub async fn flush(door: &Door) -> Result<(), BlockError> {
+pub async fn flush(door: &VolumeHandle) -> Result<(), BlockError> {
     begin_flush(door).await.await.unwrap_or(Err(BlockError::Closing))
 }
 
-pub async fn read(door: &Door, offset: u64, length: u32) -> Result<Bytes, BlockError> {
+pub async fn read(door: &VolumeHandle, offset: u64, length: u32) -> Result<Bytes, BlockError> {
     let (answer, answered) = oneshot::channel();
     door.requests.send(Request::Read { offset, length, answer }).await.unwrap();
     answered.await.unwrap_or(Err(BlockError::Closing))

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use tasuki_volume::block::{BlockError, Door};
+use tasuki_volume::block::{BlockError, VolumeHandle};
 use tokio::sync::oneshot;
 
 use crate::path_common::{self, EXTENT, Pair, begin_durable, begin_write, block, flush, read, run, write};
@@ -48,7 +48,7 @@ struct Walk {
     /// The blocks that are written.
     blocks: Vec<u64>,
     primary: usize,
-    door: Option<Door>,
+    door: Option<VolumeHandle>,
     known: BTreeMap<usize, Known>,
     /// The peer lost its power, and perhaps nobody noticed: when the primary fails too, only what was
     /// flushed is promised.
@@ -66,7 +66,7 @@ impl Walk {
         Self { pair, blocks, primary: 0, door: Some(door), known, doubt: false, begun: Vec::new(), next: 0 }
     }
 
-    fn door(&self) -> &Door {
+    fn door(&self) -> &VolumeHandle {
         self.door.as_ref().unwrap()
     }
 

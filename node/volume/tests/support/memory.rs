@@ -9,7 +9,7 @@ use std::sync::{
 };
 
 use bytes::Bytes;
-use tasuki_volume::block::{BlockError, Door, Request, Size};
+use tasuki_volume::block::{BlockError, Request, Size, VolumeHandle};
 use tokio::sync::{mpsc, watch};
 
 /// What a volume was asked.
@@ -36,7 +36,7 @@ pub struct Memory {
 
 impl Memory {
     /// Serves so many bytes of zeroes on the current runtime.
-    pub fn serve(size: usize) -> (Self, Door) {
+    pub fn serve(size: usize) -> (Self, VolumeHandle) {
         let (requests, mut asked) = mpsc::channel(128);
         let memory = Self {
             bytes: Arc::new(Mutex::new(vec![0; size])),
@@ -52,7 +52,7 @@ impl Memory {
                 tokio::spawn(served.clone().answer(request));
             }
         });
-        (memory, Door { size: Size::of(size as u64), block: 4096, requests })
+        (memory, VolumeHandle { size: Size::of(size as u64), block: 4096, requests })
     }
 
     /// From now on every request fails.

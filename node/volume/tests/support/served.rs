@@ -18,8 +18,8 @@ use bytes::Bytes;
 use nix::mount::{MsFlags, mount};
 use tasuki_core::config::DeviceBackend;
 use tasuki_volume::{
-    block::{Door, Request, Size},
-    device::{Device, Order, apart::apart, clean_up_left, probe::probe},
+    block::{Request, Size, VolumeHandle},
+    device::{Device, DeviceSpec, apart::run_isolated, clean_up_left, probe::probe},
 };
 use tempfile::TempDir;
 use tokio::sync::mpsc::{self, Receiver};
@@ -78,8 +78,8 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 pub fn attach(folder: &Path, answering: &Arc<AtomicBool>) -> PathBuf {
     let data = File::options().read(true).write(true).open(folder.join("data")).unwrap();
     let (requests, asked) = mpsc::channel(128);
-    let door = Door { size: Size::of(data.metadata().unwrap().len()), block: 4096, requests };
-    let order = Order {
+    let door = VolumeHandle { size: Size::of(data.metadata().unwrap().len()), block: 4096, requests };
+    let order = DeviceSpec {
         name: "killed".to_owned(),
         backend: Some(DeviceBackend::Loop),
         door,
@@ -99,7 +99,7 @@ pub fn attach(folder: &Path, answering: &Arc<AtomicBool>) -> PathBuf {
 /// In the child: mounts the device, the way the node does.
 pub fn mount_apart(device: PathBuf, at: PathBuf) -> nix::Result<()> {
     let nothing: Option<&str> = None;
-    apart(&[], move || mount(Some(&device), &at, Some("ext4"), MsFlags::empty(), nothing)).unwrap()
+    run_isolated(&[], move || mount(Some(&device), &at, Some("ext4"), MsFlags::empty(), nothing)).unwrap()
 }
 
 async fn answer(data: File, mut asked: Receiver<Request>, answering: Arc<AtomicBool>, silent: PathBuf) {

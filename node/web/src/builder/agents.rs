@@ -11,7 +11,7 @@ use tasuki_app::{
     ocf_parameters::{against, installed, not_there},
     types::AttributeView,
 };
-use tasuki_config::form::{Choice, Field, Input, Part, Place, Shelf, Written};
+use tasuki_config::form::{Choice, Field, FieldGroup, FormDocument, Input, SectionKind, SectionRef};
 use tasuki_core::{
     ids::TypeName,
     types::{OcfAgent, PARAMETER},
@@ -20,25 +20,25 @@ use tasuki_core::{
 use super::notes::Note;
 
 /// How long metadata is cached: every pause in typing requests the page again.
-const KEPT: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 /// The most cached types; the cache is cleared when it is full.
-const MOST: usize = 200;
+const MAX_CACHED: usize = 200;
 
 /// An agent's parameters, or why they could not be read.
-type Said = Result<Arc<[AttributeView]>, String>;
+type AgentParameters = Result<Arc<[AttributeView]>, String>;
 
-static LAST: Mutex<BTreeMap<String, (Instant, Said)>> = Mutex::new(BTreeMap::new());
+static LAST: Mutex<BTreeMap<String, (Instant, AgentParameters)>> = Mutex::new(BTreeMap::new());
 
 /// The metadata of the agents that a configuration uses.
 #[derive(Default)]
-pub struct Agents(BTreeMap<String, Said>);
+pub struct Agents(BTreeMap<String, AgentParameters>);
 
-fn resources(written: &Written<'_>) -> Vec<Place> {
-    [written.places(Part::Member), written.places(Part::Resource)].concat()
+fn resources(written: &FormDocument<'_>) -> Vec<SectionRef> {
+    [written.places(SectionKind::Member), written.places(SectionKind::Resource)].concat()
 }
 
 fn types(text: &str) -> BTreeSet<String> {
-    let written = Written::read(text);
+    let written = FormDocument::read(text);
     let types = written.iter().flat_map(|written| {
         resources(written).into_iter().map(|place| written.text_of(place, "type")).collect::<Vec<_>>()
     });
@@ -54,13 +54,14 @@ impl Agents {
         let last = || LAST.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = BTreeMap::new();
         for name in types(text) {
-            let known = last().get(&name).filter(|(at, _)| at.elapsed() < KEPT).map(|(_, said)| said.clone());
+            let known =
+                last().get(&name).filter(|(at, _)| at.elapsed() < CACHE_TTL).map(|(_, said)| said.clone());
             let said = match known {
                 Some(said) => said,
                 None => {
                     let said = ask(TypeName::new(name.clone())).await.map(Arc::from);
                     let mut last = last();
-                    if last.len() >= MOST {
+                    if last.len() >= MAX_CACHED {
                         last.clear();
                     }
                     last.insert(name.clone(), (Instant::now(), said.clone()));
@@ -72,14 +73,14 @@ impl Agents {
         Self(all)
     }
 
-    fn said(&self, written: &Written<'_>, place: Place) -> Option<&Said> {
-        matches!(place.part, Part::Member | Part::Resource)
+    fn metadata_for(&self, written: &FormDocument<'_>, place: SectionRef) -> Option<&AgentParameters> {
+        matches!(place.part, SectionKind::Member | SectionKind::Resource)
             .then(|| self.0.get(&written.text_of(place, "type")))
             .flatten()
     }
 
     /// The fields of a section, with one for each parameter.
-    pub fn fields(&self, written: &Written<'_>, place: Place) -> Vec<Field> {
+    pub fn fields(&self, written: &FormDocument<'_>, place: SectionRef) -> Vec<Field> {
         let mut fields = written.fields(place);
         if let Some(Field { input: Input::Proposed(types), .. }) =
             fields.iter_mut().find(|field| field.key == "type")
@@ -89,7 +90,7 @@ impl Agents {
             types.extend(installed().into_iter().map(choice));
         }
         let at = fields.iter().position(|field| field.key == "parameters");
-        let (Some(Ok(said)), Some(at)) = (self.said(written, place), at) else { return fields };
+        let (Some(Ok(said)), Some(at)) = (self.metadata_for(written, place), at) else { return fields };
         let own = said.iter().map(|one| {
             let needed = one.required && one.default.is_none();
             let kind = match one.kind.as_str() {
@@ -101,7 +102,7 @@ impl Agents {
                 about: format!("{}{kind}", one.comment),
                 default: one.default.as_ref().map(|default| format!("`{default}`")).unwrap_or_default(),
                 needed,
-                shelf: if needed { Shelf::Front } else { Shelf::Told },
+                shelf: if needed { FieldGroup::Front } else { FieldGroup::Told },
                 ..Field::told(one.name.trim_start_matches(PARAMETER))
             }
         });
@@ -113,11 +114,11 @@ impl Agents {
     }
 
     /// Validates the configured parameters against the agents' metadata.
-    pub fn notes(&self, written: &Written<'_>) -> Vec<Note> {
+    pub fn notes(&self, written: &FormDocument<'_>) -> Vec<Note> {
         resources(written).into_iter().flat_map(|place| self.against(written, place)).collect()
     }
 
-    fn against(&self, written: &Written<'_>, place: Place) -> Vec<Note> {
+    fn against(&self, written: &FormDocument<'_>, place: SectionRef) -> Vec<Note> {
         let note = |key: String, warning, text| Note {
             about: Some((place, key)),
             line: 0,
@@ -125,7 +126,7 @@ impl Agents {
             text,
             code: "TSK-1080".to_owned(),
         };
-        let said = match self.said(written, place) {
+        let said = match self.metadata_for(written, place) {
             None => return Vec::new(),
             Some(Err(why)) => return vec![note("type".to_owned(), true, why.clone())],
             Some(Ok(said)) => said,
@@ -171,7 +172,7 @@ mod tests {
         let ask =
             |_| async { Ok(vec![parameter("ip", true, "string"), parameter("size", false, "integer")]) };
         let agents = Agents::of(TEXT, ask).await;
-        let (written, place) = (Written::read(TEXT).unwrap(), Place::of(Part::Resource, 0));
+        let (written, place) = (FormDocument::read(TEXT).unwrap(), SectionRef::of(SectionKind::Resource, 0));
         let fields = agents.fields(&written, place);
         let told: Vec<_> = fields.iter().filter(|field| field.key.starts_with(PARAMETER)).collect();
         let keys: Vec<_> = told.iter().map(|field| (field.key.as_str(), field.needed)).collect();
@@ -194,8 +195,8 @@ mod tests {
     async fn an_agent_that_is_not_here_has_one_field_for_all() {
         let text = TEXT.replace("Address", "Nothing");
         let agents = Agents::of(&text, |_| async { Err("there is no such agent".to_owned()) }).await;
-        let written = Written::read(&text).unwrap();
-        let fields = agents.fields(&written, Place::of(Part::Resource, 0));
+        let written = FormDocument::read(&text).unwrap();
+        let fields = agents.fields(&written, SectionRef::of(SectionKind::Resource, 0));
         assert!(fields.iter().any(|field| field.key == "parameters"));
         assert!(agents.notes(&written)[0].warning);
     }

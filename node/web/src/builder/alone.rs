@@ -20,44 +20,43 @@ use hyper_util::{
 };
 use maud::{Markup, html};
 use tasuki_app::{AppError, types::AttributeView};
-use tasuki_config::{Loaded, form::Written};
+use tasuki_config::{Loaded, form::FormDocument};
 use tasuki_core::ids::TypeName;
 use tokio::net::TcpListener;
 
 use super::{
     LARGEST_FORM,
     agents::Agents,
-    asset,
-    draft::{Draft, Wish},
+    as_download, asset,
+    draft::{ButtonAction, Draft},
     form::View,
     notes::{self, Note},
     scripts,
     steps::Step,
-    taken,
 };
 use crate::{
     ICON, file,
-    page::{Look, frame},
+    page::{Badge, frame},
     plainly, requests, secured,
 };
 
 /// The file names to look for in a directory. A new file gets the last one.
 const NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
 /// The timeout for reading request headers.
-const PATIENCE: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const LARGEST_FILE: u64 = 256 << 10;
 
 /// Asks a local OCF agent for its parameters.
 pub type DescribeAgent = fn(TypeName) -> BoxFuture<'static, Result<Vec<AttributeView>, String>>;
 
 /// The file being edited, and the token in its URL.
-pub struct Alone {
+pub struct StandaloneBuilder {
     describe: DescribeAgent,
     path: PathBuf,
     word: String,
 }
 
-impl Alone {
+impl StandaloneBuilder {
     /// Edits the file `path`, or the configuration in the directory `path`. Neither has to exist yet.
     ///
     /// # Errors
@@ -116,7 +115,7 @@ impl Alone {
                 }));
             tokio::spawn(async move {
                 let mut builder = Builder::new(TokioExecutor::new());
-                builder.http1().timer(TokioTimer::new()).header_read_timeout(PATIENCE);
+                builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
                 // A connection error has no recipient.
                 let _ = builder.serve_connection(TokioIo::new(stream), answering).await;
             });
@@ -131,7 +130,7 @@ impl Alone {
         let (head, body) = request.into_parts();
         // Guards against DNS rebinding.
         if let Err(refused) =
-            requests::is_meant(requests::host(&head.uri, &head.headers).as_deref(), |_| false)
+            requests::check_host(requests::host(&head.uri, &head.headers).as_deref(), |_| false)
         {
             return plainly(refused);
         }
@@ -152,42 +151,42 @@ impl Alone {
                     )
                     .await
                 }
-                Err(error) => plainly(requests::Refused(StatusCode::CONFLICT, error.to_string())),
+                Err(error) => plainly(requests::HttpRejection(StatusCode::CONFLICT, error.to_string())),
             },
             (&Method::POST, [word]) if *word == self.word => {
                 match requests::text(&head, Body::new(body), LARGEST_FORM).await {
-                    Ok(text) => self.act(Draft::read(requests::pairs(&text), true)).await,
+                    Ok(text) => self.handle_draft(Draft::read(requests::pairs(&text), true)).await,
                     Err(refused) => plainly(refused),
                 }
             }
             (&Method::GET | &Method::HEAD, [name @ ("build.css" | "build.js")]) => asset(name),
             _ => {
                 let text = "Open the link that `tasuki config build` has printed.".to_owned();
-                plainly(requests::Refused(StatusCode::NOT_FOUND, text))
+                plainly(requests::HttpRejection(StatusCode::NOT_FOUND, text))
             }
         }
     }
 
-    async fn act(&self, mut draft: Draft) -> Response<Body> {
+    async fn handle_draft(&self, mut draft: Draft) -> Response<Body> {
         match draft.wish {
-            Wish::Take => return taken(&draft.text),
-            Wish::Stay => return self.show(draft, html! {}).await,
-            Wish::Finish => {}
+            ButtonAction::Take => return as_download(&draft.text),
+            ButtonAction::Stay => return self.show(draft, html! {}).await,
+            ButtonAction::Finish => {}
         }
         draft.step = Step::Finish;
         let said = match self.save(&mut draft) {
             Ok(files) => html! {
                 div role="status" {
-                    p { (Look::Good.says("Saved:")) }
+                    p { (Badge::Good.says("Saved:")) }
                     ul { @for file in &files { li { code { (file) } } } }
                 }
             },
-            Err(why) => html! { p.changed role="alert" { (Look::Bad.says(why)) } },
+            Err(why) => html! { p.changed role="alert" { (Badge::Bad.says(why)) } },
         };
         self.show(draft, said).await
     }
 
-    fn folder(&self) -> &Path {
+    fn directory(&self) -> &Path {
         self.path.parent().unwrap_or(Path::new("/"))
     }
 
@@ -217,10 +216,10 @@ impl Alone {
         }
         let mut saved = Vec::new();
         for (path, text) in &draft.scripts {
-            if scripts::read(self.folder(), path).as_ref() == Some(text) {
+            if scripts::read(self.directory(), path).as_ref() == Some(text) {
                 continue;
             }
-            let file = self.folder().join(path);
+            let file = self.directory().join(path);
             scripts::write(&file, text, 0o755).map_err(|error| format!("{}: {error}", file.display()))?;
             saved.push(file.display().to_string());
         }
@@ -238,7 +237,9 @@ impl Alone {
     async fn show(&self, draft: Draft, said: Markup) -> Response<Body> {
         let agents = Agents::of(&draft.text, self.describe).await;
         let (mut notes, loaded) = notes::read(&draft.text);
-        notes.extend(Written::read(&draft.text).map(|written| agents.notes(&written)).unwrap_or_default());
+        notes.extend(
+            FormDocument::read(&draft.text).map(|written| agents.notes(&written)).unwrap_or_default(),
+        );
         let finish = if draft.step == Step::Finish {
             notes.extend(loaded.as_ref().map(|loaded| self.lacking(&draft, loaded)).unwrap_or_default());
             self.finish(loaded.is_some())
@@ -251,7 +252,7 @@ impl Alone {
             notes,
             loaded: loaded.as_ref(),
             to: &to,
-            folder: Some(self.folder()),
+            folder: Some(self.directory()),
             agents: &agents,
             said,
             finish,
@@ -265,8 +266,8 @@ impl Alone {
 
     /// Reports missing scripts, as warnings only: they may exist on the servers.
     fn lacking(&self, draft: &Draft, loaded: &Loaded) -> Vec<Note> {
-        let errors = loaded.check_scripts(self.folder()).err();
-        let written = Written::read(&draft.text);
+        let errors = loaded.check_scripts(self.directory()).err();
+        let written = FormDocument::read(&draft.text);
         let problems = errors.iter().flat_map(|errors| errors.problems());
         let notes = problems.map(|problem| Note { warning: true, ..Note::of(problem, written.as_ref()) });
         // Ignores scripts that will be saved with the file.
@@ -284,7 +285,7 @@ impl Alone {
                     "\ntasuki config push " (file) "   # a running cluster"
                 } }
             } @else {
-                p { (Look::Bad.says("The configuration has errors. They are shown below the file and at their fields.")) " You can still save it and continue later." }
+                p { (Badge::Bad.says("The configuration has errors. They are shown below the file and at their fields.")) " You can still save it and continue later." }
             }
             p { button.go name="go" value="finish" { "Save " (file) } }
         }
@@ -296,12 +297,16 @@ fn same(one: &str, other: &str) -> bool {
     one.lines().eq(other.lines())
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::StandaloneBuilder as Alone;
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn sent(alone: &Alone, text: &str, seen: &str, more: &[(&str, &str)]) -> Draft {
+    fn sent(alone: &StandaloneBuilder, text: &str, seen: &str, more: &[(&str, &str)]) -> Draft {
         let own = [("file", text), ("seen", seen), ("go", "finish")];
         let typed = own.iter().chain(more).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let mut draft = Draft::read(typed.collect(), true);
@@ -312,9 +317,9 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_gets_its_file_and_scripts_and_nobody_s_change_is_lost() {
+    fn a_directory_gets_its_file_and_scripts_and_no_change_is_lost() {
         let folder = tempfile::tempdir().unwrap();
-        let alone = Alone::new(folder.path()).unwrap();
+        let alone = StandaloneBuilder::new(folder.path()).unwrap();
         assert_eq!(alone.file(), folder.path().join("cluster.toml"));
         let first =
             sent(&alone, "[cluster]\n", &super::super::digest(""), &[("script scripts/a.sh", "#!/bin/sh\n")]);
@@ -329,13 +334,13 @@ mod tests {
         assert_eq!(fs::read_to_string(alone.file()).unwrap(), "[cluster]\r\nname = \"y\"\r\n");
         let clp = folder.path().join("clp.conf");
         fs::write(&clp, "").unwrap();
-        assert_eq!(Alone::new(folder.path()).unwrap().file(), clp);
+        assert_eq!(StandaloneBuilder::new(folder.path()).unwrap().file(), clp);
     }
 
     #[tokio::test]
     async fn only_who_has_the_word_is_let_in() {
         let folder = tempfile::tempdir().unwrap();
-        let alone = Alone::new(folder.path()).unwrap();
+        let alone = StandaloneBuilder::new(folder.path()).unwrap();
         let ask = |path: String, host: &'static str| {
             let request = Request::get(path).header("host", host).body(Body::empty()).unwrap();
             alone.answer(request)

@@ -7,45 +7,45 @@ use tasuki_app::{
     App, AppError, Caller, Role,
     config::{Push, PushResult},
     difference::unified,
-    plan::{Plan, Supposed},
+    plan::{Plan, PlanScenario},
 };
-use tasuki_config::{Loaded, form::Written};
+use tasuki_config::{Loaded, form::FormDocument};
 use tasuki_core::types::PARAMETER;
 
 use super::{
     agents::Agents,
-    draft::{Draft, Typed, Wish},
+    as_download,
+    draft::{ButtonAction, Draft, FormPairs},
     form::View,
     notes,
     steps::Step,
-    taken,
 };
 use crate::{
     Web, follows,
-    page::{Look, Page, Part, Seen, document, failure},
+    page::{Badge, Page, PageContext, Part, document, failure},
 };
 
 const HERE: &str = "/config/build";
 
 /// Starts from the active configuration.
-pub async fn begin(seen: &Seen<'_>) -> Result<Page, AppError> {
+pub async fn begin(seen: &PageContext<'_>) -> Result<Page, AppError> {
     let shown = seen.app.config_show(seen.by).await?;
     Ok(page(seen, Draft::new(shown.text, String::new()), html! {}).await)
 }
 
 impl Web {
     /// Handles a submitted builder form.
-    pub(crate) async fn build(&self, by: &Caller, typed: Typed, host: &str) -> Response<Body> {
+    pub(crate) async fn build(&self, by: &Caller, typed: FormPairs, host: &str) -> Response<Body> {
         let mut draft = Draft::read(typed, false);
-        if draft.wish == Wish::Take {
-            return taken(&draft.text);
+        if draft.wish == ButtonAction::Take {
+            return as_download(&draft.text);
         }
         let making = async {
             let mut said = html! {};
-            if draft.wish == Wish::Finish {
+            if draft.wish == ButtonAction::Finish {
                 (draft, said) = finish(self.app(), by, draft).await;
             }
-            let seen = Seen::now(self.app(), by).await?;
+            let seen = PageContext::now(self.app(), by).await?;
             let made = page(&seen, draft, said).await;
             Ok::<_, AppError>(document(&seen, &made, HERE, &self.others(host)))
         };
@@ -57,7 +57,7 @@ impl Web {
     }
 }
 
-async fn page(seen: &Seen<'_>, mut draft: Draft, said: Markup) -> Page {
+async fn page(seen: &PageContext<'_>, mut draft: Draft, said: Markup) -> Page {
     let (app, by) = (seen.app, seen.by);
     let ask = |name| async move {
         let mut view = app.type_show(by, &name).await.map_err(|error| error.to_string())?;
@@ -66,7 +66,7 @@ async fn page(seen: &Seen<'_>, mut draft: Draft, said: Markup) -> Page {
     };
     let agents = Agents::of(&draft.text, ask).await;
     let (mut notes, loaded) = notes::read(&draft.text);
-    notes.extend(Written::read(&draft.text).map(|written| agents.notes(&written)).unwrap_or_default());
+    notes.extend(FormDocument::read(&draft.text).map(|written| agents.notes(&written)).unwrap_or_default());
     let finish = match (draft.step, &loaded) {
         (Step::Finish, Some(loaded)) => {
             let (digest, markup) = last_step(seen, &draft, loaded).await;
@@ -74,7 +74,7 @@ async fn page(seen: &Seen<'_>, mut draft: Draft, said: Markup) -> Page {
             markup
         }
         (Step::Finish, None) => {
-            html! { p { (Look::Bad.says("The configuration has errors. They are shown below the file and at their fields.")) } }
+            html! { p { (Badge::Bad.says("The configuration has errors. They are shown below the file and at their fields.")) } }
         }
         _ => html! {},
     };
@@ -93,38 +93,38 @@ async fn page(seen: &Seen<'_>, mut draft: Draft, said: Markup) -> Page {
 }
 
 /// The dry run of a push.
-struct Planned {
+struct PushDryRun {
     push: Push,
     plan: Plan,
     /// Equal for dry runs with the same effect.
     digest: String,
 }
 
-async fn planned(app: &App, by: &Caller, text: &str, loaded: &Loaded) -> Result<Planned, AppError> {
+async fn planned(app: &App, by: &Caller, text: &str, loaded: &Loaded) -> Result<PushDryRun, AppError> {
     by.must_be(Role::Admin)?;
     let push = app.config_push(by, text, "", true).await?;
-    let supposed = Supposed { config: Some(loaded.config.clone()), ..Supposed::default() };
+    let supposed = PlanScenario { config: Some(loaded.config.clone()), ..PlanScenario::default() };
     let plan = app.plan_forecast(by, &supposed).await?;
     // Omits the times, which vary with past measurements.
     let steps: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
     let told = format!("{text}\n{steps:?} {:?} {:?} {}", push.consequences, plan.down, plan.ending);
-    Ok(Planned { push, plan, digest: super::digest(&told) })
+    Ok(PushDryRun { push, plan, digest: super::digest(&told) })
 }
 
-async fn last_step(seen: &Seen<'_>, draft: &Draft, loaded: &Loaded) -> (String, Markup) {
+async fn last_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> (String, Markup) {
     let now = match seen.app.config_show(seen.by).await {
         Ok(shown) => shown.text,
         Err(error) => return (String::new(), failure(&error)),
     };
     if now == draft.text {
-        return (String::new(), html! { p { (Look::Good.says("This is the active configuration.")) } });
+        return (String::new(), html! { p { (Badge::Good.says("This is the active configuration.")) } });
     }
     let difference = html! {
         h3 { "Changes" }
         pre.difference tabindex="0" { (unified(&now, &draft.text, "active", "draft")) }
     };
     match planned(seen.app, seen.by, &draft.text, loaded).await {
-        Ok(Planned { push, plan, digest }) => {
+        Ok(PushDryRun { push, plan, digest }) => {
             let markup = html! {
                 (difference)
                 h3 { "Effect" }
@@ -158,7 +158,7 @@ async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
         Ok(None) => {
             let said = html! {
                 p.changed role="alert" {
-                    (Look::Caution.says("The plan has changed since it was shown."))
+                    (Badge::Caution.says("The plan has changed since it was shown."))
                     " Nothing was pushed. The current plan is below."
                 }
             };
@@ -168,7 +168,7 @@ async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
             let revision = push.revision.unwrap_or_default();
             let said = html! {
                 div role="status" {
-                    p { (Look::Good.says(format!("The configuration is revision {revision}."))) }
+                    p { (Badge::Good.says(format!("The configuration is revision {revision}."))) }
                     (answers(&push))
                 }
             };
@@ -199,10 +199,10 @@ pub fn answers(push: &Push) -> Markup {
     html! {
         ul { @for one in &push.servers {
             @let look = match one.result {
-                PushResult::Applied | PushResult::Checked => Look::Good,
-                PushResult::NotJoined => Look::Off,
-                PushResult::Behind => Look::Caution,
-                PushResult::Unreachable | PushResult::Refused => Look::Bad,
+                PushResult::Applied | PushResult::Checked => Badge::Good,
+                PushResult::NotJoined => Badge::Off,
+                PushResult::Behind => Badge::Caution,
+                PushResult::Unreachable | PushResult::Refused => Badge::Bad,
             };
             li { strong { (one.server) } " " (look.says(&one.detail)) }
         } }

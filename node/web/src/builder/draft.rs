@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tasuki_config::form::{Field, Input, Part, Place, Written, listed, names};
+use tasuki_config::form::{Field, FormDocument, Input, SectionKind, SectionRef, listed, names};
 
 use super::{
     scripts::{self, Template},
@@ -11,11 +11,11 @@ use super::{
 };
 
 /// The submitted form fields, in order.
-pub type Typed = Vec<(String, String)>;
+pub type FormPairs = Vec<(String, String)>;
 
 /// The action of a button, after the fields have been applied to the text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Wish {
+pub enum ButtonAction {
     #[default]
     Stay,
     /// Download the text as a file.
@@ -30,22 +30,22 @@ pub struct Draft {
     pub text: String,
     pub step: Step,
     /// The expanded section, in a long list.
-    pub open: Option<Place>,
+    pub open: Option<SectionRef>,
     /// The open section has just been added.
     pub is_new: bool,
     /// Field edits that are pending because the text is not valid TOML.
-    pub waiting: Typed,
+    pub waiting: FormPairs,
     /// Edited scripts, by path relative to the configuration file.
     pub scripts: BTreeMap<String, String>,
     /// The names that references still use for renamed sections whose new names are empty or taken.
-    called: BTreeMap<Place, String>,
+    called: BTreeMap<SectionRef, String>,
     /// A digest of the state that the page was rendered from: see `deliver` and `alone`.
     pub seen: String,
-    pub wish: Wish,
+    pub wish: ButtonAction,
 }
 
 /// The name of a form control. The prefix `was` marks the value that the page was rendered with.
-pub fn name(word: &str, place: Place, key: &str) -> String {
+pub fn name(word: &str, place: SectionRef, key: &str) -> String {
     format!("{word} {place} {key}")
 }
 
@@ -60,8 +60,8 @@ impl Draft {
     }
 
     /// Builds the draft from a submitted form. `beside`: there is a directory for scripts.
-    pub fn read(typed: Typed, beside: bool) -> Self {
-        let typed: Typed = typed.into_iter().map(|(name, value)| (name, plain(&value))).collect();
+    pub fn read(typed: FormPairs, beside: bool) -> Self {
+        let typed: FormPairs = typed.into_iter().map(|(name, value)| (name, plain(&value))).collect();
         let one =
             |wanted: &str| typed.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
         let mut draft = Self {
@@ -76,7 +76,7 @@ impl Draft {
                 draft.scripts.insert(path.to_owned(), value.clone());
             }
         }
-        if Written::read(&draft.text).is_some() {
+        if FormDocument::read(&draft.text).is_some() {
             draft.fill(&typed, beside);
         } else {
             let of_field = |name: &str| ["now ", "was ", "called "].iter().any(|word| name.starts_with(word));
@@ -87,15 +87,15 @@ impl Draft {
     }
 
     /// Applies the changed fields to the text.
-    fn fill(&mut self, typed: &Typed, beside: bool) {
+    fn fill(&mut self, typed: &FormPairs, beside: bool) {
         let key = |name: &str, word: &str| {
             let (place, key) = name.strip_prefix(word)?.split_once(' ')?;
-            Some((place.parse::<Place>().ok()?, key.to_owned()))
+            Some((place.parse::<SectionRef>().ok()?, key.to_owned()))
         };
-        let mut was: BTreeMap<Place, BTreeMap<String, &str>> = BTreeMap::new();
-        let mut now: BTreeMap<(Place, String), Vec<&str>> = BTreeMap::new();
-        let mut templates: BTreeMap<(Place, String), Template> = BTreeMap::new();
-        let mut called: BTreeMap<Place, &str> = BTreeMap::new();
+        let mut was: BTreeMap<SectionRef, BTreeMap<String, &str>> = BTreeMap::new();
+        let mut now: BTreeMap<(SectionRef, String), Vec<&str>> = BTreeMap::new();
+        let mut templates: BTreeMap<(SectionRef, String), Template> = BTreeMap::new();
+        let mut called: BTreeMap<SectionRef, &str> = BTreeMap::new();
         for (name, value) in typed {
             if let Some((place, _)) = key(name, "called ") {
                 called.insert(place, value);
@@ -108,7 +108,7 @@ impl Draft {
             }
         }
         for (place, was) in was {
-            let Some(written) = Written::read(&self.text) else { return };
+            let Some(written) = FormDocument::read(&self.text) else { return };
             let name = was.get("name").copied().unwrap_or_default();
             let there = settled(&written, place, name);
             let typed = now.get(&(place, "name".to_owned())).and_then(|typed| typed.first().copied());
@@ -135,8 +135,8 @@ impl Draft {
     }
 
     /// Updates the references to a renamed section, or defers that until the new name is usable.
-    fn follow(&mut self, place: Place, called: &str) {
-        let Some(written) = Written::read(&self.text) else { return };
+    fn follow(&mut self, place: SectionRef, called: &str) {
+        let Some(written) = FormDocument::read(&self.text) else { return };
         if called.is_empty() || written.name(place) == called {
             return;
         }
@@ -147,13 +147,13 @@ impl Draft {
     }
 
     /// The name that references use for this section.
-    pub fn called<'a>(&'a self, place: Place, name: &'a str) -> &'a str {
+    pub fn called<'a>(&'a self, place: SectionRef, name: &'a str) -> &'a str {
         self.called.get(&place).map_or(name, String::as_str)
     }
 
     /// Writes a field only if it changed in the form, so that direct edits of the text survive.
-    fn set(&mut self, place: Place, field: &Field, was: &str, value: &str) {
-        let Some(written) = Written::read(&self.text) else { return };
+    fn set(&mut self, place: SectionRef, field: &Field, was: &str, value: &str) {
+        let Some(written) = FormDocument::read(&self.text) else { return };
         let odd = || written.is_misspelt(place, field) && written.value(place, field) == value;
         if value != was || odd() {
             let is_name = field.key == "name" && written.has(place, "name");
@@ -177,19 +177,19 @@ impl Draft {
 
     fn press(&mut self, button: &str) {
         let (word, about) = button.split_once(' ').unwrap_or((button, ""));
-        let place = about.parse::<Place>();
+        let place = about.parse::<SectionRef>();
         match (word, place) {
-            ("next", _) => self.go(self.step.next()),
-            ("back", _) => self.go(self.step.back()),
-            ("to", _) => self.go(Step::of(about).unwrap_or(self.step)),
-            ("take", _) => self.wish = Wish::Take,
-            ("finish", _) => self.wish = Wish::Finish,
+            ("next", _) => self.go_to_step(self.step.next()),
+            ("back", _) => self.go_to_step(self.step.back()),
+            ("to", _) => self.go_to_step(Step::of(about).unwrap_or(self.step)),
+            ("take", _) => self.wish = ButtonAction::Take,
+            ("finish", _) => self.wish = ButtonAction::Finish,
             ("open", Ok(place)) => {
                 self.step = Step::with(place.part);
                 self.open = Some(place);
             }
             (_, Ok(place)) => {
-                let Some(written) = Written::read(&self.text) else { return };
+                let Some(written) = FormDocument::read(&self.text) else { return };
                 // These buttons renumber the sections.
                 self.called.clear();
                 let text = match word {
@@ -203,7 +203,7 @@ impl Draft {
                         written.remove(place)
                     }
                     "earlier" => {
-                        let before = Place { number: place.number.saturating_sub(1), ..place };
+                        let before = SectionRef { number: place.number.saturating_sub(1), ..place };
                         self.open = self.open.map(|open| if open == place { before } else { open });
                         written.earlier(place)
                     }
@@ -214,23 +214,25 @@ impl Draft {
             ("drop", Err(())) => {
                 // A key that has no form field.
                 let Some((place, key)) = about.split_once(' ') else { return };
-                let (Ok(place), Some(written)) = (place.parse(), Written::read(&self.text)) else { return };
+                let (Ok(place), Some(written)) = (place.parse(), FormDocument::read(&self.text)) else {
+                    return;
+                };
                 self.text = written.without(place, key);
             }
             _ => {}
         }
     }
 
-    fn go(&mut self, step: Step) {
+    fn go_to_step(&mut self, step: Step) {
         if step != self.step {
             (self.step, self.open) = (step, None);
         }
     }
 
     /// Whether a section's form is expanded. Short lists are expanded entirely.
-    pub fn is_open(&self, place: Place, count: usize) -> bool {
+    pub fn is_open(&self, place: SectionRef, count: usize) -> bool {
         let few = match place.part {
-            Part::Member | Part::Resource | Part::Monitor => 1,
+            SectionKind::Member | SectionKind::Resource | SectionKind::Monitor => 1,
             _ => 4,
         };
         count <= few || self.open == Some(place)
@@ -247,7 +249,7 @@ fn chosen(ticked: Vec<&str>, was: &str) -> String {
 }
 
 /// Finds the section that was at `place` under `name`: a direct edit of the text may have moved it.
-fn settled(written: &Written<'_>, place: Place, name: &str) -> Place {
+fn settled(written: &FormDocument<'_>, place: SectionRef, name: &str) -> SectionRef {
     if name.is_empty() || written.name(place) == name {
         return place;
     }
@@ -269,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_typed_goes_into_the_text_and_what_is_not_stays_there() {
+    fn input_goes_into_the_text_and_the_rest_is_preserved() {
         let changed = sent(
             TEXT,
             &[
@@ -283,7 +285,7 @@ mod tests {
             ],
         );
         assert_eq!(changed.text, TEXT.replace("\"ours\"", r#""it's \"<b>\"\nmine""#));
-        assert_eq!((changed.step, changed.wish), (Step::Networks, Wish::Stay));
+        assert_eq!((changed.step, changed.wish), (Step::Networks, ButtonAction::Stay));
     }
 
     #[test]
@@ -314,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_typed_beside_a_torn_text_waits_until_that_is_mended() {
+    fn input_waits_until_invalid_text_is_fixed() {
         let torn = format!("{TEXT}x = \n");
         let fields = [("was cluster/0 name", "ours"), ("now cluster/0 name", "mine"), ("go", "next")];
         let waits = sent(&torn, &fields);
@@ -329,9 +331,9 @@ mod tests {
         let added = sent(TEXT, &[("step", "servers"), ("go", "add server/0")]);
         assert_eq!(
             (added.open, added.text.matches("[[server]]").count()),
-            (Some(Place::of(Part::Server, 2)), 3)
+            (Some(SectionRef::of(SectionKind::Server, 2)), 3)
         );
-        assert!(added.is_new && added.is_open(Place::of(Part::Server, 2), 9));
+        assert!(added.is_new && added.is_open(SectionRef::of(SectionKind::Server, 2), 9));
         let gone = sent(TEXT, &[("go", "remove server/0")]);
         assert!(!gone.text.contains("kiki") && gone.text.contains("# ours") && gone.text.contains("lala"));
         let turned = sent(TEXT, &[("go", "earlier server/1")]).text;
@@ -346,7 +348,7 @@ mod tests {
     #[test]
     fn others_follow_a_name_as_soon_as_it_is_one_of_its_own() {
         let text = format!("{TEXT}\n[[group]]\nname = \"web\"\nservers = [\"lala\", \"kiki\"]\n");
-        let place = Place::of(Part::Server, 1);
+        let place = SectionRef::of(SectionKind::Server, 1);
         let typing = |text: &str, was: &str, called: &str, now: &str| {
             let fields =
                 [("was server/1 name", was), ("called server/1 name", called), ("now server/1 name", now)];
@@ -363,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_agent_is_told_is_typed_one_by_one() {
+    fn agent_parameters_are_entered_one_by_one() {
         let text = "[[resource]]\nname = \"ip\"\ntype = \"ocf:heartbeat:IPaddr2\"\n";
         let fields = [("was resource/0 parameters.ip", ""), ("now resource/0 parameters.ip", "10.1.0.9")];
         assert_eq!(sent(text, &fields).text, format!("{text}parameters = {{ ip = \"10.1.0.9\" }}\n"));

@@ -1,13 +1,13 @@
 //! Renders one form field: its label, description, default and validation messages.
 
 use maud::{Markup, html};
-use tasuki_config::form::{Choice, Field, Input, Place};
+use tasuki_config::form::{Choice, Field, Input, SectionRef};
 
 use super::{draft::name, notes::Note, scripts::Template};
-use crate::page::Look;
+use crate::page::Badge;
 
-pub struct Shown<'a> {
-    pub place: Place,
+pub struct FieldView<'a> {
+    pub place: SectionRef,
     pub field: &'a Field,
     pub value: String,
     pub notes: Vec<&'a Note>,
@@ -54,11 +54,11 @@ fn marked(text: &str) -> Markup {
 
 /// Renders an error or a warning.
 pub fn note(note: &Note) -> Markup {
-    let look = if note.warning { Look::Caution } else { Look::Bad };
+    let look = if note.warning { Badge::Caution } else { Badge::Bad };
     html! { (look.says("")) (marked(&note.text)) " " small { "(" (note.code) ")" } }
 }
 
-impl Shown<'_> {
+impl FieldView<'_> {
     fn id(&self) -> String {
         // Keys may contain any character.
         let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
@@ -171,7 +171,7 @@ fn several(id: &str, name: &str, words: &[String], value: &str, about: &str) -> 
 }
 
 /// The selector of script templates.
-fn templates(id: &str, place: Place, field: &Field) -> Markup {
+fn templates(id: &str, place: SectionRef, field: &Field) -> Markup {
     html! {
         details.template {
             summary { "Start from a template" }

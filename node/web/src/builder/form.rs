@@ -5,18 +5,18 @@ use std::path::Path;
 use maud::{Markup, html};
 use tasuki_config::{
     Loaded,
-    form::{Field, Input, Part, Place, Shelf, Written},
+    form::{Field, FieldGroup, FormDocument, Input, SectionKind, SectionRef},
 };
 
 use super::{
     agents::Agents,
     draft::{Draft, name},
-    field::{Shown, note, words},
+    field::{FieldView, note, words},
     notes::{self, Note},
     scripts,
     steps::{Step, noun},
 };
-use crate::page::Look;
+use crate::page::Badge;
 
 pub struct View<'a> {
     pub draft: &'a Draft,
@@ -37,7 +37,7 @@ pub struct View<'a> {
 impl View<'_> {
     pub fn markup(&self) -> Markup {
         let draft = self.draft;
-        let written = Written::read(&draft.text);
+        let written = FormDocument::read(&draft.text);
         html! {
             link rel="stylesheet" href="/build.css";
             script src="/build.js" defer {}
@@ -57,7 +57,7 @@ impl View<'_> {
                         @if !draft.step.about().is_empty() { p { (words(draft.step.about())) } }
                         @match &written {
                             None => p.changed role="alert" {
-                                (Look::Bad.says("The file is not valid TOML, so the form is unavailable."))
+                                (Badge::Bad.says("The file is not valid TOML, so the form is unavailable."))
                                 " Correct the marked line; your input is kept."
                             },
                             Some(written) => {
@@ -87,7 +87,7 @@ impl View<'_> {
                     @let current = (step == self.draft.step).then_some("step");
                     button name="go" value={ "to " (step.word()) } aria-current=[current] {
                         (number) " " (step.title())
-                        span data-count=(step.word()) { @if wrong > 0 { " " (Look::Caution.says(wrong)) } }
+                        span data-count=(step.word()) { @if wrong > 0 { " " (Badge::Caution.says(wrong)) } }
                     }
                 }
             }
@@ -95,14 +95,14 @@ impl View<'_> {
     }
 
     /// All sections of a kind.
-    fn part(&self, written: &Written<'_>, part: Part) -> Markup {
+    fn part(&self, written: &FormDocument<'_>, part: SectionKind) -> Markup {
         if part.is_single() {
-            return self.item(written, Place::of(part, 0), 1);
+            return self.item(written, SectionRef::of(part, 0), 1);
         }
-        if part != Part::Member {
+        if part != SectionKind::Member {
             return self.list(written, part, 0);
         }
-        let groups = written.places(Part::Group);
+        let groups = written.places(SectionKind::Group);
         html! {
             @if groups.is_empty() { p { "There is no group yet: add one in the previous step." } }
             @for group in groups {
@@ -113,9 +113,9 @@ impl View<'_> {
     }
 
     /// Lists the implicit monitors.
-    fn automatic(&self, written: &Written<'_>) -> Markup {
+    fn automatic(&self, written: &FormDocument<'_>) -> Markup {
         let own: Vec<String> =
-            written.places(Part::Monitor).into_iter().map(|place| written.name(place)).collect();
+            written.places(SectionKind::Monitor).into_iter().map(|place| written.name(place)).collect();
         let all = self.loaded.iter().flat_map(|loaded| loaded.config.monitors.keys());
         let others: Vec<String> = all
             .map(ToString::to_string)
@@ -131,44 +131,45 @@ impl View<'_> {
         }
     }
 
-    fn list(&self, written: &Written<'_>, part: Part, group: usize) -> Markup {
+    fn list(&self, written: &FormDocument<'_>, part: SectionKind, group: usize) -> Markup {
         let count = written.count(part, group);
-        let next = Place { part, group, number: count };
+        let next = SectionRef { part, group, number: count };
         html! {
-            @for number in 0..count { (self.item(written, Place { part, group, number }, count)) }
+            @for number in 0..count { (self.item(written, SectionRef { part, group, number }, count)) }
             p { button name="go" value={ "add " (next) } { "Add a " (noun(part)) } }
         }
     }
 
-    fn item(&self, written: &Written<'_>, place: Place, count: usize) -> Markup {
+    fn item(&self, written: &FormDocument<'_>, place: SectionRef, count: usize) -> Markup {
         let own =
             self.notes.iter().filter(|note| note.about.as_ref().is_some_and(|(there, _)| *there == place));
         let wrong = own.filter(|note| !note.warning).count();
         let name = written.name(place);
         let title = match place.part {
-            Part::Heartbeat => format!("{} {}", noun(place.part), place.number + 1),
+            SectionKind::Heartbeat => format!("{} {}", noun(place.part), place.number + 1),
             part if part.is_single() => noun(part).to_owned(),
             part if name.is_empty() => format!("new {}", noun(part)),
             part => format!("{} {name}", noun(part)),
         };
-        let all = if place.part == Part::Member { written.places(Part::Member).len() } else { count };
+        let all =
+            if place.part == SectionKind::Member { written.places(SectionKind::Member).len() } else { count };
         if !self.draft.is_open(place, all) {
             let kind = written.text_of(place, "type");
             return html! {
                 p.closed {
                     button name="go" value={ "open " (place) } { "Edit " (title) }
                     " " small { (kind) " " (written.text_of(place, "comment")) }
-                    span data-item=(place) { @if wrong > 0 { " " (Look::Bad.says(wrong)) } }
+                    span data-item=(place) { @if wrong > 0 { " " (Badge::Bad.says(wrong)) } }
                 }
             };
         }
         let fields = self.agents.fields(written, place);
         let shelves = [
-            (Shelf::Front, ""),
-            (Shelf::Told, "Optional agent parameters"),
-            (Shelf::Failure, "Failure handling"),
-            (Shelf::Times, "Timing overrides"),
-            (Shelf::More, "More"),
+            (FieldGroup::Front, ""),
+            (FieldGroup::Told, "Optional agent parameters"),
+            (FieldGroup::Failure, "Failure handling"),
+            (FieldGroup::Times, "Timing overrides"),
+            (FieldGroup::More, "More"),
         ];
         html! {
             fieldset.item {
@@ -180,7 +181,7 @@ impl View<'_> {
                 (self.others(written, place, &fields))
                 @for (shelf, heading) in shelves {
                     @let here: Vec<&Field> = fields.iter().filter(|field| field.shelf == shelf).collect();
-                    @let shown: Vec<Shown<'_>> = here.iter().map(|field| self.shown(written, place, field, &fields)).collect();
+                    @let shown: Vec<FieldView<'_>> = here.iter().map(|field| self.shown(written, place, field, &fields)).collect();
                     @let content = html! { @for one in &shown { (one.markup()) (self.script(one)) } };
                     @if heading.is_empty() { (content) }
                     @else if !here.is_empty() {
@@ -208,15 +209,15 @@ impl View<'_> {
 
     fn shown<'b>(
         &'b self,
-        written: &Written<'_>,
-        place: Place,
+        written: &FormDocument<'_>,
+        place: SectionRef,
         field: &'b Field,
         all: &[Field],
-    ) -> Shown<'b> {
+    ) -> FieldView<'b> {
         let outer = |key: &str| key.split_once('.').map(|(outer, _)| outer.to_owned());
         let first = all.iter().find(|one| outer(&one.key).is_some() && outer(&one.key) == outer(&field.key));
         let is_first = first.is_some_and(|one| one.key == field.key);
-        Shown {
+        FieldView {
             place,
             field,
             value: written.value(place, field),
@@ -226,7 +227,7 @@ impl View<'_> {
     }
 
     /// Messages about the section itself, and about keys that have no field.
-    fn others(&self, written: &Written<'_>, place: Place, fields: &[Field]) -> Markup {
+    fn others(&self, written: &FormDocument<'_>, place: SectionRef, fields: &[Field]) -> Markup {
         let has = |about: &str| {
             fields.iter().any(|field| {
                 field.key == about || field.key.split_once('.').is_some_and(|(outer, _)| outer == about)
@@ -249,7 +250,7 @@ impl View<'_> {
     }
 
     /// An editor for the script that a command runs, if that is in the configuration's directory.
-    fn script(&self, shown: &Shown<'_>) -> Markup {
+    fn script(&self, shown: &FieldView<'_>) -> Markup {
         let Some((folder, path)) = self.folder.zip(script_of(shown)) else { return html! {} };
         let own = self.draft.scripts.get(&path).cloned();
         let (text, there) = match own.or_else(|| scripts::read(folder, &path)) {
@@ -269,13 +270,13 @@ impl View<'_> {
     }
 
     /// Hidden fields for edited scripts that are not in view.
-    fn carried(&self, written: Option<&Written<'_>>) -> Markup {
+    fn carried(&self, written: Option<&FormDocument<'_>>) -> Markup {
         let open = |path: &String| {
             let Some(written) = written else { return false };
             let parts = self.draft.step.parts().iter().flat_map(|part| written.places(*part));
             let open = parts.filter(|place| {
-                let count = if place.part == Part::Member {
-                    written.places(Part::Member).len()
+                let count = if place.part == SectionKind::Member {
+                    written.places(SectionKind::Member).len()
                 } else {
                     written.count(place.part, 0)
                 };
@@ -328,7 +329,7 @@ impl View<'_> {
                             }
                         }
                     }
-                    @if self.notes.is_empty() { li { (Look::Good.says("No errors.")) } }
+                    @if self.notes.is_empty() { li { (Badge::Good.says("No errors.")) } }
                 }
                 p { button name="go" value="take" { "Download the file" } }
             }
@@ -336,6 +337,6 @@ impl View<'_> {
     }
 }
 
-fn script_of(shown: &Shown<'_>) -> Option<String> {
+fn script_of(shown: &FieldView<'_>) -> Option<String> {
     (shown.field.input == Input::Command).then(|| scripts::of_command(&shown.value))?
 }

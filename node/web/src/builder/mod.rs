@@ -44,7 +44,7 @@ pub fn asset(name: &str) -> Response<Body> {
 }
 
 /// Serves the text as a download.
-fn taken(text: &str) -> Response<Body> {
+fn as_download(text: &str) -> Response<Body> {
     let mut response = answer(StatusCode::OK, "application/toml; charset=utf-8", Body::from(text.to_owned()));
     let name = HeaderValue::from_static("attachment; filename=\"cluster.toml\"");
     response.headers_mut().insert(header::CONTENT_DISPOSITION, name);

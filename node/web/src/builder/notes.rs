@@ -2,7 +2,7 @@
 
 use tasuki_config::{
     Loaded, Problem,
-    form::{Place, Written},
+    form::{FormDocument, SectionRef},
     parse,
 };
 
@@ -12,7 +12,7 @@ use super::steps::Step;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     /// The section and key; `None` if it concerns no field.
-    pub about: Option<(Place, String)>,
+    pub about: Option<(SectionRef, String)>,
     /// The line number, from 1; 0 if it concerns no line.
     pub line: usize,
     pub warning: bool,
@@ -22,7 +22,7 @@ pub struct Note {
 }
 
 impl Note {
-    pub fn of(problem: &Problem, written: Option<&Written<'_>>) -> Self {
+    pub fn of(problem: &Problem, written: Option<&FormDocument<'_>>) -> Self {
         let found = problem.found.as_ref().map(|found| format!(" (found {found})")).unwrap_or_default();
         let remedy = match problem.remedy.as_str() {
             "" => String::new(),
@@ -50,7 +50,7 @@ impl Note {
 
 /// Validates a text. Also returns the configuration if there are no errors.
 pub fn read(text: &str) -> (Vec<Note>, Option<Loaded>) {
-    let written = Written::read(text);
+    let written = FormDocument::read(text);
     let notes = |problems: &[Problem]| {
         problems.iter().map(|problem| Note::of(problem, written.as_ref())).collect::<Vec<_>>()
     };
@@ -61,7 +61,12 @@ pub fn read(text: &str) -> (Vec<Note>, Option<Loaded>) {
 }
 
 /// The notes of a field. The first entry of a table also gets the notes of the whole table.
-pub fn at<'a>(notes: &'a [Note], place: Place, key: &'a str, first: bool) -> impl Iterator<Item = &'a Note> {
+pub fn at<'a>(
+    notes: &'a [Note],
+    place: SectionRef,
+    key: &'a str,
+    first: bool,
+) -> impl Iterator<Item = &'a Note> {
     notes.iter().filter(move |note| {
         note.about.as_ref().is_some_and(|(there, about)| {
             let outer = key.split_once('.').map(|(outer, _)| outer);
@@ -76,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mistakes_are_said_at_their_fields_and_lines() {
+    fn mistakes_are_reported_at_their_fields_and_lines() {
         let text = "[cluster]\nname = \"x\"\ndetect = \"soon\"\n";
         let (notes, config) = read(text);
         assert!(config.is_none());

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_files_of_the_folder_are_touched() {
+    fn only_files_of_the_directory_are_touched() {
         for inside in ["scripts/start.sh", "x", "名/前.sh"] {
             assert!(is_beside(inside), "{inside}");
         }

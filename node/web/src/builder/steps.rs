@@ -1,6 +1,6 @@
 //! The steps of the builder, in order.
 
-use tasuki_config::form::Part;
+use tasuki_config::form::SectionKind;
 
 /// One page of the builder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,23 +97,23 @@ impl Step {
     }
 
     /// The sections that this step edits.
-    pub fn parts(self) -> &'static [Part] {
+    pub fn parts(self) -> &'static [SectionKind] {
         match self {
-            Self::Cluster => &[Part::Cluster],
-            Self::Networks => &[Part::Network],
-            Self::Servers => &[Part::Server],
-            Self::Heartbeats => &[Part::Heartbeat],
-            Self::Votes => &[Part::Votes, Part::Witness, Part::Fence],
-            Self::Web => &[Part::Web],
-            Self::Groups => &[Part::Group, Part::Pool],
-            Self::Resources => &[Part::Member, Part::Resource],
-            Self::Monitors => &[Part::Monitor],
+            Self::Cluster => &[SectionKind::Cluster],
+            Self::Networks => &[SectionKind::Network],
+            Self::Servers => &[SectionKind::Server],
+            Self::Heartbeats => &[SectionKind::Heartbeat],
+            Self::Votes => &[SectionKind::Votes, SectionKind::Witness, SectionKind::Fence],
+            Self::Web => &[SectionKind::Web],
+            Self::Groups => &[SectionKind::Group, SectionKind::Pool],
+            Self::Resources => &[SectionKind::Member, SectionKind::Resource],
+            Self::Monitors => &[SectionKind::Monitor],
             Self::Finish => &[],
         }
     }
 
     /// The step that edits a section.
-    pub fn with(part: Part) -> Self {
+    pub fn with(part: SectionKind) -> Self {
         Self::ALL.into_iter().find(|step| step.parts().contains(&part)).unwrap_or_default()
     }
 
@@ -127,21 +127,21 @@ impl Step {
 }
 
 /// The display name of a kind of section.
-pub fn noun(part: Part) -> &'static str {
+pub fn noun(part: SectionKind) -> &'static str {
     match part {
-        Part::Cluster => "cluster",
-        Part::Network => "network",
-        Part::Server => "server",
-        Part::Heartbeat => "heartbeat path",
-        Part::Witness => "witness",
-        Part::Votes => "votes",
-        Part::Web => "web manager",
-        Part::Fence => "fencing device",
-        Part::Pool => "server pool",
-        Part::Group => "group",
-        Part::Member => "resource",
-        Part::Resource => "standalone resource",
-        Part::Monitor => "monitor",
+        SectionKind::Cluster => "cluster",
+        SectionKind::Network => "network",
+        SectionKind::Server => "server",
+        SectionKind::Heartbeat => "heartbeat path",
+        SectionKind::Witness => "witness",
+        SectionKind::Votes => "votes",
+        SectionKind::Web => "web manager",
+        SectionKind::Fence => "fencing device",
+        SectionKind::Pool => "server pool",
+        SectionKind::Group => "group",
+        SectionKind::Member => "resource",
+        SectionKind::Resource => "standalone resource",
+        SectionKind::Monitor => "monitor",
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn every_section_has_its_step_and_steps_lead_on() {
-        for part in Part::ALL {
+        for part in SectionKind::ALL {
             assert!(Step::with(part).parts().contains(&part), "{part:?}");
         }
         let mut step = Step::Cluster;

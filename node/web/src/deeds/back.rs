@@ -5,19 +5,19 @@ use maud::html;
 use tasuki_app::{App, AppError, Caller, Role};
 use tasuki_core::ids::Revision;
 
-use super::{Deed, Foreseen, Given, Said};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction};
 use crate::{
     builder::deliver::{answers, consequences},
     follows::{outcome, steps},
-    page::Seen,
+    page::PageContext,
 };
 
-pub struct Back {
+pub struct RollbackAction {
     to: Revision,
 }
 
-impl Back {
-    pub(super) fn of(given: &Given<'_>) -> Result<Self, AppError> {
+impl RollbackAction {
+    pub(super) fn of(given: &ActionFields<'_>) -> Result<Self, AppError> {
         let said = given.must("version")?;
         let to = said.parse().map_err(|_| AppError::Invalid(format!("{said:?} is not a revision number")))?;
         Ok(Self { to: Revision(to) })
@@ -25,7 +25,7 @@ impl Back {
 }
 
 #[async_trait]
-impl Deed for Back {
+impl WebAction for RollbackAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
         vec![("do", "rollback".to_owned()), ("version", self.to.to_string())]
     }
@@ -46,7 +46,7 @@ impl Deed for Back {
         false
     }
 
-    async fn foresee(&self, seen: &Seen<'_>) -> Result<Foreseen, AppError> {
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Admin)?;
         let planned = seen.app.config_rollback(seen.by, self.to, false).await?;
         let plan = &planned.plan;
@@ -63,10 +63,10 @@ impl Deed for Back {
             h2 { "Result on each server" }
             (answers(&planned.push))
         };
-        Ok(Foreseen { content, told, ..Foreseen::default() })
+        Ok(ActionPreview { content, told, ..ActionPreview::default() })
     }
 
-    async fn perform(&self, app: &App, by: &Caller, _: Said) -> Result<(), AppError> {
+    async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {
         app.config_rollback(by, self.to, true).await.map(drop)
     }
 }

@@ -4,22 +4,22 @@ use async_trait::async_trait;
 use tasuki_app::{App, AppError, Caller, Role};
 use tasuki_core::ids::GroupName;
 
-use super::{Deed, Foreseen, Given, Said, sentences, shell};
-use crate::{page::Seen, requests::quoted};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, sentences, shell};
+use crate::{page::PageContext, requests::quoted};
 
 /// Resets the fail counts of a group or a resource instance.
-pub struct Forgetting {
+pub struct ResetAction {
     group: GroupName,
 }
 
-impl Forgetting {
-    pub(super) fn of(given: &Given<'_>) -> Result<Self, AppError> {
+impl ResetAction {
+    pub(super) fn of(given: &ActionFields<'_>) -> Result<Self, AppError> {
         Ok(Self { group: given.must("group")?.into() })
     }
 }
 
 #[async_trait]
-impl Deed for Forgetting {
+impl WebAction for ResetAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
         vec![("do", "reset".to_owned()), ("group", self.group.to_string())]
     }
@@ -40,7 +40,7 @@ impl Deed for Forgetting {
         false
     }
 
-    async fn foresee(&self, seen: &Seen<'_>) -> Result<Foreseen, AppError> {
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Operator)?;
         let group = &self.group;
         let failures = seen.app.explain(seen.by, group)?.failures;
@@ -49,10 +49,14 @@ impl Deed for Forgetting {
         happens.push(format!(
             "{group} gets all its configured restarts and failovers again. If recovery was abandoned, it is retried in place at once."
         ));
-        Ok(Foreseen { told: happens.join("\n"), content: sentences(&happens, &[]), ..Foreseen::default() })
+        Ok(ActionPreview {
+            told: happens.join("\n"),
+            content: sentences(&happens, &[]),
+            ..ActionPreview::default()
+        })
     }
 
-    async fn perform(&self, app: &App, by: &Caller, _: Said) -> Result<(), AppError> {
+    async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {
         app.group_reset(by, self.group.clone()).await.map(drop)
     }
 }

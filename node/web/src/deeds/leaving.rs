@@ -2,13 +2,13 @@
 
 use async_trait::async_trait;
 use maud::html;
-use tasuki_app::{App, AppError, Caller, Role, plan::Supposed};
+use tasuki_app::{App, AppError, Caller, Role, plan::PlanScenario};
 use tasuki_core::{ids::ServerName, registry::state::AfterStop};
 
-use super::{Deed, Foreseen, Given, Said, sentences, shell};
-use crate::{follows::outcome, page::Seen};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, sentences, shell};
+use crate::{follows::outcome, page::PageContext};
 
-pub struct Leaving {
+pub struct ShutdownAction {
     server: ServerName,
     after: AfterStop,
 }
@@ -16,8 +16,8 @@ pub struct Leaving {
 /// The names of these options, in the form and on the command line.
 const AFTER: [(&str, AfterStop); 2] = [("reboot", AfterStop::Reboot), ("poweroff", AfterStop::PowerOff)];
 
-impl Leaving {
-    pub(super) fn of(given: &Given<'_>) -> Result<Self, AppError> {
+impl ShutdownAction {
+    pub(super) fn of(given: &ActionFields<'_>) -> Result<Self, AppError> {
         let after = match given.field("after") {
             None => AfterStop::Nothing,
             Some(said) => {
@@ -29,21 +29,21 @@ impl Leaving {
         Ok(Self { server: given.must("server")?.into(), after })
     }
 
-    fn word(&self) -> Option<&'static str> {
+    fn after_stop_value(&self) -> Option<&'static str> {
         AFTER.into_iter().find_map(|(word, after)| (after == self.after).then_some(word))
     }
 }
 
 #[async_trait]
-impl Deed for Leaving {
+impl WebAction for ShutdownAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
-        let after = self.word().map(|word| ("after", word.to_owned()));
+        let after = self.after_stop_value().map(|word| ("after", word.to_owned()));
         let own = [("do", "shutdown".to_owned()), ("server", self.server.to_string())];
         own.into_iter().chain(after).collect()
     }
 
     fn command(&self) -> String {
-        let after = self.word().map(|word| format!(" --{word}")).unwrap_or_default();
+        let after = self.after_stop_value().map(|word| format!(" --{word}")).unwrap_or_default();
         format!("server shutdown {}{after}", shell(self.server.as_str()))
     }
 
@@ -64,10 +64,10 @@ impl Deed for Leaving {
         false
     }
 
-    async fn foresee(&self, seen: &Seen<'_>) -> Result<Foreseen, AppError> {
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Operator)?;
         let server = &self.server;
-        let supposed = Supposed { server_down: vec![server.clone()], ..Supposed::default() };
+        let supposed = PlanScenario { server_down: vec![server.clone()], ..PlanScenario::default() };
         let plan = seen.app.plan_forecast(seen.by, &supposed).await?;
         let survival = &seen.status.survival;
         let votes = seen.status.servers.iter().any(|one| one.name == *server && one.voter);
@@ -89,10 +89,10 @@ impl Deed for Leaving {
         let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
         let told = format!("{happens:?} {less_safe:?} {ends:?} {:?} {}", plan.down, plan.ending);
         let content = html! { (outcome(&plan)) (sentences(&happens, &less_safe)) };
-        Ok(Foreseen { content, told, ..Foreseen::default() })
+        Ok(ActionPreview { content, told, ..ActionPreview::default() })
     }
 
-    async fn perform(&self, app: &App, by: &Caller, _: Said) -> Result<(), AppError> {
+    async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {
         app.server_shutdown(by, self.server.clone(), self.after).await.map(drop)
     }
 }

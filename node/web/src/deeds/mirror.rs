@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use tasuki_app::{
     App, AppError, Caller, Role,
-    mirrors::{CONFIRM, CopyStatus, Order, VolumeStatus, alike, not_open},
+    mirrors::{CONFIRM, CopyStatus, MirrorRequest, VolumeStatus, already_in_sync, not_open},
 };
 use tasuki_core::{
     ids::{ServerName, VolumeName},
@@ -11,25 +11,25 @@ use tasuki_core::{
 };
 use tasuki_render::mirror::bytes;
 
-use super::{Deed, Foreseen, Given, Said, sentences, shell};
-use crate::{page::Seen, requests::quoted};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, sentences, shell};
+use crate::{page::PageContext, requests::quoted};
 
-pub struct Copying {
+pub struct MirrorAction {
     volume: VolumeName,
-    does: Does,
+    does: MirrorOperation,
 }
 
-enum Does {
-    Order(Order),
+enum MirrorOperation {
+    Order(MirrorRequest),
     /// Declares this server's replica up to date, whatever the others contain.
     Force(ServerName),
 }
 
 /// The effects of an action, and its risks.
-type Told = (Vec<String>, Vec<String>);
+type EffectsAndRisks = (Vec<String>, Vec<String>);
 
-impl Copying {
-    pub(super) fn of(does: &str, given: &Given<'_>) -> Result<Option<Self>, AppError> {
+impl MirrorAction {
+    pub(super) fn of(does: &str, given: &ActionFields<'_>) -> Result<Option<Self>, AppError> {
         let server = given.field("server").map(ServerName::new);
         let says = |name: &str| given.field(name).is_some();
         let does = match does {
@@ -38,23 +38,23 @@ impl Copying {
                 if discard {
                     given.must("server")?;
                 }
-                Does::Order(Order::Rebuild { server, full: says("full"), discard })
+                MirrorOperation::Order(MirrorRequest::Rebuild { server, full: says("full"), discard })
             }
-            "verify" => Does::Order(Order::Verify { server, repair: says("repair") }),
-            "stop" => Does::Order(Order::Stop),
-            "pause" => Does::Order(Order::Pause),
-            "resume" => Does::Order(Order::Resume),
-            "resize" => Does::Order(Order::Resize),
-            "force" => Does::Force(given.must("server")?.into()),
+            "verify" => MirrorOperation::Order(MirrorRequest::Verify { server, repair: says("repair") }),
+            "stop" => MirrorOperation::Order(MirrorRequest::Stop),
+            "pause" => MirrorOperation::Order(MirrorRequest::Pause),
+            "resume" => MirrorOperation::Order(MirrorRequest::Resume),
+            "resize" => MirrorOperation::Order(MirrorRequest::Resize),
+            "force" => MirrorOperation::Force(given.must("server")?.into()),
             _ => return Ok(None),
         };
         Ok(Some(Self { volume: given.must("disk")?.into(), does }))
     }
 
-    fn told(&self, disk: &VolumeStatus, open: Option<&ServerName>) -> Result<Told, AppError> {
+    fn told(&self, disk: &VolumeStatus, open: Option<&ServerName>) -> Result<EffectsAndRisks, AppError> {
         let order = match &self.does {
-            Does::Force(server) => return Ok(forced(disk, server)),
-            Does::Order(order) => order,
+            MirrorOperation::Force(server) => return Ok(forced(disk, server)),
+            MirrorOperation::Order(order) => order,
         };
         let open = open.ok_or_else(|| not_open(&self.volume, &disk.group))?;
         let (name, group) = (&disk.name, &disk.group);
@@ -63,17 +63,17 @@ impl Copying {
             others().filter(|copy| only.as_ref().is_none_or(|only| copy.server == *only)).collect::<Vec<_>>()
         };
         Ok(match order {
-            Order::Rebuild { server, full, discard } => {
+            MirrorRequest::Rebuild { server, full, discard } => {
                 let mut copies = chosen(server);
                 copies.retain(|copy| *full || *discard || !disk.good.contains(&copy.server));
                 if copies.is_empty() {
-                    return Err(alike(&self.volume));
+                    return Err(already_in_sync(&self.volume));
                 }
                 let happens = copies.iter().flat_map(|copy| copied(disk, copy, open, *full, *discard));
                 let happens = happens.chain([format!("{group} keeps running, with slower I/O.")]);
                 (happens.collect(), copies.iter().map(|copy| without(disk, copy, open)).collect())
             }
-            Order::Verify { server, repair } => {
+            MirrorRequest::Verify { server, repair } => {
                 let mut copies = chosen(server);
                 copies.retain(|copy| disk.good.contains(&copy.server));
                 let whose: Vec<&str> = copies.iter().map(|copy| copy.server.as_str()).collect();
@@ -92,14 +92,14 @@ impl Copying {
                 }
                 (happens, less_safe)
             }
-            Order::Stop => {
+            MirrorRequest::Stop => {
                 under_way(disk, open, "stops; the remaining blocks stay marked and can be copied later")
             }
-            Order::Pause => under_way(disk, open, "pauses until it is resumed"),
-            Order::Resume => {
+            MirrorRequest::Pause => under_way(disk, open, "pauses until it is resumed"),
+            MirrorRequest::Resume => {
                 (vec!["The paused operation continues where it stopped.".to_owned()], Vec::new())
             }
-            Order::Resize | Order::Mend => (
+            MirrorRequest::Resize | MirrorRequest::Mend => (
                 vec![
                     format!(
                         "{name} grows from {} to the smallest data area of the connected servers. {group} keeps running.",
@@ -152,7 +152,7 @@ fn without(disk: &VolumeStatus, copy: &CopyStatus, open: &ServerName) -> String 
     )
 }
 
-fn under_way(disk: &VolumeStatus, open: &ServerName, becomes: &str) -> Told {
+fn under_way(disk: &VolumeStatus, open: &ServerName, becomes: &str) -> EffectsAndRisks {
     let busy = |copy: &&CopyStatus| {
         copy.server != *open
             && (copy.progress.is_some() || matches!(copy.link, LinkState::SyncTarget | LinkState::Paused))
@@ -176,7 +176,7 @@ fn under_way(disk: &VolumeStatus, open: &ServerName, becomes: &str) -> Told {
 }
 
 /// The effects and risks of forcing a replica, the last resort.
-fn forced(disk: &VolumeStatus, server: &ServerName) -> Told {
+fn forced(disk: &VolumeStatus, server: &ServerName) -> EffectsAndRisks {
     let good: Vec<&str> = disk.good.iter().filter(|good| *good != server).map(ServerName::as_str).collect();
     let happens = vec![
         format!(
@@ -193,28 +193,30 @@ fn forced(disk: &VolumeStatus, server: &ServerName) -> Told {
 }
 
 /// The primary: the server that has the disk open and can run a request.
-pub fn open_on(seen: &Seen<'_>, disk: &VolumeStatus) -> Option<ServerName> {
+pub fn open_on(seen: &PageContext<'_>, disk: &VolumeStatus) -> Option<ServerName> {
     let state = seen.app.applied();
     let facts = state.volumes.get(&disk.name).map(|item| &item.value);
     facts.filter(|facts| state.is_open(facts))?.owner.clone()
 }
 
 #[async_trait]
-impl Deed for Copying {
+impl WebAction for MirrorAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
         let yes = |name: &'static str, says: bool| says.then(|| (name, "yes".to_owned()));
         let (does, server, more) = match &self.does {
-            Does::Force(server) => ("force", Some(server), [None, None]),
-            Does::Order(Order::Rebuild { server, full, discard }) => {
+            MirrorOperation::Force(server) => ("force", Some(server), [None, None]),
+            MirrorOperation::Order(MirrorRequest::Rebuild { server, full, discard }) => {
                 ("rebuild", server.as_ref(), [yes("full", *full), yes("discard", *discard)])
             }
-            Does::Order(Order::Verify { server, repair }) => {
+            MirrorOperation::Order(MirrorRequest::Verify { server, repair }) => {
                 ("verify", server.as_ref(), [yes("repair", *repair), None])
             }
-            Does::Order(Order::Stop) => ("stop", None, [None, None]),
-            Does::Order(Order::Pause) => ("pause", None, [None, None]),
-            Does::Order(Order::Resume) => ("resume", None, [None, None]),
-            Does::Order(Order::Resize | Order::Mend) => ("resize", None, [None, None]),
+            MirrorOperation::Order(MirrorRequest::Stop) => ("stop", None, [None, None]),
+            MirrorOperation::Order(MirrorRequest::Pause) => ("pause", None, [None, None]),
+            MirrorOperation::Order(MirrorRequest::Resume) => ("resume", None, [None, None]),
+            MirrorOperation::Order(MirrorRequest::Resize | MirrorRequest::Mend) => {
+                ("resize", None, [None, None])
+            }
         };
         let server = server.map(|server| ("server", server.to_string()));
         let fields = [("do", format!("mirror-{does}")), ("disk", self.volume.to_string())];
@@ -227,57 +229,67 @@ impl Deed for Copying {
             server.as_ref().map_or_else(String::new, |server| format!(" {option} {}", shell(server.as_str())))
         };
         match &self.does {
-            Does::Force(server) => {
+            MirrorOperation::Force(server) => {
                 format!(
                     "mirror force {name} --server {} --confirm {}",
                     shell(server.as_str()),
                     shell(CONFIRM)
                 )
             }
-            Does::Order(Order::Rebuild { server, discard: true, .. }) => {
+            MirrorOperation::Order(MirrorRequest::Rebuild { server, discard: true, .. }) => {
                 format!("mirror rebuild {name}{}", on(server, "--discard"))
             }
-            Does::Order(Order::Rebuild { server, full, .. }) => {
+            MirrorOperation::Order(MirrorRequest::Rebuild { server, full, .. }) => {
                 format!(
                     "mirror rebuild {name}{}{}",
                     on(server, "--server"),
                     if *full { " --full" } else { "" }
                 )
             }
-            Does::Order(Order::Verify { server, repair }) => {
+            MirrorOperation::Order(MirrorRequest::Verify { server, repair }) => {
                 let repair = if *repair { " --repair" } else { "" };
                 format!("mirror verify {name}{}{repair}", on(server, "--server"))
             }
-            Does::Order(Order::Stop) => format!("mirror stop {name}"),
-            Does::Order(Order::Pause) => format!("mirror pause {name}"),
-            Does::Order(Order::Resume) => format!("mirror resume {name}"),
-            Does::Order(Order::Resize | Order::Mend) => format!("mirror resize {name}"),
+            MirrorOperation::Order(MirrorRequest::Stop) => format!("mirror stop {name}"),
+            MirrorOperation::Order(MirrorRequest::Pause) => format!("mirror pause {name}"),
+            MirrorOperation::Order(MirrorRequest::Resume) => format!("mirror resume {name}"),
+            MirrorOperation::Order(MirrorRequest::Resize | MirrorRequest::Mend) => {
+                format!("mirror resize {name}")
+            }
         }
     }
 
     fn title(&self) -> String {
         let name = &self.volume;
         match &self.does {
-            Does::Force(server) => format!("Force the replica of {name} on {server}"),
-            Does::Order(Order::Rebuild { server: Some(server), discard: true, .. }) => {
+            MirrorOperation::Force(server) => format!("Force the replica of {name} on {server}"),
+            MirrorOperation::Order(MirrorRequest::Rebuild {
+                server: Some(server), discard: true, ..
+            }) => {
                 format!("Discard the changes to {name} on {server}")
             }
-            Does::Order(Order::Rebuild { server: Some(server), full: true, .. }) => {
+            MirrorOperation::Order(MirrorRequest::Rebuild { server: Some(server), full: true, .. }) => {
                 format!("Fully resync {name} to {server}")
             }
-            Does::Order(Order::Rebuild { full: true, .. }) => format!("Fully resync {name}"),
-            Does::Order(Order::Rebuild { server: Some(server), .. }) => {
+            MirrorOperation::Order(MirrorRequest::Rebuild { full: true, .. }) => {
+                format!("Fully resync {name}")
+            }
+            MirrorOperation::Order(MirrorRequest::Rebuild { server: Some(server), .. }) => {
                 format!("Resync {name} to {server}")
             }
-            Does::Order(Order::Rebuild { .. }) => format!("Resync {name}"),
-            Does::Order(Order::Verify { repair: true, .. }) => {
+            MirrorOperation::Order(MirrorRequest::Rebuild { .. }) => format!("Resync {name}"),
+            MirrorOperation::Order(MirrorRequest::Verify { repair: true, .. }) => {
                 format!("Verify and repair {name}")
             }
-            Does::Order(Order::Verify { .. }) => format!("Verify {name}"),
-            Does::Order(Order::Stop) => format!("Stop the resync or verification of {name}"),
-            Does::Order(Order::Pause) => format!("Pause the resync of {name}"),
-            Does::Order(Order::Resume) => format!("Resume the resync of {name}"),
-            Does::Order(Order::Resize | Order::Mend) => format!("Grow {name} to the size of its data areas"),
+            MirrorOperation::Order(MirrorRequest::Verify { .. }) => format!("Verify {name}"),
+            MirrorOperation::Order(MirrorRequest::Stop) => {
+                format!("Stop the resync or verification of {name}")
+            }
+            MirrorOperation::Order(MirrorRequest::Pause) => format!("Pause the resync of {name}"),
+            MirrorOperation::Order(MirrorRequest::Resume) => format!("Resume the resync of {name}"),
+            MirrorOperation::Order(MirrorRequest::Resize | MirrorRequest::Mend) => {
+                format!("Grow {name} to the size of its data areas")
+            }
         }
     }
 
@@ -289,11 +301,11 @@ impl Deed for Copying {
         false
     }
 
-    async fn foresee(&self, seen: &Seen<'_>) -> Result<Foreseen, AppError> {
-        let loses = matches!(self.does, Does::Force(_));
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
+        let loses = matches!(self.does, MirrorOperation::Force(_));
         seen.by.must_be(if loses { Role::Admin } else { Role::Operator })?;
         let disks = seen.app.mirror_status(seen.by, Some(&self.volume)).await?;
-        let Some(disk) = disks.first() else { return Ok(Foreseen::default()) };
+        let Some(disk) = disks.first() else { return Ok(ActionPreview::default()) };
         let open = open_on(seen, disk);
         let (happens, less_safe) = self.told(disk, open.as_ref())?;
         // Omits the amount to copy, which changes constantly.
@@ -302,13 +314,17 @@ impl Deed for Copying {
             .iter()
             .map(|copy| (&copy.server, copy.here.as_ref().map(|here| here.disk), copy.link));
         let told = format!("{open:?} {:?} {:?}", disk.good, copies.collect::<Vec<_>>());
-        Ok(Foreseen { content: sentences(&happens, &less_safe), told, force: false, loses })
+        Ok(ActionPreview { content: sentences(&happens, &less_safe), told, force: false, loses })
     }
 
-    async fn perform(&self, app: &App, by: &Caller, said: Said) -> Result<(), AppError> {
+    async fn perform(&self, app: &App, by: &Caller, said: ConfirmOptions) -> Result<(), AppError> {
         match &self.does {
-            Does::Order(order) => app.mirror_order(by, &self.volume, order.clone(), false).await.map(drop),
-            Does::Force(server) => app.mirror_force(by, &self.volume, server, &said.confirm).await.map(drop),
+            MirrorOperation::Order(order) => {
+                app.mirror_order(by, &self.volume, order.clone(), false).await.map(drop)
+            }
+            MirrorOperation::Force(server) => {
+                app.mirror_force(by, &self.volume, server, &said.confirm).await.map(drop)
+            }
         }
     }
 }
@@ -316,7 +332,7 @@ impl Deed for Copying {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use tasuki_app::mirrors::{CopyHere, Counters, ProgressView};
+    use tasuki_app::mirrors::{Counters, LocalReplica, ProgressView};
     use tasuki_core::{
         ids::{Epoch, Generation},
         mirror::{Colour, Role as CopyRole},
@@ -330,7 +346,7 @@ mod tests {
             server: server.into(),
             data: "/d".into(),
             metadata: "/m".into(),
-            here: Some(CopyHere {
+            here: Some(LocalReplica {
                 volume: "data".into(),
                 role: CopyRole::Secondary,
                 disk,
@@ -370,14 +386,14 @@ mod tests {
     fn told(deed: &str, disk: &VolumeStatus, open: bool) -> Result<(String, String), AppError> {
         let fields = fields(&format!("disk=data&{deed}"));
         let does = fields["do"].clone();
-        let deed = Copying::of(&does, &Given(&fields)).unwrap().unwrap();
+        let deed = MirrorAction::of(&does, &ActionFields(&fields)).unwrap().unwrap();
         let kiki = "kiki".into();
         let (happens, less_safe) = deed.told(disk, open.then_some(&kiki))?;
         Ok((happens.join(" "), less_safe.join(" ")))
     }
 
     #[test]
-    fn the_page_before_a_copy_is_written_says_what_is_at_stake() {
+    fn the_page_before_overwriting_a_replica_shows_the_risk() {
         let mut old = copy("lala", DiskState::Outdated, LinkState::Disconnected);
         old.dirty = Some(52 << 10);
         let old = disk(&["kiki"], old);
@@ -401,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_under_way_is_named_and_a_force_says_what_is_lost() {
+    fn running_operations_are_named_and_force_shows_the_data_loss() {
         let mut copied = copy("lala", DiskState::Inconsistent, LinkState::SyncTarget);
         copied.progress = Some(ProgressView::default());
         let copied = disk(&["kiki"], copied);

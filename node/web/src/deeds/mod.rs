@@ -25,13 +25,13 @@ use tasuki_core::ids::Revision;
 
 pub use self::mirror::open_on;
 use super::{
-    page::{Look, Page, Part, Seen},
+    page::{Badge, Page, PageContext, Part},
     requests::Fields,
 };
 
 /// An action with a dry run and a confirmation page.
 #[async_trait]
-trait Deed: Send + Sync {
+trait WebAction: Send + Sync {
     /// The action as form or query fields.
     fn fields(&self) -> Vec<(&'static str, String)>;
     /// The equivalent command line, without `tasuki`.
@@ -45,13 +45,13 @@ trait Deed: Send + Sync {
         true
     }
     /// The dry run.
-    async fn foresee(&self, seen: &Seen<'_>) -> Result<Foreseen, AppError>;
-    async fn perform(&self, app: &App, by: &Caller, said: Said) -> Result<(), AppError>;
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError>;
+    async fn perform(&self, app: &App, by: &Caller, said: ConfirmOptions) -> Result<(), AppError>;
 }
 
 /// The result of a dry run.
 #[derive(Default)]
-struct Foreseen {
+struct ActionPreview {
     content: Markup,
     /// Equal for dry runs with the same effect; the form carries its digest.
     told: String,
@@ -62,7 +62,7 @@ struct Foreseen {
 }
 
 /// The options submitted with the confirmation.
-struct Said {
+struct ConfirmOptions {
     force: bool,
     because: String,
     confirm: String,
@@ -74,15 +74,15 @@ fn sentences(happens: &[String], less_safe: &[String]) -> Markup {
         ul.happens { @for sentence in happens { li { (sentence) } } }
         @if !less_safe.is_empty() {
             h2 { "Risks" }
-            ul.wrong { @for sentence in less_safe { li { (Look::Caution.says(sentence)) } } }
+            ul.wrong { @for sentence in less_safe { li { (Badge::Caution.says(sentence)) } } }
         }
     }
 }
 
 /// The form or query fields that describe an action.
-struct Given<'a>(&'a Fields);
+struct ActionFields<'a>(&'a Fields);
 
-impl<'a> Given<'a> {
+impl<'a> ActionFields<'a> {
     fn field(&self, name: &str) -> Option<&'a str> {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
@@ -96,16 +96,16 @@ impl<'a> Given<'a> {
 ///
 /// # Errors
 /// If the action is unknown, or a field is missing or invalid.
-fn deed(fields: &Fields) -> Result<Box<dyn Deed>, AppError> {
-    let given = Given(fields);
+fn parse_action(fields: &Fields) -> Result<Box<dyn WebAction>, AppError> {
+    let given = ActionFields(fields);
     let word = given.must("do")?;
-    let deed: Option<Box<dyn Deed>> = match word.split_once('-') {
-        Some(("mirror", does)) => mirror::Copying::of(does, &given)?.map(|deed| Box::new(deed) as _),
-        Some(("monitor", does)) => monitor::Looking::of(does, &given)?.map(|deed| Box::new(deed) as _),
-        None if word == "rollback" => Some(Box::new(back::Back::of(&given)?)),
-        None if word == "shutdown" => Some(Box::new(leaving::Leaving::of(&given)?)),
-        None if word == "reset" => Some(Box::new(failures::Forgetting::of(&given)?)),
-        _ => placing::Placing::of(word, &given)?.map(|deed| Box::new(deed) as _),
+    let deed: Option<Box<dyn WebAction>> = match word.split_once('-') {
+        Some(("mirror", does)) => mirror::MirrorAction::of(does, &given)?.map(|deed| Box::new(deed) as _),
+        Some(("monitor", does)) => monitor::MonitorAction::of(does, &given)?.map(|deed| Box::new(deed) as _),
+        None if word == "rollback" => Some(Box::new(back::RollbackAction::of(&given)?)),
+        None if word == "shutdown" => Some(Box::new(leaving::ShutdownAction::of(&given)?)),
+        None if word == "reset" => Some(Box::new(failures::ResetAction::of(&given)?)),
+        _ => placing::PlacementAction::of(word, &given)?.map(|deed| Box::new(deed) as _),
     };
     deed.ok_or_else(|| AppError::Invalid(format!("unknown action {word:?}")))
 }
@@ -128,39 +128,44 @@ pub enum Outcome {
 }
 
 /// `/plan`: the confirmation page.
-pub async fn plan(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
-    let deed = deed(fields)?;
+pub async fn plan(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
+    let deed = parse_action(fields)?;
     let foreseen = deed.foresee(seen).await?;
     Ok(page(seen, &*deed, &foreseen, None))
 }
 
 /// `/do`: runs the action, if its plan is still the one that was shown.
-pub async fn perform(seen: &Seen<'_>, fields: &Fields) -> Result<Outcome, AppError> {
-    let deed = deed(fields)?;
+pub async fn perform(seen: &PageContext<'_>, fields: &Fields) -> Result<Outcome, AppError> {
+    let deed = parse_action(fields)?;
     let foreseen = deed.foresee(seen).await?;
     if fields.get("plan") != Some(&foreseen.digest()) {
         let before = fields.get("revision").and_then(|revision| revision.parse().ok()).map(Revision);
         return Ok(Outcome::Changed(page(seen, &*deed, &foreseen, Some(before.unwrap_or_default()))));
     }
     let text = |name: &str| fields.get(name).map(|text| text.trim().to_owned()).unwrap_or_default();
-    let said = Said { force: foreseen.force, because: text("because"), confirm: text("confirm") };
+    let said = ConfirmOptions { force: foreseen.force, because: text("because"), confirm: text("confirm") };
     deed.perform(seen.app, seen.by, said).await?;
     Ok(Outcome::Done(deed.afterwards()))
 }
 
-impl Foreseen {
+impl ActionPreview {
     fn digest(&self) -> String {
         let digest = ring::digest::digest(&ring::digest::SHA256, self.told.as_bytes());
         digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
     }
 }
 
-fn page(seen: &Seen<'_>, deed: &dyn Deed, foreseen: &Foreseen, before: Option<Revision>) -> Page {
+fn page(
+    seen: &PageContext<'_>,
+    deed: &dyn WebAction,
+    foreseen: &ActionPreview,
+    before: Option<Revision>,
+) -> Page {
     let revision = seen.status.revision;
     let content = html! {
         @if let Some(before) = before {
             p.changed role="alert" {
-                (Look::Caution.says("The plan has changed since it was shown"))
+                (Badge::Caution.says("The plan has changed since it was shown"))
                 " (revision " (before) ", now " (revision) "). Nothing was done. The current plan:"
             }
         }
@@ -196,7 +201,7 @@ mod tests {
     use crate::requests::fields;
 
     #[test]
-    fn what_can_be_done_is_said_in_three_ways() {
+    fn each_action_is_described_in_three_ways() {
         for (address, command, title) in [
             ("do=move&group=web&to=lala", "group move web --to lala", "Move web to lala"),
             ("do=move&group=web&to=", "group move web", "Move web"),
@@ -258,11 +263,11 @@ mod tests {
                 "Force the replica of data on lala",
             ),
         ] {
-            let read = deed(&fields(address)).unwrap();
+            let read = parse_action(&fields(address)).unwrap();
             assert_eq!((read.command().as_str(), read.title().as_str()), (command, title));
             let again: Fields =
                 read.fields().into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-            let again = deed(&again).unwrap();
+            let again = parse_action(&again).unwrap();
             assert_eq!((again.command(), again.fields()), (read.command(), read.fields()));
         }
         for wrong in [
@@ -279,7 +284,7 @@ mod tests {
             "do=monitor-suspend&monitor=ping&for=long",
             "do=monitor-erase&monitor=ping",
         ] {
-            assert!(matches!(deed(&fields(wrong)), Err(AppError::Invalid(_))), "{wrong}");
+            assert!(matches!(parse_action(&fields(wrong)), Err(AppError::Invalid(_))), "{wrong}");
         }
     }
 }

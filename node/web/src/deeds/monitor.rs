@@ -8,48 +8,48 @@ use tasuki_app::{App, AppError, Caller, Role, monitors::MonitorStatus};
 use tasuki_core::ids::MonitorName;
 use tasuki_render::spans::span;
 
-use super::{Deed, Foreseen, Given, Said, sentences, shell};
-use crate::{page::Seen, requests::quoted};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, sentences, shell};
+use crate::{page::PageContext, requests::quoted};
 
 /// The durations on offer. The URL accepts any other.
 const SPANS: [(&str, &str); 5] =
     [("30m", "30 minutes"), ("2h", "2 hours"), ("8h", "8 hours"), ("1d", "a day"), ("", "until resumed")];
 
-pub struct Looking {
+pub struct MonitorAction {
     monitor: MonitorName,
-    does: Does,
+    does: MonitorOperation,
 }
 
-enum Does {
+enum MonitorOperation {
     /// The duration, as typed and parsed; `None` suspends until resumed.
     Suspend(Option<(String, Duration)>),
     Resume,
 }
 
-impl Looking {
-    pub(super) fn of(does: &str, given: &Given<'_>) -> Result<Option<Self>, AppError> {
+impl MonitorAction {
+    pub(super) fn of(does: &str, given: &ActionFields<'_>) -> Result<Option<Self>, AppError> {
         let does = match does {
             "suspend" => {
                 let lasts = given.field("for").map(|text| Ok((text.to_owned(), span(text)?))).transpose();
-                Does::Suspend(lasts.map_err(AppError::Invalid)?)
+                MonitorOperation::Suspend(lasts.map_err(AppError::Invalid)?)
             }
-            "resume" => Does::Resume,
+            "resume" => MonitorOperation::Resume,
             _ => return Ok(None),
         };
         Ok(Some(Self { monitor: given.must("monitor")?.into(), does }))
     }
 
     /// The effects of the action, and its risks.
-    fn told(&self, now: &MonitorStatus) -> (Vec<String>, Vec<String>) {
+    fn effects_and_risks(&self, now: &MonitorStatus) -> (Vec<String>, Vec<String>) {
         let name = &self.monitor;
         let aside = now.aside().map(|aside| format!("It is {aside} now."));
         let mut happens: Vec<String> = aside.into_iter().collect();
         match &self.does {
-            Does::Resume => {
+            MonitorOperation::Resume => {
                 happens.push(format!("{name} resumes its checks on every server and can trigger recovery."));
                 (happens, Vec::new())
             }
-            Does::Suspend(lasts) => {
+            MonitorOperation::Suspend(lasts) => {
                 let until = match lasts {
                     Some((span, _)) => format!("for {span}"),
                     None => "until it is resumed".to_owned(),
@@ -71,11 +71,11 @@ impl Looking {
 }
 
 #[async_trait]
-impl Deed for Looking {
+impl WebAction for MonitorAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
         let (does, lasts) = match &self.does {
-            Does::Suspend(lasts) => ("monitor-suspend", lasts.as_ref().map(|(text, _)| text)),
-            Does::Resume => ("monitor-resume", None),
+            MonitorOperation::Suspend(lasts) => ("monitor-suspend", lasts.as_ref().map(|(text, _)| text)),
+            MonitorOperation::Resume => ("monitor-resume", None),
         };
         let lasts = lasts.map(|text| ("for", text.clone()));
         [("do", does.to_owned()), ("monitor", self.monitor.to_string())].into_iter().chain(lasts).collect()
@@ -84,17 +84,19 @@ impl Deed for Looking {
     fn command(&self) -> String {
         let name = shell(self.monitor.as_str());
         match &self.does {
-            Does::Suspend(Some((text, _))) => format!("monitor suspend {name} --for {}", shell(text)),
-            Does::Suspend(None) => format!("monitor suspend {name}"),
-            Does::Resume => format!("monitor resume {name}"),
+            MonitorOperation::Suspend(Some((text, _))) => {
+                format!("monitor suspend {name} --for {}", shell(text))
+            }
+            MonitorOperation::Suspend(None) => format!("monitor suspend {name}"),
+            MonitorOperation::Resume => format!("monitor resume {name}"),
         }
     }
 
     fn title(&self) -> String {
         match &self.does {
-            Does::Suspend(Some((text, _))) => format!("Suspend {} for {text}", self.monitor),
-            Does::Suspend(None) => format!("Suspend {}", self.monitor),
-            Does::Resume => format!("Resume {}", self.monitor),
+            MonitorOperation::Suspend(Some((text, _))) => format!("Suspend {} for {text}", self.monitor),
+            MonitorOperation::Suspend(None) => format!("Suspend {}", self.monitor),
+            MonitorOperation::Resume => format!("Resume {}", self.monitor),
         }
     }
 
@@ -102,14 +104,14 @@ impl Deed for Looking {
         "/monitors".to_owned()
     }
 
-    async fn foresee(&self, seen: &Seen<'_>) -> Result<Foreseen, AppError> {
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Operator)?;
         let found = seen.app.monitor_status(seen.by, Some(&self.monitor))?;
-        let Some(now) = found.first() else { return Ok(Foreseen::default()) };
-        let (happens, less_safe) = self.told(now);
+        let Some(now) = found.first() else { return Ok(ActionPreview::default()) };
+        let (happens, less_safe) = self.effects_and_risks(now);
         let chosen = match &self.does {
-            Does::Suspend(lasts) => Some(lasts.as_ref().map_or("", |(text, _)| text)),
-            Does::Resume => None,
+            MonitorOperation::Suspend(lasts) => Some(lasts.as_ref().map_or("", |(text, _)| text)),
+            MonitorOperation::Resume => None,
         };
         let address = format!("/plan?do=monitor-suspend&monitor={}", quoted(self.monitor.as_str()));
         let content = html! {
@@ -121,16 +123,16 @@ impl Deed for Looking {
             (sentences(&happens, &less_safe))
         };
         let told = format!("{happens:?} {less_safe:?}");
-        Ok(Foreseen { content, told, ..Foreseen::default() })
+        Ok(ActionPreview { content, told, ..ActionPreview::default() })
     }
 
-    async fn perform(&self, app: &App, by: &Caller, said: Said) -> Result<(), AppError> {
+    async fn perform(&self, app: &App, by: &Caller, said: ConfirmOptions) -> Result<(), AppError> {
         let (name, because) = (self.monitor.clone(), said.because);
         match &self.does {
-            Does::Suspend(lasts) => {
+            MonitorOperation::Suspend(lasts) => {
                 app.monitor_suspend(by, name, lasts.as_ref().map(|(_, span)| *span), because).await
             }
-            Does::Resume => app.monitor_resume(by, name, because).await,
+            MonitorOperation::Resume => app.monitor_resume(by, name, because).await,
         }
         .map(drop)
     }

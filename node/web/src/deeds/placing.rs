@@ -5,23 +5,23 @@ use async_trait::async_trait;
 use maud::html;
 use tasuki_app::{
     App, AppError, Caller, Role,
-    plan::Supposed,
+    plan::PlanScenario,
     resources::{
-        choice::{Chosen, to_relocate, to_start, to_stop},
+        choice::{ChosenInstance, to_relocate, to_start, to_stop},
         units,
     },
 };
 use tasuki_core::ids::{GroupName, ResourceName, ServerName};
 
-use super::{Deed, Foreseen, Given, Said, shell};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, shell};
 use crate::{
     follows::{outcome, steps},
-    page::Seen,
+    page::PageContext,
     requests::quoted,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Placing {
+pub enum PlacementAction {
     Move {
         group: GroupName,
         to: Option<ServerName>,
@@ -59,8 +59,8 @@ pub enum Placing {
     },
 }
 
-impl Placing {
-    pub(super) fn of(does: &str, given: &Given<'_>) -> Result<Option<Self>, AppError> {
+impl PlacementAction {
+    pub(super) fn of(does: &str, given: &ActionFields<'_>) -> Result<Option<Self>, AppError> {
         let group = || given.must("group").map(GroupName::new);
         let resource = || given.must("resource").map(ResourceName::new);
         let server = || given.must("server").map(ServerName::new);
@@ -78,10 +78,10 @@ impl Placing {
         }))
     }
 
-    fn supposed(&self, app: &App) -> Result<Supposed, AppError> {
-        let mut supposed = Supposed::default();
+    fn supposed(&self, app: &App) -> Result<PlanScenario, AppError> {
+        let mut supposed = PlanScenario::default();
         let state = app.applied();
-        let placed = |chosen: Chosen| (chosen.unit, chosen.to);
+        let placed = |chosen: ChosenInstance| (chosen.unit, chosen.to);
         match self.clone() {
             Self::Move { group, to } => supposed.moved.push((group, to)),
             Self::Start { group, on } => supposed.started.push((group, on)),
@@ -110,7 +110,7 @@ fn option(name: &str, server: Option<&ServerName>) -> String {
 }
 
 #[async_trait]
-impl Deed for Placing {
+impl WebAction for PlacementAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
         let said = |does: &str,
                     about: (&'static str, String),
@@ -200,7 +200,7 @@ impl Deed for Placing {
         !matches!(self, Self::StartResource { .. } | Self::StopResource { .. } | Self::MoveResource { .. })
     }
 
-    async fn foresee(&self, seen: &Seen<'_>) -> Result<Foreseen, AppError> {
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Operator)?;
         let plan = seen.app.plan_forecast(seen.by, &self.supposed(seen.app)?).await?;
         let force =
@@ -209,14 +209,14 @@ impl Deed for Placing {
         let then: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
         let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
         let told = format!("{then:?} {ends:?} {:?} {}", plan.down, plan.ending);
-        Ok(Foreseen { content: html! { (outcome(&plan)) (steps(&plan)) }, told, force, loses: false })
+        Ok(ActionPreview { content: html! { (outcome(&plan)) (steps(&plan)) }, told, force, loses: false })
     }
 
     async fn perform(
         &self,
         app: &App,
         by: &Caller,
-        Said { force, because, .. }: Said,
+        ConfirmOptions { force, because, .. }: ConfirmOptions,
     ) -> Result<(), AppError> {
         match self.clone() {
             Self::Move { group, to } => app.group_move(by, group, to, force, because).await.map(drop),

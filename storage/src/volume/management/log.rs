@@ -6,14 +6,14 @@ use tasuki_core::mirror::geometry::{Geometry, LOG_SLOTS};
 use super::{Management, lock, read};
 use crate::volume::{
     area::Area,
-    block::{AreaId, Found, Head, Kind, open, seal},
+    block::{AreaId, DecodedBlock, Head, Kind, open, seal},
     error::AreaError,
     layout::{self, LOG_BLOCKS},
 };
 
 /// The regions that may differ between the replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Active {
+pub enum ActiveRegions {
     /// Nothing was ever written, or the log was emptied.
     #[default]
     None,
@@ -26,7 +26,7 @@ pub enum Active {
     },
 }
 
-impl Active {
+impl ActiveRegions {
     pub fn regions(&self) -> impl Iterator<Item = u32> + '_ {
         let (some, all) = match self {
             Self::None => (&[][..], 0),
@@ -41,7 +41,7 @@ impl Management {
     /// The regions that the log listed when the area was opened. They stay on disk until the first
     /// [`Management::log`].
     #[must_use]
-    pub fn active(&self) -> &Active {
+    pub fn active(&self) -> &ActiveRegions {
         &self.found
     }
 
@@ -85,9 +85,9 @@ impl Ring {
         let mut blank = Vec::new();
         for place in 0..LOG_BLOCKS {
             let found = open(Kind::Log, &read(area, layout::log(place))?);
-            blank.push(found == Found::Blank);
+            blank.push(found == DecodedBlock::Blank);
             blocks.push(match found {
-                Found::Whole(head, table) => {
+                DecodedBlock::Whole(head, table) => {
                     let fits = head.area == id && layout::log_place(head.sequence) == place;
                     fits.then_some((head, table))
                 }
@@ -121,14 +121,16 @@ impl Ring {
         })
     }
 
-    pub fn active(&self, geometry: Geometry) -> Active {
+    pub fn active(&self, geometry: Geometry) -> ActiveRegions {
         let regions = geometry.regions();
         if !self.whole {
-            return Active::All { regions };
+            return ActiveRegions::All { regions };
         }
         match self.table.is_empty() {
-            true => Active::None,
-            false => Active::Regions(self.table.iter().copied().filter(|region| *region < regions).collect()),
+            true => ActiveRegions::None,
+            false => ActiveRegions::Regions(
+                self.table.iter().copied().filter(|region| *region < regions).collect(),
+            ),
         }
     }
 }

@@ -8,10 +8,10 @@ use tasuki_core::{ids::ServerName, mirror::geometry::Geometry};
 use super::{Management, lock, read};
 use crate::volume::{
     area::Area,
-    block::{AreaId, Found, Kind, PAYLOAD, open, seal},
+    block::{AreaId, DecodedBlock, Kind, PAYLOAD, open, seal},
     error::AreaError,
     layout::{self, PEERS},
-    superblock::{PeerPlace, Superblock},
+    superblock::{PeerSlot, Superblock},
 };
 
 const WORDS: usize = PAYLOAD / 8;
@@ -27,7 +27,7 @@ pub struct MapPage<'a> {
 
 /// A dirty map as read from disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MapFound {
+pub struct StoredDirtyMap {
     /// The bits of all extents, the first in the lowest bit of the first word; none beyond the last
     /// extent.
     pub words: Vec<u64>,
@@ -66,7 +66,7 @@ impl Management {
                     && let Some(peer) = superblock.peers.get_mut(place)
                 {
                     superblock.tenures += 1;
-                    *peer = Some(PeerPlace { server: server.clone(), tenure: superblock.tenures });
+                    *peer = Some(PeerSlot { server: server.clone(), tenure: superblock.tenures });
                     fresh.push(place);
                 }
             }
@@ -135,12 +135,12 @@ impl Management {
     ///
     /// # Errors
     /// When the area fails, or this is no peer.
-    pub fn read_map(&self, peer: &ServerName) -> Result<MapFound, AreaError> {
+    pub fn read_map(&self, peer: &ServerName) -> Result<StoredDirtyMap, AreaError> {
         let _nothing_is_written_meanwhile = lock(&self.maps);
         let superblock = self.superblock();
         let (place, tenure) = superblock.place_of(peer).ok_or_else(|| self.no_peer(peer))?;
         let geometry = superblock.geometry;
-        let mut found = MapFound::default();
+        let mut found = StoredDirtyMap::default();
         for page in 0..geometry.map_pages() {
             let newest = match newest(&*self.area, self.id, place, tenure, page)? {
                 Newest::Page(_, payload) => payload,
@@ -208,7 +208,7 @@ fn page_of(words: &[u64], page: u32) -> &[u64] {
     words.get(start..words.len().min(start + WORDS)).unwrap_or_default()
 }
 
-impl MapFound {
+impl StoredDirtyMap {
     /// Clears the bits beyond the last extent.
     fn cut(&mut self, geometry: Geometry) {
         let extents = geometry.extents();
@@ -273,7 +273,7 @@ fn newest(area: &dyn Area, id: AreaId, place: usize, tenure: u32, page: u32) -> 
     let (mut newest, mut unreadable) = (Newest::Never, 0);
     for copy in 0..2 {
         match open(Kind::Map, &read(area, layout::map(place, page, copy))?) {
-            Found::Whole(head, payload) if head.area == id && head.number == page => {
+            DecodedBlock::Whole(head, payload) if head.area == id && head.number == page => {
                 let newer = match &newest {
                     Newest::Page(sequence, _) => *sequence < head.sequence,
                     Newest::Never | Newest::Lost => true,
@@ -283,8 +283,10 @@ fn newest(area: &dyn Area, id: AreaId, place: usize, tenure: u32, page: u32) -> 
                     newest = Newest::Page(head.sequence, payload);
                 }
             }
-            Found::Blank => {}
-            Found::Whole(..) | Found::Torn | Found::Newer(_) | Found::Strange => unreadable += 1,
+            DecodedBlock::Blank => {}
+            DecodedBlock::Whole(..) | DecodedBlock::Torn | DecodedBlock::Newer(_) | DecodedBlock::Strange => {
+                unreadable += 1
+            }
         }
     }
     // One torn copy is a write that never became durable. A power loss cannot tear both.
@@ -297,7 +299,8 @@ pub fn newest_superblock(area: &dyn Area, id: AreaId, superblock: &Superblock) -
     for (place, _) in superblock.peers.iter().enumerate().filter(|(_, peer)| peer.is_some()) {
         for page in 0..superblock.geometry.map_pages() {
             for copy in 0..2 {
-                if let Found::Whole(head, _) = open(Kind::Map, &read(area, layout::map(place, page, copy))?)
+                if let DecodedBlock::Whole(head, _) =
+                    open(Kind::Map, &read(area, layout::map(place, page, copy))?)
                     && head.area == id
                 {
                     newest = newest.max(head.superblock);

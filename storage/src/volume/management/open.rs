@@ -7,7 +7,7 @@ use tasuki_core::mirror::geometry::Geometry;
 use super::{Management, Numbered, log, maps, read};
 use crate::volume::{
     area::Area,
-    block::{AreaId, Found, Head, Kind, open},
+    block::{AreaId, DecodedBlock, Head, Kind, open},
     content::Content,
     error::AreaError,
     layout::{self, FORMAT, MANAGEMENT_LEAST, PEERS, USED},
@@ -21,8 +21,8 @@ impl Management {
     /// When the area is not blank, is too small, or fails.
     pub fn create(area: Arc<dyn Area>, owner: &Owner, geometry: Geometry) -> Result<Self, AreaError> {
         match look(&*area)? {
-            Look::Blank => {}
-            Look::Here(_, found) => return Err(not_ours(&*area, found.owner, owner)),
+            SuperblockScan::Blank => {}
+            SuperblockScan::Here(_, found) => return Err(not_ours(&*area, found.owner, owner)),
         }
         let error = |what| move |error| (what, error);
         let made = (|| {
@@ -37,7 +37,7 @@ impl Management {
             head: Mutex::new(Numbered { sequence: 2, superblock: Superblock::new(owner.clone(), geometry) }),
             log: Mutex::default(),
             maps: Mutex::default(),
-            found: log::Active::default(),
+            found: log::ActiveRegions::default(),
             failed: OnceLock::new(),
             area,
         };
@@ -54,8 +54,8 @@ impl Management {
     /// [`AreaError::Blank`] if it was never initialised; otherwise when it has another owner or is damaged.
     pub fn open(area: Arc<dyn Area>, owner: &Owner) -> Result<Self, AreaError> {
         let (head, superblock) = match look(&*area)? {
-            Look::Blank => return Err(AreaError::Blank(area.place().to_owned())),
-            Look::Here(head, superblock) => (head, *superblock),
+            SuperblockScan::Blank => return Err(AreaError::Blank(area.place().to_owned())),
+            SuperblockScan::Here(head, superblock) => (head, *superblock),
         };
         if superblock.owner != *owner {
             return Err(not_ours(&*area, superblock.owner, owner));
@@ -91,19 +91,19 @@ impl Management {
     /// When it holds something else, is damaged, or fails.
     pub fn owner_of(area: &dyn Area) -> Result<Option<Owner>, AreaError> {
         Ok(match look(area)? {
-            Look::Blank => None,
-            Look::Here(_, superblock) => Some(superblock.owner),
+            SuperblockScan::Blank => None,
+            SuperblockScan::Here(_, superblock) => Some(superblock.owner),
         })
     }
 }
 
-enum Look {
+enum SuperblockScan {
     Blank,
     Here(Head, Box<Superblock>),
 }
 
 /// Reads the newest intact superblock.
-fn look(area: &dyn Area) -> Result<Look, AreaError> {
+fn look(area: &dyn Area) -> Result<SuperblockScan, AreaError> {
     let path = || area.place().to_owned();
     if area.size() < MANAGEMENT_LEAST {
         let expected = format!("a management area needs at least {MANAGEMENT_LEAST}");
@@ -113,13 +113,13 @@ fn look(area: &dyn Area) -> Result<Look, AreaError> {
     let (mut blank, mut torn, mut strange) = (0, 0, false);
     for copy in 0..2 {
         match open(Kind::Superblock, &read(area, layout::superblock(copy))?) {
-            Found::Blank => blank += 1,
-            Found::Torn => torn += 1,
-            Found::Strange => strange = true,
-            Found::Newer(found) => {
+            DecodedBlock::Blank => blank += 1,
+            DecodedBlock::Torn => torn += 1,
+            DecodedBlock::Strange => strange = true,
+            DecodedBlock::Newer(found) => {
                 return Err(AreaError::NewerFormat { path: path(), found, known: FORMAT });
             }
-            Found::Whole(head, payload) => {
+            DecodedBlock::Whole(head, payload) => {
                 if newest.as_ref().is_none_or(|(other, _)| other.sequence < head.sequence) {
                     newest = Some((head, payload));
                 }
@@ -132,7 +132,7 @@ fn look(area: &dyn Area) -> Result<Look, AreaError> {
         // A torn superblock still has its magic number.
         return match content.filter(|content| *content != Content::MANAGEMENT) {
             // The first write was torn: initialisation never finished.
-            None if blank == 2 || (blank == 1 && torn == 1) => Ok(Look::Blank),
+            None if blank == 2 || (blank == 1 && torn == 1) => Ok(SuperblockScan::Blank),
             None if torn > 0 => Err(damaged("neither of its superblocks can be read")),
             None => {
                 let what = "unrecognised data that is not all zeroes".to_owned();
@@ -152,7 +152,7 @@ fn look(area: &dyn Area) -> Result<Look, AreaError> {
     }
     let superblock = serde_json::from_slice(&payload)
         .map_err(|error| damaged(&format!("its superblock is intact but cannot be parsed: {error}")))?;
-    Ok(Look::Here(head, Box::new(superblock)))
+    Ok(SuperblockScan::Here(head, Box::new(superblock)))
 }
 
 fn not_ours(area: &dyn Area, found: Owner, expected: &Owner) -> AreaError {

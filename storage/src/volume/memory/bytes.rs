@@ -9,25 +9,25 @@ pub const PAGE: u64 = 4096;
 
 /// One write.
 #[derive(Clone)]
-pub struct Written {
+pub struct WriteRecord {
     pub number: u64,
     pub offset: u64,
-    pub what: What,
+    pub what: WriteContent,
     pub durable: bool,
 }
 
 /// A write's content.
 #[derive(Clone)]
-pub enum What {
+pub enum WriteContent {
     Bytes(Vec<u8>),
     Zeroes(u64),
 }
 
-impl Written {
+impl WriteRecord {
     pub fn length(&self) -> u64 {
         match &self.what {
-            What::Bytes(bytes) => bytes.len() as u64,
-            What::Zeroes(length) => *length,
+            WriteContent::Bytes(bytes) => bytes.len() as u64,
+            WriteContent::Zeroes(length) => *length,
         }
     }
 
@@ -39,10 +39,10 @@ impl Written {
             let next = (at / SECTOR * SECTOR + SECTOR).min(end);
             let what = match &self.what {
                 _ if at >= end => return None,
-                What::Zeroes(_) => What::Zeroes(next - at),
-                What::Bytes(bytes) => {
+                WriteContent::Zeroes(_) => WriteContent::Zeroes(next - at),
+                WriteContent::Bytes(bytes) => {
                     let place = |at: u64| usize::try_from(at - self.offset).unwrap_or(usize::MAX);
-                    What::Bytes(bytes.get(place(at)..place(next)).unwrap_or_default().to_vec())
+                    WriteContent::Bytes(bytes.get(place(at)..place(next)).unwrap_or_default().to_vec())
                 }
             };
             let part = Self { number: self.number, offset: at, what, durable: self.durable };
@@ -71,17 +71,17 @@ impl Bytes {
         }
     }
 
-    pub fn apply(&mut self, written: &Written) {
+    pub fn apply(&mut self, written: &WriteRecord) {
         for (page, within, at, length) in spans(written.offset, written.length()) {
-            if length as u64 == PAGE && matches!(written.what, What::Zeroes(_)) {
+            if length as u64 == PAGE && matches!(written.what, WriteContent::Zeroes(_)) {
                 self.0.remove(&page);
                 continue;
             }
             let kept = self.0.entry(page).or_insert_with(|| Arc::new(vec![0; PAGE as usize]));
             let Some(target) = Arc::make_mut(kept).get_mut(within..within + length) else { continue };
             match &written.what {
-                What::Zeroes(_) => target.fill(0),
-                What::Bytes(bytes) => {
+                WriteContent::Zeroes(_) => target.fill(0),
+                WriteContent::Bytes(bytes) => {
                     target.copy_from_slice(bytes.get(at..at + length).unwrap_or_default());
                 }
             }

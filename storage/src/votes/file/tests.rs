@@ -40,9 +40,9 @@ fn scribble(path: &Path, at: u64, bytes: &[u8]) {
 fn servers_read_each_others_blocks() {
     let dir = folder();
     let path = dir.path().join("vote");
-    assert_eq!(examine(&path).unwrap(), Examined::Absent);
+    assert_eq!(examine(&path).unwrap(), FileInspection::Absent);
     let header = new(&path, "one").unwrap();
-    assert_eq!(examine(&path).unwrap(), Examined::Voting(header));
+    assert_eq!(examine(&path).unwrap(), FileInspection::Voting(header));
     let (mut a, mut b) = (open_as(&path, 1), open_as(&path, 2));
     assert_eq!(a.exchange(&Beat(1)).unwrap(), []);
     assert_eq!(b.exchange(&Beat(7)).unwrap(), [(1, Beat(1))]);
@@ -76,7 +76,7 @@ fn a_server_that_comes_later_is_found_among_all_slots() {
 }
 
 #[test]
-fn r17_what_is_no_file_of_this_cluster_is_refused_and_not_overwritten() {
+fn r17_a_foreign_file_is_refused_and_not_overwritten() {
     let dir = folder();
     let path = dir.path().join("vote");
     new(&path, "one").unwrap();

@@ -361,7 +361,7 @@ fn a_minority_of_the_files_decides_nothing() {
 }
 
 #[test]
-fn r16_what_a_crashed_proposer_put_forward_is_finished_by_the_next_reader() {
+fn r16_a_crashed_proposers_value_is_completed_by_the_next_reader() {
     let mut disks = vec![Blocks::new(); 3];
     let proposal = Proposal { by: 1, nonce: 7, value: 7 };
     let block = Block { decided: None, ballot: 65, accepted: 65, value: Some(proposal) };

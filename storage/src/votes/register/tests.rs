@@ -50,7 +50,7 @@ async fn r14_of_two_claims_at_once_exactly_one_wins() {
         let files = place.files(names);
         let (one, two) = (server(1), server(2));
         assert_eq!(one.read(&files).await.unwrap(), None);
-        assert_eq!(one.swap(&files, None, &pair(1)).await.unwrap(), Swapped::Done);
+        assert_eq!(one.swap(&files, None, &pair(1)).await.unwrap(), SwapResult::Done);
         for number in 1..8 {
             let (a, b) = (sole(number + 1, 1), sole(number + 1, 2));
             let from = pair(number);
@@ -59,12 +59,12 @@ async fn r14_of_two_claims_at_once_exactly_one_wins() {
             let (first, second) = (first.unwrap(), second.unwrap());
             let now = one.read(&files).await.unwrap().unwrap();
             match (&first, &second) {
-                (Swapped::Done, Swapped::Other(Some(other))) => assert_eq!((&now, other), (&a, &a)),
-                (Swapped::Other(Some(other)), Swapped::Done) => assert_eq!((&now, other), (&b, &b)),
+                (SwapResult::Done, SwapResult::Other(Some(other))) => assert_eq!((&now, other), (&a, &a)),
+                (SwapResult::Other(Some(other)), SwapResult::Done) => assert_eq!((&now, other), (&b, &b)),
                 both => panic!("{both:?}"),
             }
             assert_eq!(two.read(&files).await.unwrap().unwrap(), now);
-            assert_eq!(two.swap(&files, Some(&now), &pair(number + 1)).await.unwrap(), Swapped::Done);
+            assert_eq!(two.swap(&files, Some(&now), &pair(number + 1)).await.unwrap(), SwapResult::Done);
         }
     }
 }
@@ -73,11 +73,11 @@ async fn r14_of_two_claims_at_once_exactly_one_wins() {
 async fn r18_a_minority_of_lost_files_is_borne_and_a_majority_is_not() {
     let place = Place::new(&["a", "b", "c"]);
     let files = place.files(&["a", "b", "c"]);
-    assert_eq!(server(1).swap(&files, None, &pair(1)).await.unwrap(), Swapped::Done);
+    assert_eq!(server(1).swap(&files, None, &pair(1)).await.unwrap(), SwapResult::Done);
     std::fs::remove_file(&files[0]).unwrap();
     let two = server(2);
     assert_eq!(two.read(&files).await.unwrap(), Some(pair(1)));
-    assert_eq!(two.swap(&files, Some(&pair(1)), &sole(2, 2)).await.unwrap(), Swapped::Done);
+    assert_eq!(two.swap(&files, Some(&pair(1)), &sole(2, 2)).await.unwrap(), SwapResult::Done);
     std::fs::remove_file(&files[1]).unwrap();
     let refused = server(1).read(&files).await;
     assert!(matches!(refused, Err(RegisterFailure::NoMajority(_))), "{refused:?}");
@@ -98,7 +98,7 @@ async fn r14_a_register_that_moves_to_other_files_is_one_all_the_time() {
     // The second server has not heard of the change; the first has. Their majorities need not meet.
     let (a, b, from) = (sole(2, 1), sole(2, 2), pair(1));
     let (first, second) = tokio::join!(one.swap(&new, Some(&from), &a), two.swap(&old, Some(&from), &b));
-    let won = [first.unwrap(), second.unwrap()].iter().filter(|swap| **swap == Swapped::Done).count();
+    let won = [first.unwrap(), second.unwrap()].iter().filter(|swap| **swap == SwapResult::Done).count();
     assert_eq!(won, 1);
     let now = one.read(&new).await.unwrap();
     assert_eq!(two.read(&old).await.unwrap(), now);
@@ -117,9 +117,9 @@ async fn a_register_whose_mover_fell_is_found_by_the_next_reader() {
     let (old, new) = (place.files(&["a"]), place.files(&["b"]));
     let one = server(1);
     one.swap(&old, None, &pair(1)).await.unwrap();
-    let now = Kept { home: old.clone(), record: Some(pair(1)) };
-    let moved = Kept { home: new.clone(), record: Some(pair(1)) };
-    one.put(&old, Some(now), moved).await.unwrap().unwrap();
+    let now = RegisterValue { home: old.clone(), record: Some(pair(1)) };
+    let moved = RegisterValue { home: new.clone(), record: Some(pair(1)) };
+    one.compare_and_swap(&old, Some(now), moved).await.unwrap().unwrap();
     assert_eq!(server(2).read(&old).await.unwrap(), Some(pair(1)));
     assert_eq!(server(2).read(&new).await.unwrap(), Some(pair(1)));
     // One new file that does not answer is refused: it would be missing from the beginning.
@@ -134,7 +134,7 @@ async fn blank_registers_move_too() {
     let one = server(1);
     one.settle(&old, &new).await.unwrap();
     assert_eq!(one.read(&new).await.unwrap(), None);
-    assert_eq!(server(2).swap(&old, None, &pair(1)).await.unwrap(), Swapped::Done);
+    assert_eq!(server(2).swap(&old, None, &pair(1)).await.unwrap(), SwapResult::Done);
     assert_eq!(one.read(&new).await.unwrap(), Some(pair(1)));
 }
 

@@ -114,7 +114,7 @@ pub struct Proposal {
 
 /// A safety violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Broken {
+pub enum SafetyViolation {
     Nothing,
     LostWrite,
     ResurrectedWrite,
@@ -149,7 +149,7 @@ pub struct World {
     pub cuts: u8,
     pub promotions: u8,
     pub disks: u8,
-    pub broken: Broken,
+    pub broken: SafetyViolation,
     /// A write was acknowledged with only one in-sync replica.
     pub alone: bool,
 }
@@ -195,13 +195,13 @@ impl Model for Mirror {
             cuts: 0,
             promotions: 0,
             disks: 0,
-            broken: Broken::Nothing,
+            broken: SafetyViolation::Nothing,
             alone: false,
         }]
     }
 
     fn actions(&self, world: &World, steps: &mut Vec<Step>) {
-        if world.broken == Broken::Nothing {
+        if world.broken == SafetyViolation::Nothing {
             self.possible(world, steps);
         }
     }
@@ -216,13 +216,13 @@ impl Model for Mirror {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("no answered write is lost", |_, world: &World| {
-                world.broken != Broken::LostWrite
+                world.broken != SafetyViolation::LostWrite
             }),
             Property::always("no write comes back after a read without it", |_, world: &World| {
-                world.broken != Broken::ResurrectedWrite
+                world.broken != SafetyViolation::ResurrectedWrite
             }),
             Property::always("good copies that are in step are equal", |_, world: &World| {
-                world.broken != Broken::SilentDivergence
+                world.broken != SafetyViolation::SilentDivergence
             }),
             Property::sometimes("alone, and both good again", |_, world: &World| {
                 world.alone && world.good == 3
@@ -242,8 +242,12 @@ impl World {
             && self.flight.is_none()
             && works(one)
             && works(other);
-        if in_step && self.broken == Broken::Nothing && one.holds != other.holds {
-            self.broken = Broken::SilentDivergence;
+        if in_step && self.broken == SafetyViolation::Nothing && one.holds != other.holds {
+            self.broken = SafetyViolation::SilentDivergence;
         }
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::SafetyViolation as Broken;

@@ -1,6 +1,6 @@
 //! The transitions of the mirror model.
 
-use super::{Broken, Flight, Mirror, Proposal, Side, TORN, World};
+use super::{Flight, Mirror, Proposal, SafetyViolation, Side, TORN, World};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
@@ -390,11 +390,11 @@ impl World {
         let seen = it.holds[extent];
         let under_way = self.flight.filter(|flight| flight.extent == extent).map(|flight| flight.number);
         if seen == TORN || seen < self.acknowledged[extent] && under_way != Some(seen) {
-            self.broken = Broken::LostWrite;
+            self.broken = SafetyViolation::LostWrite;
             return Some(());
         }
         if self.dead[extent] & bit(usize::from(seen)) != 0 {
-            self.broken = Broken::ResurrectedWrite;
+            self.broken = SafetyViolation::ResurrectedWrite;
             return Some(());
         }
         // Later writes have higher bits than the one that was seen.

@@ -23,12 +23,12 @@ pub fn bit(server: Id) -> Set {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     pub term: u8,
-    pub what: What,
+    pub what: EntryPayload,
 }
 
 /// The content of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum What {
+pub enum EntryPayload {
     /// An unused slot.
     Nothing,
     /// The voters. During a joint configuration, a quorum of `old` is needed too.
@@ -49,7 +49,7 @@ pub struct Log {
 
 impl Log {
     pub fn of(first: &[Entry]) -> Self {
-        let mut log = Self { entries: [Entry { term: 0, what: What::Nothing }; LOG], length: 0 };
+        let mut log = Self { entries: [Entry { term: 0, what: EntryPayload::Nothing }; LOG], length: 0 };
         first.iter().for_each(|entry| log.push(*entry));
         log
     }
@@ -75,7 +75,7 @@ impl Log {
     /// The voters of the last membership entry, committed or not, and the log length at that entry.
     pub fn voters(&self) -> (Set, Set, u8) {
         let named = self.entries().iter().enumerate().rev().find_map(|(at, entry)| match entry.what {
-            What::Voters { old, new } => Some((old, new, at as u8 + 1)),
+            EntryPayload::Voters { old, new } => Some((old, new, at as u8 + 1)),
             _ => None,
         });
         named.unwrap_or((0, 0, 0))
@@ -85,7 +85,7 @@ impl Log {
     pub fn owner(&self, applied: u8) -> Id {
         let entries = &self.entries()[..usize::from(applied.min(self.length))];
         let owner = entries.iter().rev().find_map(|entry| match entry.what {
-            What::Owner { to } => Some(usize::from(to)),
+            EntryPayload::Owner { to } => Some(usize::from(to)),
             _ => None,
         });
         owner.unwrap_or(0)
@@ -295,3 +295,7 @@ impl Server {
 pub fn cable(one: Id, other: Id) -> u8 {
     1 << (one + other)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::EntryPayload as What;

@@ -7,7 +7,9 @@ use stateright::{Model, Property};
 
 use super::{
     rules::{Bounds, LEASE, Rules},
-    state::{Claim, Entry, Id, Log, MOST, NEVER, Record, Server, Set, What, World, bit, cable, is_quorum},
+    state::{
+        Claim, Entry, EntryPayload, Id, Log, MOST, NEVER, Record, Server, Set, World, bit, cable, is_quorum,
+    },
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -102,7 +104,7 @@ impl Votes {
             || world.record.owners == 0
     }
 
-    fn append(&self, world: &mut World, leader: Id, what: What) {
+    fn append(&self, world: &mut World, leader: Id, what: EntryPayload) {
         let it = &mut world.servers[leader];
         it.log.push(Entry { term: it.term, what });
         world.commit(leader);
@@ -159,7 +161,7 @@ impl Votes {
         if !self.room(world, server) {
             return;
         }
-        let writes = it.log.entries().iter().filter(|entry| entry.what == What::Write).count();
+        let writes = it.log.entries().iter().filter(|entry| entry.what == EntryPayload::Write).count();
         if writes < usize::from(self.bounds.writes) {
             steps.push(Step::Write(server));
         }
@@ -186,7 +188,7 @@ impl Model for Votes {
 
     fn init_states(&self) -> Vec<World> {
         let all = self.all();
-        let log = Log::of(&[Entry { term: 1, what: What::Voters { old: 0, new: all } }]);
+        let log = Log::of(&[Entry { term: 1, what: EntryPayload::Voters { old: 0, new: all } }]);
         let server = |id: Id| Server {
             up: id < self.bounds.servers,
             paused: false,
@@ -327,7 +329,7 @@ impl Model for Votes {
             }
             Step::Elect(server, wins) => self.elect(&mut world, server, wins)?,
             Step::Send(leader, other, answered) => self.send(&mut world, leader, other, answered)?,
-            Step::Write(leader) => self.append(&mut world, leader, What::Write),
+            Step::Write(leader) => self.append(&mut world, leader, EntryPayload::Write),
             Step::Change(leader, next) => self.change(&mut world, leader, next)?,
             Step::Align(leader, owners) => self.align(&mut world, leader, owners)?,
             Step::Claim(server, knows) => {
@@ -379,7 +381,7 @@ impl Model for Votes {
                 if self.rules.r4_judging_withholds {
                     world.servers[leader].judged |= bit(owner);
                 }
-                self.append(&mut world, leader, What::Owner { to: leader as u8 });
+                self.append(&mut world, leader, EntryPayload::Owner { to: leader as u8 });
             }
             Step::Move(leader) => {
                 let owner = world.servers[leader].log.owner(world.servers[leader].log.length);
@@ -390,7 +392,7 @@ impl Model for Votes {
                     let it = &mut world.servers[owner];
                     (it.runs, it.released) = (false, true);
                 }
-                self.append(&mut world, leader, What::Owner { to: leader as u8 });
+                self.append(&mut world, leader, EntryPayload::Owner { to: leader as u8 });
             }
         }
         Some(world)
@@ -461,7 +463,7 @@ impl Votes {
                 return None;
             }
             // Nothing of an older term counts as committed before this.
-            self.append(world, server, What::Begin);
+            self.append(world, server, EntryPayload::Begin);
         }
         Some(())
     }
@@ -532,7 +534,11 @@ impl Votes {
         if self.rules.r15_narrowed_first && !closed {
             return None;
         }
-        let what = if old == 0 { What::Voters { old: new, new: next } } else { What::Voters { old: 0, new } };
+        let what = if old == 0 {
+            EntryPayload::Voters { old: new, new: next }
+        } else {
+            EntryPayload::Voters { old: 0, new }
+        };
         self.append(world, leader, what);
         Some(())
     }
@@ -577,6 +583,6 @@ impl Votes {
         // Elected at once, alone.
         it.enter(it.term + u8::from(self.rules.r16_freeze));
         self.begin_to_lead(it, server, clock);
-        self.append(world, server, What::Voters { old: 0, new: bit(server) });
+        self.append(world, server, EntryPayload::Voters { old: 0, new: bit(server) });
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::Invariant;
 use crate::{
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     world::State,
 };
 
@@ -53,7 +53,7 @@ impl Invariant for Committed {
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
         let name = |at: usize| &world.machines[at].name;
         match &fact.what {
-            What::Committed { index, term } => {
+            FactKind::Committed { index, term } => {
                 let (first, who) = *self.terms.entry(*index).or_insert((*term, fact.machine));
                 if first != *term {
                     return Err(format!(
@@ -63,7 +63,7 @@ impl Invariant for Committed {
                     ));
                 }
             }
-            What::Applied(state) => {
+            FactKind::Applied(state) => {
                 // The history is most of the state, and its last entry is enough.
                 let last = state.history.back().map(|change| change.revision);
                 let sum = digest(&(
@@ -85,7 +85,7 @@ impl Invariant for Committed {
                     ));
                 }
             }
-            What::Settled(Ok(())) => {
+            FactKind::Settled(Ok(())) => {
                 let newest = self.digests.keys().next_back().copied().unwrap_or(0);
                 let shown = self.terms.keys().next_back().copied().unwrap_or(0);
                 if newest > 0 && shown == 0 {

@@ -7,25 +7,25 @@ use tasuki_core::registry::Key;
 use super::Invariant;
 use crate::{
     client::Outcome,
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     world::State,
 };
 
 #[derive(Default)]
-pub struct Fresh {
+pub struct FreshReads {
     /// Accepted decisions: the key, the revision read, and the revision of acceptance.
     decisions: Vec<(Key, u64, u64)>,
     /// The revisions at which those keys changed, as reported by nodes.
     changes: BTreeMap<Key, BTreeSet<u64>>,
 }
 
-impl Fresh {
+impl FreshReads {
     fn between(&self, key: &Key, read: u64, accepted: u64) -> Option<u64> {
         self.changes.get(key)?.range(read + 1..accepted).next().copied()
     }
 }
 
-impl Invariant for Fresh {
+impl Invariant for FreshReads {
     fn name(&self) -> &'static str {
         "what was read has not moved"
     }
@@ -36,7 +36,7 @@ impl Invariant for Fresh {
 
     fn look(&mut self, fact: &Fact, _: &State) -> Result<(), String> {
         match &fact.what {
-            What::Client(op) => {
+            FactKind::Client(op) => {
                 let Some((key, read)) = &op.named else { return Ok(()) };
                 self.changes.entry(key.clone()).or_default();
                 // A key that was absent when read has no revision; a value from before its server's removal
@@ -47,7 +47,7 @@ impl Invariant for Fresh {
                     self.decisions.push((key.clone(), *read, *accepted));
                 }
             }
-            What::Applied(state) => {
+            FactKind::Applied(state) => {
                 for (key, changes) in &mut self.changes {
                     changes.insert(state.revision_of(key).0);
                 }

@@ -8,7 +8,7 @@ use tasuki_core::{reason::Reason, timing::Timing};
 
 use super::Invariant;
 use crate::{
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     machine::Freeze,
     world::{STEP, State},
 };
@@ -78,7 +78,7 @@ impl Invariant for Lease {
     }
 
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
-        if let What::Started { which, leased: false, .. } = &fact.what {
+        if let FactKind::Started { which, leased: false, .. } = &fact.what {
             let machine = &world.machines[fact.machine];
             // Frozen between the lease check and the start: the guard stops it (R36).
             if machine.thawed.is_none_or(|(at, _)| fact.at > at + self.lease) {
@@ -87,22 +87,22 @@ impl Invariant for Lease {
         }
         self.presented.resize(world.machines.len(), 0);
         match &fact.what {
-            What::Presented(incarnation) => {
+            FactKind::Presented(incarnation) => {
                 self.presented[fact.machine] = incarnation.0;
                 self.accepted.insert(fact.machine);
             }
-            What::Booted => drop(self.accepted.remove(&fact.machine)),
+            FactKind::Booted => drop(self.accepted.remove(&fact.machine)),
             // R5: accepting a boot releases the server's groups, so nothing may run under their old epochs.
-            What::Started { which: (group, resource), .. } if !self.accepted.contains(&fact.machine) => {
+            FactKind::Started { which: (group, resource), .. } if !self.accepted.contains(&fact.machine) => {
                 let name = &world.machines[fact.machine].name;
                 return Err(format!(
                     "{name} started {group}/{resource} before the registry accepted its boot"
                 ));
             }
-            What::NodeStarts | What::NodeEnds(_) => self.presented[fact.machine] = 0,
+            FactKind::NodeStarts | FactKind::NodeEnds(_) => self.presented[fact.machine] = 0,
             _ => {}
         }
-        let What::Applied(state) = &fact.what else { return Ok(()) };
+        let FactKind::Applied(state) = &fact.what else { return Ok(()) };
         self.judged.resize(world.machines.len(), 0);
         for (at, machine) in world.machines.iter().enumerate() {
             let Some(presence) = state.presence(&machine.name) else { continue };

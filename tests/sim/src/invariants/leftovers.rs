@@ -7,7 +7,7 @@ use tasuki_core::{ids::GroupName, time::Timestamp, timing::Timing};
 
 use super::Invariant;
 use crate::{
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     world::{STEP, State},
 };
 
@@ -39,7 +39,7 @@ impl Invariant for Leftovers {
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
         let machine = &world.machines[fact.machine];
         match &fact.what {
-            What::Starts((group, resource)) if machine.cleaner.blocked.contains(group) => Err(format!(
+            FactKind::Starts((group, resource)) if machine.cleaner.blocked.contains(group) => Err(format!(
                 "{} starts {group}/{resource} while that group has a leftover there",
                 machine.name
             )),

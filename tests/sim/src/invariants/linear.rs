@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Invariant;
 use crate::{
     client::{Kind, Op, Outcome, of_key},
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     world::State,
 };
 
 #[derive(Default)]
-pub struct Linear {
+pub struct Linearizable {
     /// For each open operation, the highest revision that any client had seen when it began.
     floor: BTreeMap<u64, u64>,
     /// The highest revision that any completed operation has seen.
@@ -25,7 +25,7 @@ pub struct Linear {
     begun: BTreeSet<u64>,
 }
 
-impl Linear {
+impl Linearizable {
     fn ended(&mut self, op: &Op, outcome: &Outcome) -> Result<(), String> {
         let floor = self.floor.remove(&op.id).unwrap_or(0);
         match outcome {
@@ -72,7 +72,7 @@ impl Linear {
     }
 }
 
-impl Invariant for Linear {
+impl Invariant for Linearizable {
     fn name(&self) -> &'static str {
         "the registry is linearizable"
     }
@@ -83,7 +83,7 @@ impl Invariant for Linear {
 
     fn look(&mut self, fact: &Fact, _: &State) -> Result<(), String> {
         match &fact.what {
-            What::Client(op) => match &op.outcome {
+            FactKind::Client(op) => match &op.outcome {
                 None => {
                     self.floor.insert(op.id, self.highest);
                     if op.kind == Kind::Write {
@@ -93,7 +93,7 @@ impl Invariant for Linear {
                 }
                 Some(outcome) => self.ended(op, outcome),
             },
-            What::Applied(state) => {
+            FactKind::Applied(state) => {
                 for key in state.tokens.keys() {
                     if let Some(id) = of_key(key)
                         && self.not_done.contains(&id)

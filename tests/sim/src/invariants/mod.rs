@@ -20,7 +20,7 @@ use std::{fmt, time::Duration};
 use tasuki_core::{config::ClusterConfig, timing::Timing};
 
 use crate::{
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     world::State,
 };
 
@@ -74,20 +74,20 @@ impl Invariants {
             Box::new(one_leader::OneLeader::default()),
             Box::new(one_sole::OneSole::default()),
             Box::new(stop_reason::StopReason::default()),
-            Box::new(linear::Linear::default()),
+            Box::new(linear::Linearizable::default()),
             Box::new(settled::Settled),
-            Box::new(obeys::Obeys::new(timing)),
-            Box::new(fresh::Fresh::default()),
+            Box::new(obeys::HolderProgress::new(timing)),
+            Box::new(fresh::FreshReads::default()),
             Box::new(guard_sleeps::GuardSleeps::default()),
             Box::new(leftovers::Leftovers::new(timing)),
-            Box::new(sound::Sound),
+            Box::new(sound::NoPanic),
         ];
         Self { all, detect: timing.detect }
     }
 
     /// Checks an event against all invariants; returns the first violation.
     pub fn look(&mut self, fact: &Fact, world: &State) -> Result<(), Violation> {
-        if let What::Applied(state) = &fact.what
+        if let FactKind::Applied(state) = &fact.what
             && let Some(timing) = state.timing().filter(|timing| timing.detect > self.detect)
         {
             self.detect = timing.detect;

@@ -7,11 +7,11 @@ use tasuki_core::timing::Timing;
 
 use super::Invariant;
 use crate::{
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     world::State,
 };
 
-pub struct Obeys {
+pub struct HolderProgress {
     /// A server that lags by one lease is not renewed, and its last renewal expires one lease later, by the
     /// slowest clock.
     grace: u64,
@@ -19,7 +19,7 @@ pub struct Obeys {
     applied: Vec<VecDeque<(u64, u64)>>,
 }
 
-impl Obeys {
+impl HolderProgress {
     pub fn new(timing: &Timing) -> Self {
         let span = timing.lease * 25 / 10 + timing.beat * 4;
         Self { grace: u64::try_from(span.as_nanos()).unwrap_or(u64::MAX), applied: Vec::new() }
@@ -32,7 +32,7 @@ impl Obeys {
     }
 }
 
-impl Invariant for Obeys {
+impl Invariant for HolderProgress {
     fn name(&self) -> &'static str {
         "who holds a lease obeys"
     }
@@ -48,14 +48,14 @@ impl Invariant for Obeys {
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
         self.applied.resize(world.machines.len(), VecDeque::new());
         match &fact.what {
-            What::Committed { index, .. } => {
+            FactKind::Committed { index, .. } => {
                 let applied = &mut self.applied[fact.machine];
                 applied.push_back((fact.at, *index));
                 while applied.get(1).is_some_and(|(since, _)| since + self.grace < fact.at) {
                     applied.pop_front();
                 }
             }
-            What::NodeEnds(_) | What::NodeStarts | What::Frozen | What::Thawed => {
+            FactKind::NodeEnds(_) | FactKind::NodeStarts | FactKind::Frozen | FactKind::Thawed => {
                 self.applied[fact.machine].clear();
             }
             _ => {}

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::Invariant;
 use crate::{
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     world::State,
 };
 
@@ -24,7 +24,7 @@ impl Invariant for OneLeader {
     }
 
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
-        let What::Leads { term } = fact.what else { return Ok(()) };
+        let FactKind::Leads { term } = fact.what else { return Ok(()) };
         let first = *self.terms.entry(term).or_insert(fact.machine);
         if first != fact.machine {
             let (one, other) = (&world.machines[first].name, &world.machines[fact.machine].name);

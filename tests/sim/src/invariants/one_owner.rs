@@ -8,7 +8,7 @@ use tasuki_core::timing::Timing;
 
 use super::Invariant;
 use crate::{
-    fact::{Fact, What, Which},
+    fact::{Fact, FactKind, ResourceKey},
     machine::Freeze,
     world::{STEP, State},
 };
@@ -19,7 +19,7 @@ pub struct OneOwner {
     /// The same if its clock stopped too, which ends the lease at once (R38).
     jump: u64,
     /// The machines on which each resource runs.
-    runs: BTreeMap<Which, Vec<usize>>,
+    runs: BTreeMap<ResourceKey, Vec<usize>>,
 }
 
 impl OneOwner {
@@ -54,8 +54,8 @@ impl Invariant for OneOwner {
 
     fn look(&mut self, fact: &Fact, _: &State) -> Result<(), String> {
         match &fact.what {
-            What::Started { which, .. } => self.runs.entry(which.clone()).or_default().push(fact.machine),
-            What::Stopped { which, .. } => {
+            FactKind::Started { which, .. } => self.runs.entry(which.clone()).or_default().push(fact.machine),
+            FactKind::Stopped { which, .. } => {
                 if let Some(places) = self.runs.get_mut(which) {
                     places.retain(|at| *at != fact.machine);
                 }

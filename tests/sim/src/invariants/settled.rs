@@ -3,7 +3,7 @@
 
 use super::Invariant;
 use crate::{
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     world::State,
 };
 
@@ -20,7 +20,7 @@ impl Invariant for Settled {
 
     fn look(&mut self, fact: &Fact, _: &State) -> Result<(), String> {
         match &fact.what {
-            What::Settled(outcome) => outcome.clone(),
+            FactKind::Settled(outcome) => outcome.clone(),
             _ => Ok(()),
         }
     }

@@ -2,13 +2,13 @@
 
 use super::Invariant;
 use crate::{
-    fact::{Fact, What},
+    fact::{Fact, FactKind},
     world::State,
 };
 
-pub struct Sound;
+pub struct NoPanic;
 
-impl Invariant for Sound {
+impl Invariant for NoPanic {
     fn name(&self) -> &'static str {
         "nothing panics"
     }
@@ -19,7 +19,7 @@ impl Invariant for Sound {
 
     fn look(&mut self, fact: &Fact, _: &State) -> Result<(), String> {
         match &fact.what {
-            What::Panicked(why) => Err(why.clone()),
+            FactKind::Panicked(why) => Err(why.clone()),
             _ => Ok(()),
         }
     }

@@ -7,7 +7,7 @@ use tasuki_core::registry::{State as Registry, state::Target};
 
 use super::Invariant;
 use crate::{
-    fact::{Fact, StopCause, What},
+    fact::{Fact, FactKind, StopCause},
     world::State,
 };
 
@@ -28,10 +28,10 @@ impl Invariant for StopReason {
 
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
         match &fact.what {
-            What::Applied(state) => {
+            FactKind::Applied(state) => {
                 self.shown.insert(fact.machine, state.clone());
             }
-            What::Stopped { which: (group, resource), cause: StopCause::Asked(Some(epoch)) } => {
+            FactKind::Stopped { which: (group, resource), cause: StopCause::Asked(Some(epoch)) } => {
                 let Some(state) = self.shown.get(&fact.machine) else { return Ok(()) };
                 let Some(entry) = state.groups.get(group) else { return Ok(()) };
                 let ownership = &entry.ownership.value;

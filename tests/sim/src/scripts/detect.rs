@@ -7,7 +7,7 @@ use tasuki_core::{membership::reset::with_watchdog, registry::Command, timing::T
 
 use super::{
     super::{
-        dice::Dice,
+        dice::SeededRng,
         driver::Driver,
         faults::{self, name, say, wires},
         members,
@@ -45,7 +45,7 @@ fn push(driver: &mut Driver, avoided: usize, detect: u64) {
 
 /// Pushes up to `most` values in a row, then sometimes restarts the other servers' nodes, which makes them
 /// forget the earlier settings.
-fn push_several(driver: &mut Driver, dice: &mut Dice, avoided: usize, values: &[u64], most: u64) {
+fn push_several(driver: &mut Driver, dice: &mut SeededRng, avoided: usize, values: &[u64], most: u64) {
     let mut after = 0;
     for _ in 0..dice.between(most.div_ceil(2), most) {
         let detect = dice.pick(values).copied().unwrap_or(USUAL);
@@ -64,7 +64,7 @@ fn push_several(driver: &mut Driver, dice: &mut Dice, avoided: usize, values: &[
 }
 
 /// A server of a healthy cluster that runs a group and holds a lease; usually not the leader.
-fn victim(driver: &mut Driver, dice: &mut Dice) -> Option<usize> {
+fn victim(driver: &mut Driver, dice: &mut SeededRng) -> Option<usize> {
     let leads = leader(driver).filter(|_| is_whole(driver))?;
     let runs = !driver.world.state().machines[leads].running.is_empty();
     let at = if runs && dice.permille(200) { leads } else { leases::owner(driver, dice, leads)? };
@@ -78,7 +78,7 @@ fn cut_off(driver: &mut Driver, at: usize, lasts: u64) {
 }
 
 /// A server with a long lease is cut off, and `detect` is lowered several times.
-pub fn while_cut_off(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn while_cut_off(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     if driver.newest.timing().is_none_or(|timing| millis(timing.detect) != LONG) {
         push(driver, driver.hosts.len(), LONG);
         return dice.between(300, 1500);
@@ -93,7 +93,7 @@ pub fn while_cut_off(driver: &mut Driver, dice: &mut Dice) -> u64 {
 /// A server is cut off and its guard crashes, so only the watchdog ends its resources. `detect` changes before the
 /// cut, after it, or both. The guard crashes at once, or after the last pet that its lease allows.
 /// Sometimes the guard survives and a process cannot be killed, which needs the watchdog just as much.
-pub fn while_guard_fails(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn while_guard_fails(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(at) = victim(driver, dice) else { return 600 };
     let mut cut = 0;
     if dice.permille(400) {
@@ -125,7 +125,7 @@ pub fn while_guard_fails(driver: &mut Driver, dice: &mut Dice) -> u64 {
 }
 
 /// `detect` changes in the middle of the ordinary faults.
-pub fn among_faults(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn among_faults(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     for _ in 0..dice.between(1, 3) {
         let mut own = dice.fork();
         driver.later(dice.between(0, 1000), move |driver| faults::one(driver, &mut own));

@@ -2,7 +2,7 @@
 
 use super::{
     super::{
-        dice::Dice,
+        dice::SeededRng,
         driver::Driver,
         faults::{machine, name, say},
     },
@@ -10,7 +10,7 @@ use super::{
 };
 
 /// R8: a machine's disk hangs.
-pub fn behind(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn behind(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let at = other(driver, dice, leads);
     let (sync, millis) = (dice.between(2500, 6000), dice.between(2000, 5000));
@@ -21,7 +21,7 @@ pub fn behind(driver: &mut Driver, dice: &mut Dice) -> u64 {
 }
 
 /// R8: a node's group actors hang.
-pub fn hangs(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn hangs(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let at = machine(driver, dice);
     say(driver, &format!("the group actors of {} hang", name(driver, at)));
     driver.hang_groups(at);
@@ -29,7 +29,7 @@ pub fn hangs(driver: &mut Driver, dice: &mut Dice) -> u64 {
 }
 
 /// R8: an MTU black hole. One server receives every heartbeat but no log entry.
-pub fn black_hole(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn black_hole(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let at = other(driver, dice, leads);
     let millis = dice.between(2500, 7000);

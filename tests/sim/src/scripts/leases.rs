@@ -7,7 +7,7 @@ use tasuki_core::registry::Command;
 
 use super::{
     super::{
-        dice::Dice,
+        dice::SeededRng,
         driver::Driver,
         faults::{name, say, tell},
         machine::Freeze,
@@ -20,7 +20,7 @@ use super::{
 const SLEWED: i64 = 83_000;
 
 /// A follower that runs a group. If there is none, an operator first moves a group to one.
-pub(super) fn owner(driver: &mut Driver, dice: &mut Dice, leads: usize) -> Option<usize> {
+pub(super) fn owner(driver: &mut Driver, dice: &mut SeededRng, leads: usize) -> Option<usize> {
     let owners: Vec<usize> = {
         let state = driver.world.state();
         let all = state.machines.iter().enumerate();
@@ -53,7 +53,7 @@ fn set_rates(driver: &Driver, rate: impl Fn(usize) -> i64) {
 /// R9, the worst case: the owner's clock is as slow as allowed and all others as fast, its resources need the
 /// whole guard budget, and it is cut off right after a renewal from a fresh round, so that leader and holder
 /// count from the same moment. Only the budget and the clock margin then protect the takeover.
-pub fn drift(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn drift(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let Some(at) = owner(driver, dice, leads) else { return 600 };
     let (slewed, cut) = (dice.between(300, 900), dice.between(1800, 3000));
@@ -84,7 +84,7 @@ pub fn drift(driver: &mut Driver, dice: &mut Dice) -> u64 {
 
 /// R38: an owner's processes and clock stop, as in a paused virtual machine, from just after a renewal until
 /// its groups run elsewhere. It then resumes in isolation.
-pub fn jump(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn jump(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let Some(at) = owner(driver, dice, leads) else { return 600 };
     let (still, deaf) = (dice.between(1800, 3000), dice.between(600, 1200));
@@ -114,7 +114,7 @@ fn has_applied_all(driver: &Driver, at: usize) -> bool {
 /// R1, R11: datagrams pass but calls do not, as when a firewall loses its connection state, so the leader is
 /// heard but gets no replies. It has nothing to commit and no requests, so no other rule ends the leases that
 /// it grants itself.
-pub fn unanswered(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn unanswered(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver).filter(|at| leased(driver, *at)) else { return 200 };
     let millis = dice.between(2500, 4500);
     driver.quiet = Some(leads);

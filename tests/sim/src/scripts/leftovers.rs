@@ -7,9 +7,9 @@ use tasuki_core::config::ClusterConfig;
 use super::{
     super::{
         cleanup::{ADDRESS, DAEMON, Obstacle},
-        dice::Dice,
+        dice::SeededRng,
         driver::Driver,
-        fact::{What, Which},
+        fact::{FactKind, ResourceKey},
         faults::{self, name, say, wires},
     },
     alone, leased,
@@ -31,8 +31,8 @@ pub fn add_agents(config: &mut ClusterConfig) {
 }
 
 /// Makes a random running resource unstoppable for `lasts` milliseconds.
-pub fn obstruct(driver: &mut Driver, dice: &mut Dice, at: usize, lasts: u64) -> Option<Which> {
-    let running: Vec<Which> = driver.world.state().machines[at].running.keys().cloned().collect();
+pub fn obstruct(driver: &mut Driver, dice: &mut SeededRng, at: usize, lasts: u64) -> Option<ResourceKey> {
+    let running: Vec<ResourceKey> = driver.world.state().machines[at].running.keys().cloned().collect();
     let which = dice.pick(&running)?.clone();
     let obstacle = match which.1.as_str() {
         ADDRESS if dice.permille(500) => Obstacle::StopFails,
@@ -48,7 +48,7 @@ pub fn obstruct(driver: &mut Driver, dice: &mut Dice, at: usize, lasts: u64) -> 
     Some(which)
 }
 
-fn owner(driver: &Driver, dice: &mut Dice) -> Option<usize> {
+fn owner(driver: &Driver, dice: &mut SeededRng) -> Option<usize> {
     let state = driver.world.state();
     let owners: Vec<usize> =
         (0..state.machines.len()).filter(|at| !state.machines[*at].running.is_empty()).collect();
@@ -57,7 +57,7 @@ fn owner(driver: &Driver, dice: &mut Dice) -> Option<usize> {
 
 /// A lease expires while a resource cannot be stopped. The server must rejoin and report the leftover while that
 /// lasts, and every other group must run. When all servers were cut off, it still owns the stuck group.
-pub fn lease_expires(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn lease_expires(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let ready = is_whole(driver) && unserved(driver).is_empty();
     let Some(at) = owner(driver, dice).filter(|at| ready && leased(driver, *at)) else { return 300 };
     let cut = dice.between(1500, 4000);
@@ -79,13 +79,13 @@ pub fn lease_expires(driver: &mut Driver, dice: &mut Dice) -> u64 {
         } else {
             return;
         };
-        driver.world.state().happened(at, What::Settled(Err(wrong)));
+        driver.world.state().happened(at, FactKind::Settled(Err(wrong)));
     });
     lasts + dice.between(1000, 4000)
 }
 
 /// A resource cannot be stopped in the middle of the ordinary faults.
-pub fn among_faults(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn among_faults(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(at) = owner(driver, dice) else { return 300 };
     let lasts = dice.between(200, 9000);
     obstruct(driver, dice, at, lasts);
@@ -99,7 +99,7 @@ pub fn among_faults(driver: &mut Driver, dice: &mut Dice) -> u64 {
 }
 
 /// A guard is killed, and init starts the next one within the lease, which it takes over.
-pub fn guard_restarts(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn guard_restarts(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let (at, pause) = (faults::machine(driver, dice), dice.between(5, 300));
     let has_time = move |driver: &Driver| {
         let state = driver.world.state();

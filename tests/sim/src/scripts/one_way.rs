@@ -11,9 +11,9 @@ use tasuki_core::{
 
 use super::{
     super::{
-        dice::Dice,
+        dice::SeededRng,
         driver::Driver,
-        fact::What,
+        fact::FactKind,
         faults::{machine, name, networks, say},
         network::{GOOD, Quality},
     },
@@ -34,7 +34,7 @@ enum Blocked {
 }
 
 /// Blocks one direction of one protocol, and checks the outage.
-pub fn cut(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn cut(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     if !is_whole(driver) || !unserved(driver).is_empty() {
         return 200;
     }
@@ -89,7 +89,7 @@ fn watch(driver: &mut Driver, end: u64, down: BTreeSet<GroupName>, looks: u64) {
     let (down, looks) = if still.is_empty() { (now, 0) } else { (still, looks + 1) };
     if looks * LOOK >= USUAL {
         let why = format!("{down:?} ran nowhere for {USUAL} ms while one direction was cut");
-        driver.world.state().happened(0, What::Settled(Err(why)));
+        driver.world.state().happened(0, FactKind::Settled(Err(why)));
     } else if driver.now() < end {
         driver.later(LOOK, move |driver| watch(driver, end, down, looks));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{
     super::{
-        dice::Dice,
+        dice::SeededRng,
         driver::Driver,
         faults::{name, say, wires},
         machine::Freeze,
@@ -22,7 +22,7 @@ fn percent(driver: &Driver, share: u64) -> u64 {
 /// Clients pause until the leader uses quorum checks; then `fault` hits the leader for the given milliseconds.
 fn when_idle(
     driver: &mut Driver,
-    dice: &mut Dice,
+    dice: &mut SeededRng,
     fault: impl FnOnce(&mut Driver, usize, u64) + 'static,
 ) -> u64 {
     let (idle, lasts) = (percent(driver, dice.between(80, 250)), percent(driver, dice.between(200, 300)));
@@ -37,7 +37,7 @@ fn when_idle(
 }
 
 /// R2a: the next leader must count the old leases from the last quorum check, not from Raft's last round.
-pub fn leader_cut_off(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn leader_cut_off(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     when_idle(driver, dice, |driver, leads, lasts| {
         say(driver, &format!("{} leads an idle cluster and is cut off for {lasts} ms", name(driver, leads)));
         wires(driver, alone(leads, driver), lasts, |quality| quality.cut = true);
@@ -46,7 +46,7 @@ pub fn leader_cut_off(driver: &mut Driver, dice: &mut Dice) -> u64 {
 
 /// R11: the leader's node stalls for an election, but not for a lease. Afterwards its datagrams pass and no call
 /// does, so Raft does not tell it of the new term, and its quorum checks still reach every voter.
-pub fn leader_replaced(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn leader_replaced(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let stalls = percent(driver, dice.between(40, 62));
     when_idle(driver, dice, move |driver, leads, lasts| {
         say(driver, &format!("{} stalls, and none of its calls pass for {lasts} ms", name(driver, leads)));

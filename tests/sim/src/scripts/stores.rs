@@ -12,7 +12,7 @@ use tasuki_core::{
 
 use super::{
     super::{
-        dice::Dice,
+        dice::SeededRng,
         driver::Driver,
         faults::{machine, name, pair, say, tell},
         members,
@@ -36,7 +36,7 @@ pub fn is_whole(driver: &Driver) -> bool {
 }
 
 /// R23: a server loses power and its store, and rejoins with a new one.
-pub fn store_lost(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn store_lost(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let at = machine(driver, dice);
     if !is_whole(driver) {
         return 300;
@@ -115,7 +115,7 @@ pub fn join_anew(driver: &mut Driver, at: usize) {
 /// R23: entries that a follower acknowledged are durable. The third server is cut off. Then the follower
 /// loses power while its disk is slow, the leader is cut off, and the third returns. Those two must still
 /// have every committed entry.
-pub fn forgets(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn forgets(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver).filter(|_| is_whole(driver)) else { return 300 };
     let follows = other(driver, dice, leads);
     let Some(third) = (0..driver.hosts.len()).find(|at| *at != leads && *at != follows) else { return 300 };
@@ -144,7 +144,7 @@ pub fn forgets(driver: &mut Driver, dice: &mut Dice) -> u64 {
 
 /// R17, R23: a machine is restored from a backup older than the record's last change and starts alone, while
 /// the other cannot reach the record. An operator notices and joins it again.
-pub fn restored(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn restored(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(before) = pair_number(driver).filter(|_| is_whole(driver)) else { return 300 };
     let (at, by) = pair(driver, dice);
     let all = driver.hosts.len();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tasuki_core::{registry::Command, timing::Timing};
 
 use super::{
-    super::{dice::Dice, driver::Driver, fact::What, faults::say, members},
+    super::{dice::SeededRng, driver::Driver, fact::FactKind, faults::say, members},
     one_way::unserved,
     stores::is_whole,
 };
@@ -17,7 +17,7 @@ pub const DETECTS: [u64; 4] = [10_000, 3_000, 1_000, 300];
 const LOOK: u64 = 20;
 
 /// Changes `detect` once, and checks that nothing stops.
-pub fn change(driver: &mut Driver, dice: &mut Dice) -> u64 {
+pub fn change(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(mut config) = driver.newest.config().filter(|_| is_whole(driver)) else { return 300 };
     if !unserved(driver).is_empty() {
         return 300;
@@ -45,7 +45,7 @@ fn watch(driver: &mut Driver, nodes: Vec<u64>, looks: u64) {
     if ended || !stopped.is_empty() {
         let why =
             format!("`detect` was changed, and {}", if ended { "a node ended" } else { "a group stopped" });
-        driver.world.state().happened(0, What::Settled(Err(why)));
+        driver.world.state().happened(0, FactKind::Settled(Err(why)));
     } else if looks > 0 {
         driver.later(LOOK, move |driver| watch(driver, nodes, looks - 1));
     }

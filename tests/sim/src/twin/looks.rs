@@ -8,23 +8,23 @@ use std::{
 
 use async_trait::async_trait;
 use tasuki_actors::ports::Prober;
-use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
+use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
 
 use super::Machine;
 
 #[derive(Default)]
-pub(super) struct Looks {
+pub(super) struct ProbeResults {
     inner: Mutex<Inner>,
 }
 
 #[derive(Default)]
 struct Inner {
     silent: BTreeSet<String>,
-    programs: BTreeMap<String, LookAnswer>,
+    programs: BTreeMap<String, ProbeOutput>,
     looked: BTreeMap<String, usize>,
 }
 
-impl Looks {
+impl ProbeResults {
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -43,7 +43,7 @@ impl Machine {
 
     /// Sets a program's result on this machine. The default is exit code 0 and no output.
     pub fn program(&self, name: &str, code: i32, first_line: &str) {
-        let answer = LookAnswer { code, first_line: first_line.to_owned() };
+        let answer = ProbeOutput { code, first_line: first_line.to_owned() };
         self.looks.inner().programs.insert(name.to_owned(), answer);
     }
 
@@ -58,7 +58,7 @@ impl Machine {
 /// all others by kind.
 #[async_trait]
 impl Prober for Machine {
-    async fn look(&self, order: &LookOrder) -> Result<LookAnswer, LookError> {
+    async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
         let addresses: Vec<&str> = order.what.names("addresses").collect();
         let program = order.program.as_ref().and_then(|program| program.command.first());
         let word = program.map_or(order.kind(), String::as_str);
@@ -75,7 +75,7 @@ impl Prober for Machine {
         if silent.len() > may_be_silent {
             tokio::time::sleep(order.limit).await; // as long as the real one waits
             let why = format!("{} does not answer an echo within {:?}", silent.join(", "), order.limit);
-            return Err(LookError::Failed(why));
+            return Err(ProbeError::Failed(why));
         }
         Ok(answer)
     }

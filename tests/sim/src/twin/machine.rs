@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use tasuki_actors::{
     NodeHandle,
     ohas::mirrors::MirrorsHandle,
-    ports::{AgentError, Clock, Guard, Probe, ResourceAgent, ResourceOrder},
+    ports::{AgentError, Clock, Guard, ResourceAgent, ResourceRequest, RunStatus},
 };
 use tasuki_core::{
     config::ResourceKind,
@@ -23,16 +23,16 @@ use tokio::{
     time::Instant,
 };
 
-use super::{looks::Looks, volumes::Disks};
+use super::{looks::ProbeResults, volumes::Disks};
 
 /// A resource on a machine.
-type Which = (GroupName, ResourceName);
+type ResourceKey = (GroupName, ResourceName);
 
 /// An event on a machine. The log pairs it with the time since the cluster was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Happening {
-    Started(Which),
-    Stopped(Which),
+pub enum MachineEvent {
+    Started(ResourceKey),
+    Stopped(ResourceKey),
     /// The guard has stopped everything.
     StoodDown(String),
     /// The machine was reset, which ended all its resources.
@@ -45,7 +45,7 @@ pub struct Machine {
     name: ServerName,
     inner: Arc<Mutex<Inner>>,
     renewed: Arc<Notify>,
-    pub(super) looks: Looks,
+    pub(super) looks: ProbeResults,
     mirrors: Mutex<Option<MirrorsHandle>>,
 }
 
@@ -56,11 +56,11 @@ struct Inner {
     /// Set from a power loss until the next boot. Requests from the old node's remaining tasks are ignored.
     off: bool,
     lease: Option<Timestamp>,
-    running: BTreeMap<Which, Vec<oneshot::Sender<String>>>,
-    log: Vec<(Duration, Happening)>,
+    running: BTreeMap<ResourceKey, Vec<oneshot::Sender<String>>>,
+    log: Vec<(Duration, MachineEvent)>,
     fail_starts: u32,
     /// Resources that are mirrored volumes: they end with the node's process.
-    mirrored: BTreeSet<Which>,
+    mirrored: BTreeSet<ResourceKey>,
     disks: Option<(ServerName, Arc<Disks>)>,
     watchdog: Option<Duration>,
 }
@@ -105,7 +105,7 @@ impl Machine {
         let inner = Arc::new(Mutex::new(inner));
         let renewed: Arc<Notify> = Arc::default();
         drop(tokio::spawn(guard(Arc::downgrade(&inner), renewed.clone())));
-        Self { name, inner, renewed, looks: Looks::default(), mirrors: Mutex::default() }
+        Self { name, inner, renewed, looks: ProbeResults::default(), mirrors: Mutex::default() }
     }
 
     /// Attaches the machine's disks.
@@ -132,7 +132,7 @@ impl Machine {
         }
         for which in std::mem::take(&mut inner.mirrored) {
             if inner.running.remove(&which).is_some() {
-                inner.say(Happening::Stopped(which));
+                inner.say(MachineEvent::Stopped(which));
             }
         }
     }
@@ -154,14 +154,14 @@ impl Machine {
 
     /// The machine's events.
     #[must_use]
-    pub fn log(&self) -> Vec<(Duration, Happening)> {
+    pub fn log(&self) -> Vec<(Duration, MachineEvent)> {
         self.inner().log.clone()
     }
 
     /// How often a resource was started here.
     #[must_use]
     pub fn starts(&self) -> usize {
-        self.inner().log.iter().filter(|(_, what)| matches!(what, Happening::Started(_))).count()
+        self.inner().log.iter().filter(|(_, what)| matches!(what, MachineEvent::Started(_))).count()
     }
 
     /// Arms the guard's watchdog and has the node report it.
@@ -183,7 +183,7 @@ impl Machine {
         let which = (group.into(), resource.into());
         let mut inner = self.inner();
         if let Some(watchers) = inner.running.remove(&which) {
-            inner.say(Happening::Stopped(which));
+            inner.say(MachineEvent::Stopped(which));
             for watcher in watchers {
                 let _ = watcher.send("killed by SIGKILL".into());
             }
@@ -200,13 +200,13 @@ impl Inner {
         Timestamp(u64::try_from(self.zero.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    fn say(&mut self, what: Happening) {
+    fn say(&mut self, what: MachineEvent) {
         self.log.push((self.zero.elapsed(), what));
     }
 
     fn stop_all(&mut self) {
         for which in std::mem::take(&mut self.running).into_keys() {
-            self.say(Happening::Stopped(which));
+            self.say(MachineEvent::Stopped(which));
         }
     }
 
@@ -217,13 +217,13 @@ impl Inner {
             disks.stands_down(server);
         }
         self.stop_all();
-        self.say(Happening::StoodDown(why.into()));
+        self.say(MachineEvent::StoodDown(why.into()));
     }
 
-    fn run(&mut self, which: Which) -> oneshot::Receiver<String> {
+    fn run(&mut self, which: ResourceKey) -> oneshot::Receiver<String> {
         let (tell, ended) = oneshot::channel();
         if !self.running.contains_key(&which) {
-            self.say(Happening::Started(which.clone()));
+            self.say(MachineEvent::Started(which.clone()));
         }
         self.running.entry(which).or_default().push(tell);
         ended
@@ -279,20 +279,20 @@ impl Guard for Machine {
 
     fn reset(&self, why: &str) {
         let mut inner = self.inner();
-        inner.say(Happening::Reset(why.into()));
+        inner.say(MachineEvent::Reset(why.into()));
         inner.boots += 1;
         inner.lease = None;
         inner.stop_all();
     }
 
     fn leave(&self, _: AfterStop) {
-        self.inner().say(Happening::Left);
+        self.inner().say(MachineEvent::Left);
     }
 }
 
 #[async_trait]
 impl ResourceAgent for Machine {
-    async fn start(&self, order: &ResourceOrder) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         if let ResourceKind::MirrorDisk(_) = order.kind {
             let volume = VolumeName::from(order.resource.as_str());
             let promoted = self.mirrors().await.promote(&volume, order.epoch).await;
@@ -320,7 +320,7 @@ impl ResourceAgent for Machine {
         Ok(Some(inner.run((order.group.clone(), order.resource.clone()))))
     }
 
-    async fn stop(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
         if let ResourceKind::MirrorDisk(_) = order.kind {
             let volume = VolumeName::from(order.resource.as_str());
             let demoted = self.mirrors().await.demote(&volume).await;
@@ -329,16 +329,16 @@ impl ResourceAgent for Machine {
         self.clean(&order.group, &order.resource).await
     }
 
-    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
         let which = (order.group.clone(), order.resource.clone());
         let mut inner = self.inner();
         if !inner.running.contains_key(&which) {
-            return Ok(Probe::Stopped);
+            return Ok(RunStatus::Stopped);
         }
-        Ok(Probe::Running(Some(inner.run(which))))
+        Ok(RunStatus::Running(Some(inner.run(which))))
     }
 
-    async fn running(&self) -> Result<BTreeSet<Which>, AgentError> {
+    async fn running(&self) -> Result<BTreeSet<ResourceKey>, AgentError> {
         Ok(self.inner().running.keys().cloned().collect())
     }
 
@@ -346,7 +346,7 @@ impl ResourceAgent for Machine {
         let which = (group.clone(), resource.clone());
         let mut inner = self.inner();
         if inner.running.remove(&which).is_some() {
-            inner.say(Happening::Stopped(which));
+            inner.say(MachineEvent::Stopped(which));
         }
         Ok(())
     }
@@ -354,22 +354,22 @@ impl ResourceAgent for Machine {
 
 /// Asserts that no resource ever ran on two machines at once.
 pub fn assert_never_two<'a>(machines: impl Iterator<Item = &'a Arc<Machine>>) {
-    let mut moments: Vec<(Duration, ServerName, Happening)> = Vec::new();
+    let mut moments: Vec<(Duration, ServerName, MachineEvent)> = Vec::new();
     for machine in machines {
         moments.extend(machine.log().into_iter().map(|(at, what)| (at, machine.name.clone(), what)));
     }
     moments.sort_by_key(|(at, ..)| *at);
-    let mut runs: BTreeMap<Which, ServerName> = BTreeMap::new();
+    let mut runs: BTreeMap<ResourceKey, ServerName> = BTreeMap::new();
     for (at, server, what) in &moments {
         match what {
-            Happening::Started(which) => {
+            MachineEvent::Started(which) => {
                 if let Some(other) = runs.insert(which.clone(), server.clone()) {
                     panic!(
                         "{which:?} was started on {server} at {at:?} while it ran on {other}: {moments:#?}"
                     );
                 }
             }
-            Happening::Stopped(which) => {
+            MachineEvent::Stopped(which) => {
                 runs.remove(which);
             }
             _ => {}

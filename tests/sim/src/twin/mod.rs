@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use tasuki_actors::{NodeHandle, NodeOptions, StorePlace, handle::RegistryError, ports::Ports};
+use tasuki_actors::{NodeHandle, NodeOptions, StoreLocation, handle::RegistryError, ports::Ports};
 use tasuki_core::{
     config::{
         Automatic, Cardinality, ClusterConfig, ClusterSettings, ExecConfig, FinalAction, GroupConfig,
@@ -37,9 +37,9 @@ use tasuki_storage::memory::MemoryDisk;
 use tokio::time::Instant;
 
 pub use self::{
-    machine::{Happening, Machine},
+    machine::{Machine, MachineEvent},
     wait::{in_time, until},
-    wire::{Line, Sent},
+    wire::{Line, TrafficCounters},
 };
 use self::{shared::Shared, volumes::Disks, wire::Wire};
 
@@ -56,12 +56,12 @@ pub fn name(server: usize) -> ServerName {
 }
 
 /// A cluster in this process.
-pub struct Twin {
+pub struct TestCluster {
     wire: Arc<Wire>,
     machines: BTreeMap<ServerName, Arc<Machine>>,
     nodes: Mutex<BTreeMap<ServerName, NodeHandle>>,
     config: ClusterConfig,
-    stores: BTreeMap<ServerName, StorePlace>,
+    stores: BTreeMap<ServerName, StoreLocation>,
     shared: Arc<Shared>,
     register: Arc<register::Register>,
     disks: Arc<Disks>,
@@ -177,10 +177,10 @@ pub fn monitor(kind: MonitorKind, target: RecoveryTarget) -> MonitorConfig {
     }
 }
 
-impl Twin {
+impl TestCluster {
     /// Bootstraps a cluster with in-memory registries and joins all its servers. Panics if it does not form.
     pub async fn form(config: ClusterConfig) -> Self {
-        Self::formed(config, |_| StorePlace::Memory(MemoryDisk::default())).await
+        Self::formed(config, |_| StoreLocation::Memory(MemoryDisk::default())).await
     }
 
     /// Like `form`, with registries and journals in this directory. Disk I/O takes real time.
@@ -188,7 +188,7 @@ impl Twin {
         Self::formed(config, |server| folder.join(server.as_str()).into()).await
     }
 
-    async fn formed(config: ClusterConfig, store: impl Fn(&ServerName) -> StorePlace) -> Self {
+    async fn formed(config: ClusterConfig, store: impl Fn(&ServerName) -> StoreLocation) -> Self {
         let servers: Vec<ServerName> = config
             .servers_by_number()
             .iter()
@@ -249,8 +249,8 @@ impl Twin {
             lineage: Lineage::new("twin"),
             incarnation: Incarnation(incarnation),
             journal: match &store {
-                StorePlace::Folder(folder) => Some(folder.with_extension("journal")),
-                StorePlace::Memory(_) => None,
+                StoreLocation::Folder(folder) => Some(folder.with_extension("journal")),
+                StoreLocation::Memory(_) => None,
             },
             store,
             config: self.config.clone(),
@@ -258,7 +258,7 @@ impl Twin {
             role: self.config.servers[server].role,
             founder: number == 1,
             store_exists: incarnation > 1,
-            speaks: tasuki_core::registry::level::Spoken::here("twin"),
+            speaks: tasuki_core::registry::level::SupportedVersion::here("twin"),
         };
         let ports = Ports {
             clock: machine.clone(),
@@ -298,7 +298,7 @@ impl Twin {
 
     /// A server's traffic counters.
     #[must_use]
-    pub fn sent(&self, server: &ServerName) -> Sent {
+    pub fn sent(&self, server: &ServerName) -> TrafficCounters {
         self.wire.sent(server)
     }
 
@@ -534,3 +534,7 @@ pub fn online_on(state: &State, group: &str) -> Option<ServerName> {
 pub fn servers(names: &[&str]) -> Vec<ServerName> {
     names.iter().map(|name| ServerName::from(*name)).collect::<BTreeSet<_>>().into_iter().collect()
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{MachineEvent as Happening, TestCluster as Twin, TrafficCounters as Sent};

@@ -6,13 +6,13 @@ use std::{
     time::Duration,
 };
 
-use tasuki_actors::ports::{FenceAction, FenceOrder};
+use tasuki_actors::ports::{FenceAction, FenceAttempt};
 use tasuki_core::ids::{FenceName, ServerName};
 
 use super::{Machine, wire::Wire};
 
 /// One fencing attempt: the device, the target, and whether it was confirmed.
-pub type Try = (FenceName, ServerName, bool);
+pub type FenceCall = (FenceName, ServerName, bool);
 
 /// The network and machines that the devices act on.
 type Plugged = (Arc<Wire>, BTreeMap<ServerName, Arc<Machine>>);
@@ -27,7 +27,7 @@ pub struct Power {
 struct Inner {
     broken: BTreeSet<FenceName>,
     takes: Duration,
-    tries: Vec<Try>,
+    tries: Vec<FenceCall>,
     busy: BTreeMap<ServerName, usize>,
     most: usize,
 }
@@ -70,7 +70,7 @@ impl Power {
 
     /// All fencing attempts, in order.
     #[must_use]
-    pub fn tries(&self) -> Vec<Try> {
+    pub fn tries(&self) -> Vec<FenceCall> {
         self.inner().tries.clone()
     }
 
@@ -80,7 +80,7 @@ impl Power {
         self.inner().most
     }
 
-    pub(super) async fn act(&self, order: &FenceOrder) -> Result<(), String> {
+    pub(super) async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
         let takes = {
             let mut inner = self.inner();
             let busy = inner.busy.entry(order.target.clone()).or_default();

@@ -7,7 +7,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{RegisterError, RegisterPlace, Swap, TieBreakRegister};
+use tasuki_actors::ports::{RegisterError, RegisterLocation, Swap, TieBreakRegister};
 use tasuki_core::{ids::ServerName, membership::tie_break::Record};
 
 /// The storage of tie-break records.
@@ -25,10 +25,10 @@ struct Inner {
     cut_after_swap: bool,
 }
 
-fn key(place: &RegisterPlace) -> String {
+fn key(place: &RegisterLocation) -> String {
     match place {
-        RegisterPlace::Witness(witness) => witness.server.to_string(),
-        RegisterPlace::Files(files) => format!("{files:?}"),
+        RegisterLocation::Witness(witness) => witness.server.to_string(),
+        RegisterLocation::Files(files) => format!("{files:?}"),
     }
 }
 
@@ -98,14 +98,14 @@ impl Way {
 
 #[async_trait]
 impl TieBreakRegister for Way {
-    async fn read(&self, place: &RegisterPlace) -> Result<Option<Record>, RegisterError> {
+    async fn read(&self, place: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
         self.reach().await?;
         Ok(self.register.inner().records.get(&key(place)).cloned())
     }
 
     async fn swap(
         &self,
-        place: &RegisterPlace,
+        place: &RegisterLocation,
         from: Option<&Record>,
         to: &Record,
     ) -> Result<Swap, RegisterError> {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::{DiskBeat, FenceOrder, Fencer, VotingFileError, VotingFiles};
+use tasuki_actors::ports::{DiskBeat, FenceAttempt, Fencer, VotingFileError, VotingFiles};
 
 use super::power::Power;
 
@@ -54,7 +54,7 @@ impl VotingFiles for Shared {
 
 #[async_trait]
 impl Fencer for Shared {
-    async fn act(&self, order: &FenceOrder) -> Result<(), String> {
+    async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
         self.power.act(order).await
     }
 }

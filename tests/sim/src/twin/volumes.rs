@@ -14,13 +14,13 @@ use std::{
 use async_trait::async_trait;
 use tasuki_actors::ports::{
     Volumes,
-    volumes::{OpenedVolume, VolumeError, VolumeEvent, VolumeOrder},
+    volumes::{OpenedVolume, VolumeError, VolumeEvent, VolumeSpec},
 };
 use tasuki_core::{
     ids::{Epoch, Lineage, ServerName, VolumeName},
     mirror::{
         DiskState, Role, geometry::Geometry, handshake::LocalCopy, history::History, state::PeerMode,
-        wire::Wires,
+        wire::WireVersions,
     },
 };
 use tokio::sync::mpsc;
@@ -34,7 +34,7 @@ pub const BLOCKS: usize = 256;
 const NETWORK: &str = "inter";
 
 /// Identifies a replica.
-type Which = (ServerName, VolumeName);
+type ReplicaKey = (ServerName, VolumeName);
 
 /// All disks of the cluster; they outlive nodes.
 pub struct Disks {
@@ -44,12 +44,12 @@ pub struct Disks {
 
 #[derive(Default)]
 struct Inner {
-    copies: BTreeMap<Which, Copy>,
-    open: BTreeMap<Which, Live>,
+    copies: BTreeMap<ReplicaKey, Copy>,
+    open: BTreeMap<ReplicaKey, OpenReplica>,
     lives: u64,
     resynced: u64,
     /// Servers that support other versions of the mirror protocol.
-    wires: BTreeMap<ServerName, Wires>,
+    wires: BTreeMap<ServerName, WireVersions>,
 }
 
 /// The durable state of a replica.
@@ -67,7 +67,7 @@ struct Copy {
 }
 
 /// An open replica.
-struct Live {
+struct OpenReplica {
     /// Distinguishes two openings of the same replica.
     life: u64,
     lineage: Lineage,
@@ -80,14 +80,14 @@ struct Live {
     diskless: Option<ServerName>,
     modes: BTreeMap<ServerName, PeerMode>,
     /// On a primary: the peers that accepted its connection.
-    met: BTreeMap<ServerName, Met>,
+    met: BTreeMap<ServerName, ConnectedPeer>,
     calling: BTreeMap<ServerName, Arc<Task>>,
     resyncs: BTreeMap<ServerName, (Arc<Task>, bool)>,
 }
 
 /// A peer that accepted a primary's connection.
 #[derive(Clone, Copy)]
-struct Met {
+struct ConnectedPeer {
     epoch: Epoch,
     /// Identifies the opening of the peer's replica.
     life: u64,
@@ -134,16 +134,16 @@ impl Copy {
 }
 
 impl Inner {
-    fn speaks(&self, server: &ServerName) -> Wires {
-        self.wires.get(server).copied().unwrap_or(Wires::OURS)
+    fn speaks(&self, server: &ServerName) -> WireVersions {
+        self.wires.get(server).copied().unwrap_or(WireVersions::OURS)
     }
 
-    fn is_set(&self, which: &Which, peer: &ServerName) -> bool {
+    fn is_set(&self, which: &ReplicaKey, peer: &ServerName) -> bool {
         self.open.get(which).and_then(|live| live.met.get(peer)).is_some_and(|met| met.set)
     }
 }
 
-impl Live {
+impl OpenReplica {
     /// Closes the streams to the selected peers and reports their loss.
     fn lose(&mut self, which: impl Fn(&ServerName) -> bool, why: &str) {
         let lost: Vec<ServerName> = self.met.keys().filter(|peer| which(peer)).cloned().collect();
@@ -199,7 +199,7 @@ impl Disks {
     }
 
     /// Sets the mirror protocol versions that a server supports.
-    pub fn install(&self, server: &ServerName, wires: Wires) {
+    pub fn install(&self, server: &ServerName, wires: WireVersions) {
         self.inner().wires.insert(server.clone(), wires);
     }
 
@@ -272,7 +272,7 @@ impl Disks {
     }
 
     /// One attempt: writes both replicas at once, or waits for the state machine's decision (R26, R32).
-    fn try_write(&self, which: &Which, life: u64, block: usize, value: u64) -> Tried {
+    fn try_write(&self, which: &ReplicaKey, life: u64, block: usize, value: u64) -> Tried {
         let mut inner = self.inner();
         let Some(live) = inner.open.get(which).filter(|live| live.life == life) else { return Tried::Failed };
         if live.failed || !live.device {
@@ -320,7 +320,7 @@ impl Disks {
     }
 
     /// Whether a primary's stream to a peer currently works.
-    fn stands(&self, inner: &Inner, which: &Which, peer: &ServerName) -> bool {
+    fn stands(&self, inner: &Inner, which: &ReplicaKey, peer: &ServerName) -> bool {
         let Some(met) = inner.open.get(which).and_then(|live| live.met.get(peer)) else { return false };
         let there = (peer.clone(), which.1.clone());
         let same = inner.open.get(&there).is_some_and(|live| live.life == met.life);
@@ -344,7 +344,7 @@ struct OfServer {
 
 #[async_trait]
 impl Volumes for OfServer {
-    async fn open(&self, order: VolumeOrder) -> Result<OpenedVolume, VolumeError> {
+    async fn open(&self, order: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         let which = (self.server.clone(), order.volume.clone());
         let (events, receiver) = mpsc::unbounded_channel();
         let mut inner = self.disks.inner();
@@ -359,7 +359,7 @@ impl Volumes for OfServer {
         }
         let copy = inner.copies[&which].says();
         inner.lives += 1;
-        let live = Live {
+        let live = OpenReplica {
             life: inner.lives,
             lineage: order.lineage,
             at: order.at,

@@ -27,12 +27,12 @@ struct Plugs {
     isolated: BTreeSet<ServerName>,
     cut: BTreeSet<NetworkName>,
     lines: BTreeMap<ServerName, Line>,
-    sent: BTreeMap<ServerName, Sent>,
+    sent: BTreeMap<ServerName, TrafficCounters>,
 }
 
 /// A server's traffic counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sent {
+pub struct TrafficCounters {
     /// Datagrams: heartbeats, Raft heartbeats and gossip.
     pub datagrams: u64,
     /// The datagrams that belong to Raft.
@@ -83,7 +83,7 @@ impl Wire {
         self.plugs().lines.insert(server.clone(), line);
     }
 
-    pub fn sent(&self, server: &ServerName) -> Sent {
+    pub fn sent(&self, server: &ServerName) -> TrafficCounters {
         self.plugs().sent.get(server).copied().unwrap_or_default()
     }
 

@@ -1,14 +1,14 @@
 //! A server boots alone, or finds a changed tie-break record.
 
 use tasuki_core::{config::TieBreak, ids::RaftId, membership::tie_break::Mode};
-use tasuki_sim::twin::{Twin, until};
+use tasuki_sim::twin::{TestCluster, until};
 
 use super::{
     DETECT, kiki, lala, nobody_goes_on, propose, token, two, two_that_wait_at_a_boot, until_voters, witness,
 };
 
 /// Lala, just booted, claims the tie-break and runs the groups. Kiki boots later, and both vote.
-async fn lala_goes_on_and_kiki_returns(twin: &Twin) {
+async fn lala_goes_on_and_kiki_returns(twin: &TestCluster) {
     until_voters(twin, &["lala"], true).await;
     twin.until_online("web", &[lala()]).await;
     twin.boot(&kiki()).await;
@@ -138,7 +138,7 @@ async fn r19_both_lost_power_and_with_a_fence_one_alone_waits_for_the_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn r17_a_record_that_is_gone_lets_nobody_claim_and_is_not_made_again() {
+async fn r17_a_lost_record_allows_no_claim_and_is_not_recreated() {
     let twin = two(witness()).await;
     twin.register().wipe();
     twin.kill_machine(&kiki()).await;

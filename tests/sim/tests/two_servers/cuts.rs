@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use tasuki_core::{config::TieBreak, ids::ServerName, registry::Author};
-use tasuki_sim::twin::{Twin, until};
+use tasuki_sim::twin::{TestCluster, until};
 
 use super::{DETECT, kiki, lala, propose, token, two, until_voters, voters, witness, writers::Writers};
 
 /// The servers that consider themselves the only voter.
-fn sole(twin: &Twin) -> Vec<ServerName> {
+fn sole(twin: &TestCluster) -> Vec<ServerName> {
     let alone = |server: &ServerName| voters(twin, server) == BTreeSet::from([server.clone()]);
     [kiki(), lala()].into_iter().filter(alone).collect()
 }

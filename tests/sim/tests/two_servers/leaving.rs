@@ -9,7 +9,7 @@ use tasuki_core::{
         state::{AfterStop, ClusterMode},
     },
 };
-use tasuki_sim::twin::{Happening, Twin, until};
+use tasuki_sim::twin::{MachineEvent, TestCluster, until};
 
 use super::{kiki, lala, listen, propose, token, two, until_voters, voters, with, witness};
 
@@ -23,7 +23,7 @@ async fn r22_one_that_leaves_narrows_the_voters_first_and_comes_back() {
         propose(&twin, &stayer, leave).await;
         until("the leaver has left", || {
             let log = twin.machine(&leaver).log();
-            log.last().is_some_and(|(_, what)| *what == Happening::Left)
+            log.last().is_some_and(|(_, what)| *what == MachineEvent::Left)
         })
         .await;
         assert_eq!(voters(&twin, &stayer), BTreeSet::from([stayer.clone()]), "narrowed before it stopped");
@@ -47,7 +47,7 @@ async fn r22_both_that_stop_together_stay_the_two_that_they_are() {
     let before = twin.register().record();
     propose(&twin, &lala(), Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) }).await;
     let left =
-        |server: ServerName| twin.machine(&server).log().iter().any(|(_, what)| *what == Happening::Left);
+        |server: ServerName| twin.machine(&server).log().iter().any(|(_, what)| *what == MachineEvent::Left);
     until("both leave", || left(kiki()) && left(lala())).await;
     assert_eq!(twin.register().record(), before);
     for server in [kiki(), lala()] {
@@ -64,7 +64,7 @@ async fn r22_both_that_stop_together_stay_the_two_that_they_are() {
 #[tokio::test(start_paused = true)]
 async fn r15_three_become_two_and_the_record_lets_both_claim() {
     listen();
-    let twin = Twin::form(with(3, witness())).await;
+    let twin = TestCluster::form(with(3, witness())).await;
     twin.until_whole().await;
     until_voters(&twin, &["kiki", "lala", "mimi"], true).await;
     let mimi = ServerName::from("mimi");

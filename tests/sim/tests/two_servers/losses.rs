@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use tasuki_core::config::TieBreak;
-use tasuki_sim::twin::{Happening, until};
+use tasuki_sim::twin::{MachineEvent, until};
 use tokio::time::Instant;
 
 use super::{has_record, kiki, lala, nobody_goes_on, two, until_voters, voters, witness, writers::Writers};
@@ -35,7 +35,7 @@ async fn each_dies_in_turn(tie_break: TieBreak) {
         until_voters(&twin, &["kiki", "lala"], has_record).await;
         twin.until_whole().await;
     }
-    let stood = |(_, what): &(Duration, Happening)| matches!(what, Happening::StoodDown(_));
+    let stood = |(_, what): &(Duration, MachineEvent)| matches!(what, MachineEvent::StoodDown(_));
     for server in [kiki(), lala()] {
         let log = twin.machine(&server).log();
         let kept = !log.iter().any(stood);
@@ -65,7 +65,7 @@ async fn with_addresses_that_answer_the_survivor_goes_on_and_the_lost_one_return
 }
 
 #[tokio::test(start_paused = true)]
-async fn r16_an_unclear_swap_is_read_back() {
+async fn r16_an_indeterminate_swap_is_read_back() {
     let twin = two(witness()).await;
     twin.register().lose_answers(1);
     twin.kill_machine(&kiki()).await;
@@ -86,7 +86,7 @@ async fn r19_a_fence_that_fails_breaks_no_tie() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_an_answer_from_the_addresses_nobody_goes_on() {
+async fn without_an_answer_from_the_addresses_no_server_continues() {
     let gateway = [127, 9, 2, 254].into();
     let twin = two(TieBreak::UnsafePing { addresses: vec![gateway] }).await;
     twin.machine(&lala()).answers(gateway, false);

@@ -19,7 +19,7 @@ use tasuki_core::{
     registry::{Author, Command},
     time::WallTime,
 };
-use tasuki_sim::twin::{Twin, config, servers, until};
+use tasuki_sim::twin::{TestCluster, config, servers, until};
 
 const DETECT: Duration = Duration::from_secs(2);
 
@@ -67,7 +67,7 @@ fn with(count: usize, tie_break: TieBreak) -> ClusterConfig {
     config
 }
 
-fn voters(twin: &Twin, at: &ServerName) -> BTreeSet<ServerName> {
+fn voters(twin: &TestCluster, at: &ServerName) -> BTreeSet<ServerName> {
     twin.node(at).map(|node| node.status().raft.voters.into_iter().collect()).unwrap_or_default()
 }
 
@@ -76,7 +76,7 @@ fn set(names: &[&str]) -> BTreeSet<ServerName> {
 }
 
 /// Waits until each of these servers, and the record if there is one, lists them as the voters.
-async fn until_voters(twin: &Twin, names: &[&str], has_record: bool) {
+async fn until_voters(twin: &TestCluster, names: &[&str], has_record: bool) {
     let wanted = set(names);
     until(&format!("{names:?} vote"), || {
         let all = wanted.iter().all(|server| voters(twin, server) == wanted);
@@ -98,21 +98,21 @@ fn listen() {
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
 }
 
-async fn two(tie_break: TieBreak) -> Twin {
+async fn two(tie_break: TieBreak) -> TestCluster {
     two_of(with(2, tie_break)).await
 }
 
 /// Two servers whose wait for each other at boot outlasts any test.
-async fn two_that_wait_at_a_boot(tie_break: TieBreak) -> Twin {
+async fn two_that_wait_at_a_boot(tie_break: TieBreak) -> TestCluster {
     let mut config = with(2, tie_break);
     config.settings.startup_wait = Duration::from_secs(3600);
     two_of(config).await
 }
 
-async fn two_of(config: ClusterConfig) -> Twin {
+async fn two_of(config: ClusterConfig) -> TestCluster {
     listen();
     let has_record = has_record(&config.settings.votes.tie_break);
-    let twin = Twin::form(config).await;
+    let twin = TestCluster::form(config).await;
     twin.until_whole().await;
     twin.until_online("web", &servers(&["kiki"])).await;
     until_voters(&twin, &["kiki", "lala"], has_record).await;
@@ -135,7 +135,7 @@ fn has_record(tie_break: &TieBreak) -> bool {
     matches!(tie_break, TieBreak::Witness { .. } | TieBreak::VotingFiles)
 }
 
-async fn propose(twin: &Twin, through: &ServerName, command: Command) {
+async fn propose(twin: &TestCluster, through: &ServerName, command: Command) {
     twin.command(through, command).await;
 }
 
@@ -145,7 +145,7 @@ fn token(id: &str) -> Command {
 }
 
 /// Asserts that neither server continues alone, for longer than any claim takes.
-async fn nobody_goes_on(twin: &Twin, at: &ServerName) {
+async fn nobody_goes_on(twin: &TestCluster, at: &ServerName) {
     until("it has read its log", || !twin.node(at).unwrap().status().raft.voters.is_empty()).await;
     let before = twin.node(at).unwrap().status().raft;
     tokio::time::sleep(DETECT * 3).await; // nothing must happen, and that takes time to see

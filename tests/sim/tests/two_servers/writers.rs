@@ -7,7 +7,7 @@ use std::{
 };
 
 use tasuki_core::{ids::ServerName, registry::Author};
-use tasuki_sim::twin::Twin;
+use tasuki_sim::twin::TestCluster;
 
 use super::{kiki, lala, token};
 
@@ -18,7 +18,7 @@ pub struct Writers {
 }
 
 impl Writers {
-    pub fn start(twin: &Twin, name: &str) -> Self {
+    pub fn start(twin: &TestCluster, name: &str) -> Self {
         let acknowledged: Arc<Mutex<BTreeSet<String>>> = Arc::default();
         let tasks = [kiki(), lala()].into_iter().filter_map(|server| {
             let (node, acknowledged) = (twin.node(&server)?, acknowledged.clone());
@@ -42,7 +42,7 @@ impl Writers {
     }
 
     /// Stops writing, and asserts that every acknowledged write is present.
-    pub async fn find_all(self, twin: &Twin, at: &ServerName) {
+    pub async fn find_all(self, twin: &TestCluster, at: &ServerName) {
         for task in &self.tasks {
             task.abort();
         }

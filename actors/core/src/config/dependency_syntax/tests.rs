@@ -67,7 +67,7 @@ fn the_last_word_is_the_name_whatever_it_is() {
     assert_eq!(start("hard(global:global)"), ["hard(global:global)"]);
     assert_eq!(start("hard(type)"), ["hard(type)"]);
     let typed = parse_start("hard(type:type)").unwrap();
-    assert_eq!(typed[0].value.on, Named::Type("type".into()));
+    assert_eq!(typed[0].value.on, DependencyTarget::Type("type".into()));
     assert_eq!(start("weak(ora.net1.network)"), ["weak(ora.net1.network)"]);
 }
 
@@ -137,14 +137,14 @@ fn table_of_modifiers_and_fields() {
             );
             let s = word(always, "shutdown");
             let read = parse_stop(&format!("hard({i}{g}{s}x)")).unwrap()[0].value.clone();
-            let on = Named::Resource("x".into());
+            let on = DependencyTarget::Resource("x".into());
             assert_eq!(read, StopDependency { on, intermediate: a, global: b, shutdown: always });
         }
     }
 }
 
 #[test]
-fn what_is_wrong_is_pointed_at() {
+fn syntax_errors_point_at_their_location() {
     let cases = [
         (
             "hrad(a)",
@@ -253,11 +253,15 @@ fn what_is_wrong_is_pointed_at() {
     );
 }
 
-fn named() -> impl Strategy<Value = Named> {
+fn named() -> impl Strategy<Value = DependencyTarget> {
     // Also names that look like modifiers.
     let name = prop_oneof!["[a-zA-Z][a-zA-Z0-9_.-]{0,6}", "global|type|always|hard"];
     (name, any::<bool>()).prop_map(|(name, is_type)| {
-        if is_type { Named::Type(name.as_str().into()) } else { Named::Resource(name.as_str().into()) }
+        if is_type {
+            DependencyTarget::Type(name.as_str().into())
+        } else {
+            DependencyTarget::Resource(name.as_str().into())
+        }
     })
 }
 
@@ -273,7 +277,7 @@ fn start_kind() -> impl Strategy<Value = StartKind> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_back(
+    fn dependency_syntax_round_trips(
         mut list in prop::collection::vec((named(), start_kind()), 0..8)
             .prop_map(|list| list.into_iter().map(|(on, kind)| StartDependency { on, kind }).collect::<Vec<_>>()),
         stops in prop::collection::vec((named(), any::<[bool; 3]>()), 0..8),

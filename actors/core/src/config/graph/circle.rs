@@ -7,21 +7,21 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Graph, GraphFault, GraphProblem, Instances, Place};
-use crate::config::{Named, StartKind, dependency_syntax::Side};
+use super::{DependencyLocation, Graph, GraphFault, GraphProblem, Instances};
+use crate::config::{DependencyTarget, StartKind, dependency_syntax::Side};
 
 pub(super) fn check(graph: &Graph<'_>, problems: &mut Vec<GraphProblem>) {
     for side in [Side::Start, Side::Stop] {
         let mut peel = Peel::new(graph, side);
-        peel.all();
+        peel.drain_ready();
         while let Some(begin) = peel.gone.iter().position(|gone| !gone) {
-            let circle = peel.circle(begin);
+            let circle = peel.find_cycle(begin);
             problems.extend(report(graph, side, &circle));
             // Remove the cycle, so that it is reported once and its dependants are not.
             for (node, _) in circle {
                 peel.let_go(node);
             }
-            peel.all();
+            peel.drain_ready();
         }
     }
 }
@@ -29,7 +29,7 @@ pub(super) fn check(graph: &Graph<'_>, problems: &mut Vec<GraphProblem>) {
 /// Every node, dependencies first; cycles and their dependants come last.
 pub(super) fn order(graph: &Graph<'_>) -> Vec<usize> {
     let mut peel = Peel::new(graph, Side::Start);
-    peel.all();
+    peel.drain_ready();
     let rest = (0..peel.gone.len()).filter(|node| !peel.gone[*node]);
     peel.order.iter().copied().chain(rest).collect()
 }
@@ -77,7 +77,7 @@ impl Peel {
             ready: VecDeque::new(),
             order: Vec::new(),
         };
-        let mut known: BTreeMap<&Named, usize> = BTreeMap::new();
+        let mut known: BTreeMap<&DependencyTarget, usize> = BTreeMap::new();
         for at in 0..count {
             let mut edges = Vec::new();
             for (index, on, own_counts) in waits(graph, at, side) {
@@ -97,7 +97,7 @@ impl Peel {
         peel
     }
 
-    fn target(&mut self, graph: &Graph<'_>, on: &Named) -> usize {
+    fn target(&mut self, graph: &Graph<'_>, on: &DependencyTarget) -> usize {
         let members = graph.members_of(on).to_vec();
         let target = self.members.len();
         for member in &members {
@@ -110,7 +110,7 @@ impl Peel {
         target
     }
 
-    fn all(&mut self) {
+    fn drain_ready(&mut self) {
         while let Some(node) = self.ready.pop_front() {
             self.let_go(node);
         }
@@ -156,7 +156,7 @@ impl Peel {
 
     /// Follows the remaining edges until a node repeats. Returns the nodes of the cycle, each with the index
     /// of its dependency.
-    fn circle(&self, begin: usize) -> Vec<(usize, usize)> {
+    fn find_cycle(&self, begin: usize) -> Vec<(usize, usize)> {
         let mut way: Vec<(usize, usize)> = Vec::new();
         let mut seen: BTreeMap<usize, usize> = BTreeMap::new();
         let mut at = begin;
@@ -177,7 +177,7 @@ impl Peel {
 
 /// The dependencies that make a node wait: index, target, and whether another instance of the node can
 /// satisfy it.
-fn waits<'a>(graph: &'a Graph<'_>, at: usize, side: Side) -> Vec<(usize, &'a Named, bool)> {
+fn waits<'a>(graph: &'a Graph<'_>, at: usize, side: Side) -> Vec<(usize, &'a DependencyTarget, bool)> {
     let node = &graph.nodes[at];
     if side == Side::Stop {
         // An instance bound to a server matches its siblings only through a `global` dependency.
@@ -199,12 +199,12 @@ fn waits<'a>(graph: &'a Graph<'_>, at: usize, side: Side) -> Vec<(usize, &'a Nam
 }
 
 fn report(graph: &Graph<'_>, side: Side, circle: &[(usize, usize)]) -> Option<GraphProblem> {
-    let place = |(node, index): &(usize, usize)| Place {
+    let place = |(node, index): &(usize, usize)| DependencyLocation {
         owner: graph.nodes[*node].owner.clone(),
         side,
         index: *index,
     };
-    let mut path: Vec<Place> = circle.iter().map(place).collect();
+    let mut path: Vec<DependencyLocation> = circle.iter().map(place).collect();
     // Rotate to a canonical start, so that a cycle is always reported at the same place.
     let first = path.iter().enumerate().min_by(|(_, a), (_, b)| a.cmp(b)).map_or(0, |(at, _)| at);
     path.rotate_left(first);

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fmt};
 
 use super::{Graph, Owner, TypeTree, type_of};
 use crate::{
-    config::{ClusterConfig, Named, RecoveryTarget},
+    config::{ClusterConfig, DependencyTarget, RecoveryTarget},
     ids::{MonitorName, PoolName, ResourceName, TypeName},
 };
 
@@ -53,8 +53,8 @@ pub fn dependents_of(config: &ClusterConfig, subject: &Subject) -> Vec<Dependent
         };
         let mut names = node.start.iter().map(|d| &d.on).chain(node.stop.iter().map(|d| &d.on));
         let named = names.any(|on| match (subject, on) {
-            (Subject::Resource(name), Named::Resource(on)) => name == on,
-            (Subject::Type(name), Named::Type(on)) => name == on,
+            (Subject::Resource(name), DependencyTarget::Resource(on)) => name == on,
+            (Subject::Type(name), DependencyTarget::Type(on)) => name == on,
             _ => false,
         });
         let pooled = matches!(subject, Subject::Pool(pool) if node.pools.contains(pool));

@@ -1,9 +1,9 @@
 //! The errors and warnings of dependency validation. R1 is the resource that has the dependency, and R2 is
 //! the one that it names.
 
-use super::{Place, words};
+use super::{DependencyLocation, words};
 use crate::{
-    config::{Named, dependency_syntax::Side, spelling::one_of},
+    config::{DependencyTarget, dependency_syntax::Side, spelling::one_of},
     ids::{ResourceName, ServerName, TypeName},
 };
 
@@ -30,13 +30,13 @@ pub enum GraphFault {
     #[error("dependency cycle: {}", path.iter().map(|step| step.owner.to_string()).collect::<Vec<_>>().join(" -> "))]
     Circle {
         /// The dependencies in the cycle, with the first repeated at the end.
-        path: Vec<Place>,
+        path: Vec<DependencyLocation>,
     },
     /// R1 and R2 should share a server, and never can.
     #[error("{}", never_together(on, *every, never, why))]
     NeverTogether {
         /// R2.
-        on: Named,
+        on: DependencyTarget,
         /// Whether R1 can start nowhere; otherwise only some of its instances are affected.
         every: bool,
         /// The servers on which it cannot start.
@@ -61,7 +61,7 @@ pub enum GraphFault {
     #[error("it does not start while `{on}` is disabled")]
     Disabled {
         /// R2.
-        on: Named,
+        on: DependencyTarget,
     },
     /// Warning: nothing else is of this type.
     #[error("it depends on type `{name}`, and there is no other resource of this type")]
@@ -70,11 +70,11 @@ pub enum GraphFault {
     #[error("when `{on}` stops it stops too, and it does not restart automatically")]
     NoReturn {
         /// R2.
-        on: Named,
+        on: DependencyTarget,
     },
 }
 
-fn never_together(on: &Named, every: bool, never: &[ServerName], why: &str) -> String {
+fn never_together(on: &DependencyTarget, every: bool, never: &[ServerName], why: &str) -> String {
     if every {
         return format!("it can never start: it must be on the same server as `{on}`, but {why}");
     }

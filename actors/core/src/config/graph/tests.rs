@@ -184,7 +184,7 @@ fn told(lines: &[&str]) -> Vec<String> {
 const NOTHING: [&str; 0] = [];
 
 #[test]
-fn what_is_right_has_no_problems() {
+fn a_valid_graph_has_no_problems() {
     assert_eq!(
         told(&[
             "local asm",
@@ -224,7 +224,7 @@ fn names_must_name_something() {
 }
 
 #[test]
-fn what_is_disabled_is_warned_about() {
+fn disabled_targets_cause_a_warning() {
     assert_eq!(
         told(&[
             "resource db off",
@@ -263,7 +263,7 @@ fn circle(names: &str) -> String {
 }
 
 #[test]
-fn circles_are_shown_once_with_the_way() {
+fn cycles_are_shown_once_with_their_path() {
     assert_eq!(
         told(&["resource a start=hard(b)", "resource b start=weak(c)", "resource c start=pullup(a)"]),
         [format!(
@@ -295,7 +295,7 @@ fn circles_are_shown_once_with_the_way() {
 
 /// The kinds that wait, and those that do not.
 #[test]
-fn table_of_kinds_and_circles() {
+fn table_of_kinds_and_cycles() {
     for (kind, waits) in [
         ("hard(a)", true),
         ("hard(global:intermediate:a)", true),
@@ -315,7 +315,7 @@ fn table_of_kinds_and_circles() {
 }
 
 #[test]
-fn one_other_resource_of_the_type_opens_a_circle() {
+fn one_other_resource_of_the_type_breaks_a_cycle() {
     let closed =
         ["resource a start=hard(type:vip)", "resource b type=vip start=hard(a)", "type vip floating_ip"];
     assert_eq!(
@@ -331,7 +331,7 @@ fn one_other_resource_of_the_type_opens_a_circle() {
 }
 
 #[test]
-fn when_all_stops_every_way_back_is_a_circle() {
+fn when_all_stops_every_back_edge_is_a_cycle() {
     let lines = [
         "type vip floating_ip",
         "resource a start=pullup(type:vip) stop=hard(type:vip)",
@@ -454,7 +454,7 @@ fn contradictions_and_repetitions() {
 }
 
 #[test]
-fn who_would_miss_it() {
+fn dependents_of_a_resource_are_listed() {
     let mut config = cluster(&[
         "type vip floating_ip",
         "type scan vip",
@@ -582,7 +582,7 @@ fn minima_that_no_cluster_of_this_size_can_meet() {
 
 /// Ten thousand resources: by name in a chain that is written backwards, then all by type.
 #[test]
-fn a_big_configuration_is_looked_at_in_no_time() {
+fn a_big_configuration_is_checked_quickly() {
     let mut lines = vec!["type vip floating_ip".to_owned()];
     for n in 0..3333 {
         lines.push(format!(
@@ -640,8 +640,8 @@ fn can_all_start(config: &ClusterConfig) -> bool {
         let ready = |name: &ResourceName, definition: &ResourceDefinition| {
             definition.start.iter().all(|dependency| {
                 let means = |other: &&ResourceName| match &dependency.on {
-                    Named::Resource(on) => *other == on,
-                    Named::Type(on) => config.resources[*other].type_name == *on,
+                    DependencyTarget::Resource(on) => *other == on,
+                    DependencyTarget::Type(on) => config.resources[*other].type_name == *on,
                 };
                 let mut others = config.resources.keys().filter(|other| *other != name).filter(means);
                 others.clone().next().is_none() || others.any(|other| up.contains(other))
@@ -678,7 +678,7 @@ proptest! {
 
     /// A circle is told exactly when some order of starting does not exist, and every circle is one.
     #[test]
-    fn circles_are_told_exactly_when_nothing_can_start(
+    fn cycles_are_reported_exactly_when_nothing_can_start(
         list in prop::collection::vec(prop::collection::vec((any::<bool>(), 0..5usize), 0..3), 5),
         of in prop::collection::vec(0..2usize, 5),
     ) {
@@ -695,7 +695,7 @@ proptest! {
         lines.extend(["type t0 exec".to_owned(), "type t1 exec".to_owned()]);
         let config = cluster(&lines.iter().map(String::as_str).collect::<Vec<_>>());
         let found = problems(&config);
-        let circles: Vec<&Vec<Place>> = found
+        let circles: Vec<&Vec<DependencyLocation>> = found
             .iter()
             .filter_map(|problem| match &problem.fault {
                 GraphFault::Circle { path } => Some(path),
@@ -710,8 +710,8 @@ proptest! {
                 let Owner::Resource(to) = &pair[1].owner else { panic!() };
                 let on = &config.resources[from].start[pair[0].index].on;
                 let means = match on {
-                    Named::Resource(name) => name == to,
-                    Named::Type(name) => config.resources[to].type_name == *name,
+                    DependencyTarget::Resource(name) => name == to,
+                    DependencyTarget::Type(name) => config.resources[to].type_name == *name,
                 };
                 prop_assert!(means, "{} on {:?} in {:?}", from, on, lines);
             }

@@ -87,7 +87,7 @@ fn types_inherit_from_types_that_inherit() {
 }
 
 #[test]
-fn wrong_types_are_told_all_at_once() {
+fn invalid_types_are_reported_all_at_once() {
     assert_eq!(
         faults(&types(&[
             ("exec", "resource"),

@@ -42,7 +42,7 @@ fn in_state_d(text: &str) -> Event {
 }
 
 #[test]
-fn r42_a_stop_that_fails_for_a_dead_daemon_counts_when_the_monitor_says_so() {
+fn r42_a_failed_stop_of_a_dead_daemon_counts_when_the_monitor_confirms_it() {
     let (mut cleanup, first) = begin(&[("g/daemon", agent(&[], false))]);
     assert_eq!(first, [call("g/daemon", Stop)]);
     assert_eq!(cleanup.on(exited("g/daemon", 1), at(10)), [call("g/daemon", Monitor)]);

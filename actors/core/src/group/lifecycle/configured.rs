@@ -8,7 +8,7 @@ use crate::{
     group::{
         changes::{ResourceChange, changes, reloadable},
         end_points::{EndPointsFile, learning},
-        order::Order,
+        order::GroupOrder,
     },
     ids::ResourceName,
     registry::state::{FailureCount, ResourceState},
@@ -40,7 +40,7 @@ impl Lifecycle {
             }
         }
         (self.config, self.wanted) = (config, new);
-        self.order = Order::of(&self.config);
+        self.order = GroupOrder::of(&self.config);
         for (name, change) in &changes {
             if *change == ResourceChange::Starts {
                 let mut resource = Resource::new(FailureCount::default(), 0, now);
@@ -81,7 +81,7 @@ impl Lifecycle {
         }
         if self.resources.get(name).is_some_and(Resource::is_up) && wanted.kind.on(&self.server) == *kind {
             self.config.resources.insert(name.clone(), wanted.clone());
-            self.order = Order::of(&self.config);
+            self.order = GroupOrder::of(&self.config);
         }
     }
 
@@ -111,7 +111,7 @@ impl Lifecycle {
             self.config.resources.remove(name);
             self.restart.remove(name);
         }
-        self.order = Order::of(&self.config);
+        self.order = GroupOrder::of(&self.config);
     }
 
     /// Gives the resources that are about to start their latest configuration.
@@ -122,7 +122,7 @@ impl Lifecycle {
                 && self.config.resources.get(name) != Some(wanted)
             {
                 self.config.resources.insert(name.clone(), wanted.clone());
-                self.order = Order::of(&self.config);
+                self.order = GroupOrder::of(&self.config);
             }
         }
     }

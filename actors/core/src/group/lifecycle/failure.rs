@@ -165,7 +165,7 @@ impl Lifecycle {
 
     /// Handles a monitor's failure: restarts its targets while restarts remain, then escalates to the leader.
     /// Ignored while an affected resource is starting or stopping. Returns whether anything changed.
-    pub(super) fn found(
+    pub(super) fn on_monitor_failed(
         &mut self,
         monitor: &MonitorName,
         resources: &[ResourceName],
@@ -208,12 +208,12 @@ impl Lifecycle {
             Some((monitor.clone(), findings.targets.clone(), why, restarts))
         });
         for (monitor, targets, why, restarts) in waiting.collect::<Vec<_>>() {
-            self.found(&monitor, &targets, &why, restarts, now, actions);
+            self.on_monitor_failed(&monitor, &targets, &why, restarts, now, actions);
         }
     }
 
     /// Clears a monitor's failure; the group continues without a restart. Returns whether anything changed.
-    pub(super) fn mended(&mut self, monitor: &MonitorName, now: Timestamp) -> bool {
+    pub(super) fn on_monitor_recovered(&mut self, monitor: &MonitorName, now: Timestamp) -> bool {
         let Some(counter) = self.monitors.get_mut(monitor) else { return false };
         if counter.bad {
             (counter.bad, counter.waits, counter.last) = (false, None, now);

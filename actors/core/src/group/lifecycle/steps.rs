@@ -53,7 +53,7 @@ impl Lifecycle {
     }
 
     /// Reports the missing prerequisite if it has changed since the last report.
-    pub(super) fn tell_lack(&mut self, actions: &mut Vec<Action>) {
+    pub(super) fn report_missing_prerequisite(&mut self, actions: &mut Vec<Action>) {
         let lack = self.lack().map(|(name, what)| (name.clone(), what.clone()));
         if lack == self.told || self.phase != Phase::Up {
             return;

@@ -133,14 +133,14 @@ fn resources_start_in_order_and_stop_in_reverse() {
 }
 
 #[test]
-fn r6_what_runs_is_adopted_without_stop_or_start() {
+fn r6_running_resources_are_adopted_without_stop_or_start() {
     let mut group = group();
     play(&mut group, &[(begin(&["ip", "db", "watch"]), "report")]);
     assert_eq!(group.state(), GroupState::Online);
 }
 
 #[test]
-fn what_is_missing_after_an_adoption_is_started() {
+fn resources_missing_after_adoption_are_started() {
     play(&mut group(), &[(begin(&["ip", "watch"]), "start db, report")]);
 }
 
@@ -189,7 +189,7 @@ fn a_failed_start_is_retried_and_then_nothing_later_starts() {
 
 /// The retry that `db` has would fail as well: another server gets its turn at once.
 #[test]
-fn what_cannot_run_here_is_not_tried_here_again() {
+fn a_resource_that_cannot_run_here_is_not_retried_here() {
     let mut group = group();
     let unfit = Event::Unfit("db".into(), "not installed".into());
     play(&mut group, &[(begin(&["ip"]), "start db, report"), (unfit, "report")]);
@@ -199,7 +199,7 @@ fn what_cannot_run_here_is_not_tried_here_again() {
 
 /// Neither here nor elsewhere, until somebody changes it.
 #[test]
-fn what_can_run_nowhere_as_it_is_configured_waits_for_another_configuration() {
+fn a_resource_that_can_run_nowhere_waits_for_a_new_configuration() {
     let mut group = group();
     let refused = Event::Misconfigured("db".into(), "no such address".into());
     play(&mut group, &[(begin(&["ip"]), "start db, report"), (refused, "report")]);
@@ -223,7 +223,7 @@ fn a_stop_overtakes_a_start_and_the_late_answer_counts_for_nothing() {
 }
 
 #[test]
-fn r13_what_does_not_stop_is_never_released() {
+fn r13_a_resource_that_fails_to_stop_is_never_released() {
     let mut group = group();
     play(
         &mut group,
@@ -291,7 +291,7 @@ fn state_of(group: &Lifecycle, name: &str) -> (ResourceState, String) {
 }
 
 #[test]
-fn o22_an_address_away_from_its_home_is_up_and_intermediate() {
+fn an_address_away_from_its_home_is_up_and_intermediate() {
     let of = |home: &str| {
         let mut kind = address();
         let ResourceKind::FloatingIp(floating) = &mut kind else { unreachable!() };
@@ -313,7 +313,7 @@ fn o22_an_address_away_from_its_home_is_up_and_intermediate() {
 }
 
 #[test]
-fn o20_intermediate_and_unknown_are_shown_and_need_no_recovery() {
+fn intermediate_and_unknown_are_shown_and_need_no_recovery() {
     let mut group = group();
     play(
         &mut group,
@@ -333,7 +333,7 @@ fn o20_intermediate_and_unknown_are_shown_and_need_no_recovery() {
 }
 
 #[test]
-fn a_failed_check_climbs_the_ladder_like_an_end() {
+fn a_failed_check_escalates_like_an_exit() {
     let failed = || checked("db", CheckedState::Failed("exit code 5".into()), "Closed");
     let mut group = group();
     play(
@@ -353,7 +353,7 @@ fn a_failed_check_climbs_the_ladder_like_an_end() {
 }
 
 #[test]
-fn what_is_intermediate_can_end_and_is_stopped_like_what_is_online() {
+fn an_intermediate_resource_exits_and_stops_like_an_online_one() {
     let mut one = group();
     let steps = [
         (begin(&["ip", "db", "watch"]), "report"),
@@ -368,7 +368,7 @@ fn what_is_intermediate_can_end_and_is_stopped_like_what_is_online() {
 }
 
 #[test]
-fn what_depends_on_it_waits_until_it_is_online() {
+fn dependents_wait_until_the_resource_is_online() {
     play(
         &mut group(),
         &[
@@ -410,7 +410,7 @@ fn missing(what: Option<&str>) -> Event {
 }
 
 #[test]
-fn a_cable_that_is_away_stops_nothing_counts_nothing_and_is_told() {
+fn a_link_down_is_reported_but_stops_and_counts_nothing() {
     let mut group = group();
     play(
         &mut group,
@@ -430,7 +430,7 @@ fn a_cable_that_is_away_stops_nothing_counts_nothing_and_is_told() {
 }
 
 #[test]
-fn a_start_waits_for_its_cable_and_a_release_does_not() {
+fn a_start_waits_for_its_link_and_a_release_does_not() {
     let mut one = group();
     play(
         &mut one,
@@ -493,7 +493,7 @@ fn a_check_counts_after_its_first_success_and_what_depends_on_it_waits() {
 }
 
 #[test]
-fn what_ends_before_its_first_success_or_has_none_in_time_did_not_start() {
+fn exit_or_timeout_before_the_first_success_is_a_failed_start() {
     for event in [Event::Ended("db".into(), "exit code 3".into()), Event::Tick] {
         let mut group = slow();
         group.on(begin(&["ip"]), at(0));

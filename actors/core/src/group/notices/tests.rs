@@ -11,7 +11,7 @@ use crate::{
     leaving::tests::{Story, config},
     registry::{
         Command,
-        level::{KNOWN, Spoken},
+        level::{KNOWN, SupportedVersion},
         state::{GroupReport, GroupState, ResourceReport, StartEvent},
     },
     time::WallTime,
@@ -58,7 +58,7 @@ fn configured(promote: impl FnOnce(&mut ClusterConfig)) -> Story {
         let incarnation = story.0.presence(&server.into()).unwrap().incarnation;
         story.server(
             server,
-            Command::Announce { server: server.into(), incarnation, speaks: Spoken::here("1") },
+            Command::Announce { server: server.into(), incarnation, speaks: SupportedVersion::here("1") },
         );
     }
     story.leader(Command::RaiseLevel { level: KNOWN });
@@ -98,7 +98,7 @@ fn configured(promote: impl FnOnce(&mut ClusterConfig)) -> Story {
     story
 }
 
-fn hears(heard: &mut Heard, story: &Story, server: &str) -> Vec<String> {
+fn hears(heard: &mut NotificationState, story: &Story, server: &str) -> Vec<String> {
     let mut all = Vec::new();
     while let Some(notice) = heard.next(&story.0, "db", &server.into()) {
         heard.heard(&notice);
@@ -112,7 +112,7 @@ fn hears(heard: &mut Heard, story: &Story, server: &str) -> Vec<String> {
     all
 }
 
-fn note(story: &mut Story, server: &str, heard: &Heard) {
+fn note(story: &mut Story, server: &str, heard: &NotificationState) {
     let (name, server_name) = (heard_name("db"), Some(server.into()));
     story.server(
         server,
@@ -121,9 +121,9 @@ fn note(story: &mut Story, server: &str, heard: &Heard) {
 }
 
 #[test]
-fn everybody_hears_of_a_promotion_before_it_and_after_it() {
+fn all_instances_are_notified_before_and_after_a_promotion() {
     let mut story = story();
-    let mut heard = SERVERS.map(|_| Heard::default());
+    let mut heard = SERVERS.map(|_| NotificationState::default());
     for (server, heard) in SERVERS.iter().zip(&mut heard) {
         assert_eq!(hears(heard, &story, server), [""; 0]);
     }
@@ -139,7 +139,11 @@ fn everybody_hears_of_a_promotion_before_it_and_after_it() {
     report(&mut story, "web", "main", "kiki", ResourceState::Online);
     assert_eq!(hears(&mut heard[1], &story, "lala"), ["after promote kiki 1"]);
     assert_eq!(heard[1].noted(), None);
-    assert_eq!(hears(&mut Heard::default(), &story, "lala"), ["after promote kiki 1"], "one that was not up");
+    assert_eq!(
+        hears(&mut NotificationState::default(), &story, "lala"),
+        ["after promote kiki 1"],
+        "one that was not up"
+    );
 
     report(&mut story, "web", "main", "kiki", ResourceState::OfflinePending);
     assert_eq!(hears(&mut heard[1], &story, "lala"), ["before demote kiki 1"]);
@@ -148,14 +152,14 @@ fn everybody_hears_of_a_promotion_before_it_and_after_it() {
 }
 
 #[test]
-fn what_starts_or_stops_hears_nothing_of_itself_and_is_not_waited_for() {
+fn a_starting_or_stopping_instance_is_neither_notified_nor_awaited() {
     let mut story = story();
     report(&mut story, "db#1", "db", "kiki", ResourceState::OfflinePending);
     report(&mut story, "db#2", "db", "lala", ResourceState::OfflinePending);
     let change = story.0.role_changes("db").pop_first().unwrap();
     assert_eq!(change.to_string(), "stop kiki 1");
-    let mut heard = Heard::default();
-    assert_eq!(hears(&mut Heard::default(), &story, "kiki"), ["before stop lala 1"]);
+    let mut heard = NotificationState::default();
+    assert_eq!(hears(&mut NotificationState::default(), &story, "kiki"), ["before stop lala 1"]);
     assert_eq!(hears(&mut heard, &story, "momo"), ["before stop kiki 1", "before stop lala 1"]);
     note(&mut story, "momo", &heard);
     assert!(story.0.all_have_heard("db", &change), "lala stops as well");
@@ -237,9 +241,9 @@ fn listed(told: &BTreeMap<String, String>, name: &str) -> String {
 }
 
 #[test]
-fn a_role_that_moves_is_told_as_one_change_of_both_servers() {
+fn a_role_move_is_notified_as_one_change_of_both_servers() {
     let mut story = story();
-    let mut heard = Heard::default();
+    let mut heard = NotificationState::default();
     report(&mut story, "web", "main", "kiki", ResourceState::Online);
     assert_eq!(hears(&mut heard, &story, "lala"), ["after promote kiki 1"]);
     report(&mut story, "web", "main", "kiki", ResourceState::OfflinePending);
@@ -269,14 +273,14 @@ fn a_role_that_moves_is_told_as_one_change_of_both_servers() {
 #[test]
 fn a_promotion_that_was_refused_hands_nothing_over_and_is_not_refused_for_ever() {
     let change = |operation, server: &str| RoleChange { operation, server: server.into(), epoch: Epoch(1) };
-    let refuses = |heard: &mut Heard, server| {
+    let refuses = |heard: &mut NotificationState, server| {
         heard.heard(&Notice::Over(change(Operation::Promote, server)));
         heard.heard(&Notice::After(change(Operation::Demote, server)));
     };
-    let from = |heard: &Heard| {
+    let from = |heard: &NotificationState| {
         SERVERS.map(|to| heard.hands_over(&to.into()).map_or("-", ServerName::as_str)).join(" ")
     };
-    let mut heard = Heard::default();
+    let mut heard = NotificationState::default();
     refuses(&mut heard, "momo");
     assert_eq!(from(&heard), "- - -", "nobody has had the role");
     heard.heard(&Notice::After(change(Operation::Promote, "kiki")));
@@ -287,7 +291,7 @@ fn a_promotion_that_was_refused_hands_nothing_over_and_is_not_refused_for_ever()
 }
 
 #[test]
-fn a_recovery_is_told_as_what_is_done_to_the_one_that_has_failed() {
+fn a_recovery_is_notified_as_operations_on_the_failed_instance() {
     let mut story = story();
     report(&mut story, "web", "main", "kiki", ResourceState::Online);
     let lists = |story: &Story, server: &str| {

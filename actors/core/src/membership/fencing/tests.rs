@@ -31,7 +31,7 @@ fn levels(levels: &[&[&str]]) -> Vec<Vec<FenceName>> {
 }
 
 /// Runs an attempt whose devices confirm (`+`) or fail (`-`) in turn, and returns the tries and the outcome.
-fn play(attempt: &mut Attempt, answers: &str) -> String {
+fn play(attempt: &mut FencingAttempt, answers: &str) -> String {
     let mut told = String::new();
     for answer in answers.chars() {
         match attempt.step() {
@@ -63,14 +63,14 @@ fn levels_in_order_and_within_a_level_all_must_confirm() {
         ("--+-", "ipmi- ipmi- pdu-a+ pdu-b- exhausted"),
         ("---", "ipmi- ipmi- pdu-a- exhausted"),
     ] {
-        assert_eq!(play(&mut Attempt::new(&settings, &two, false), answers), told);
+        assert_eq!(play(&mut FencingAttempt::new(&settings, &two, false), answers), told);
     }
 }
 
 #[test]
-fn what_one_level_confirmed_says_nothing_for_the_next() {
+fn confirmation_at_one_level_does_not_count_for_the_next() {
     let settings = settings(&[("a", 0), ("b", 0), ("c", 0)]);
-    let mut attempt = Attempt::new(&settings, &levels(&[&["a", "b"], &["c"]]), false);
+    let mut attempt = FencingAttempt::new(&settings, &levels(&[&["a", "b"], &["c"]]), false);
     assert_eq!(play(&mut attempt, "+-+"), "a+ b- c+ by c");
 }
 
@@ -78,22 +78,22 @@ fn what_one_level_confirmed_says_nothing_for_the_next() {
 fn without_a_usable_level_nothing_is_confirmed() {
     let settings = settings(&[("a", 0)]);
     for none in [levels(&[]), levels(&[&[]]), levels(&[&["unknown"]]), levels(&[&["a", "unknown"]])] {
-        assert_eq!(Attempt::new(&settings, &none, false).step(), FencingStep::Exhausted, "{none:?}");
+        assert_eq!(FencingAttempt::new(&settings, &none, false).step(), FencingStep::Exhausted, "{none:?}");
     }
 }
 
 #[test]
 fn r19_the_lighter_side_waits_before_its_first_try_only() {
     let settings = settings(&[("a", 1)]);
-    let after = |attempt: &Attempt| match attempt.step() {
+    let after = |attempt: &FencingAttempt| match attempt.step() {
         FencingStep::Try { after, .. } => after,
         other => panic!("{other:?}"),
     };
-    let mut lighter = Attempt::new(&settings, &levels(&[&["a"]]), true);
+    let mut lighter = FencingAttempt::new(&settings, &levels(&[&["a"]]), true);
     assert_eq!(after(&lighter), Duration::from_secs(2));
     lighter.tried(false);
     assert_eq!(after(&lighter), Duration::ZERO);
-    assert_eq!(after(&Attempt::new(&settings, &levels(&[&["a"]]), false)), Duration::ZERO);
+    assert_eq!(after(&FencingAttempt::new(&settings, &levels(&[&["a"]]), false)), Duration::ZERO);
 }
 
 #[test]
@@ -106,9 +106,13 @@ fn r19_a_fence_breaks_a_tie_only_for_who_replicated_with_the_peer_in_this_boot()
         configs: configs.iter().map(|ids| set(ids)).collect(),
     };
     assert_eq!(may_break_tie(&own(&[&[1, 2]]), RaftId(2), true), Ok(()));
-    assert_eq!(may_break_tie(&own(&[&[1, 2]]), RaftId(2), false), Err(Unfit::NotInThisBoot));
+    assert_eq!(may_break_tie(&own(&[&[1, 2]]), RaftId(2), false), Err(FenceTieBreakError::NotInThisBoot));
     for other in [&[&[1, 2, 3][..]][..], &[&[1][..]], &[&[1, 3][..]], &[&[1, 2][..], &[1, 2, 3][..]]] {
-        assert_eq!(may_break_tie(&own(other), RaftId(2), true), Err(Unfit::NotThePair), "{other:?}");
+        assert_eq!(
+            may_break_tie(&own(other), RaftId(2), true),
+            Err(FenceTieBreakError::NotThePair),
+            "{other:?}"
+        );
     }
 }
 

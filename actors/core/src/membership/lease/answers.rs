@@ -21,7 +21,7 @@ const TERMS: usize = 4;
 
 /// When each term's leader last contacted this server. Recorded before the reply is sent.
 #[derive(Clone, Debug)]
-pub struct Answers {
+pub struct LeaderContacts {
     /// The latest contact in terms that are no longer tracked. Initially the node's start, because it cannot
     /// know what it acknowledged before.
     older: Timestamp,
@@ -30,7 +30,7 @@ pub struct Answers {
     newest: Term,
 }
 
-impl Answers {
+impl LeaderContacts {
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self { older: now, terms: BTreeMap::new(), newest: Term(0) }
@@ -97,6 +97,10 @@ pub fn youngest(
     Some(now.before(*ago * SLOWEST.0 / SLOWEST.1))
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::LeaderContacts as Answers;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -106,9 +110,9 @@ mod tests {
     }
 
     #[test]
-    fn r2a_a_voter_says_when_a_leader_before_this_one_has_called_last() {
-        let ago = |answers: &Answers, term| answers.since(Term(term), ms(1000)).as_millis();
-        let mut answers = Answers::new(ms(100));
+    fn r2a_a_voter_reports_the_last_call_of_a_previous_leader() {
+        let ago = |answers: &LeaderContacts, term| answers.since(Term(term), ms(1000)).as_millis();
+        let mut answers = LeaderContacts::new(ms(100));
         assert_eq!(ago(&answers, 5), 900, "what was before its start it cannot know");
         answers.note(Term(3), ms(500));
         answers.note(Term(4), ms(700));
@@ -123,8 +127,8 @@ mod tests {
     }
 
     #[test]
-    fn r11_no_roll_call_is_answered_once_a_newer_term_was_heard_of() {
-        let mut answers = Answers::new(ms(0));
+    fn r11_no_quorum_check_is_answered_after_a_newer_term_was_seen() {
+        let mut answers = LeaderContacts::new(ms(0));
         assert!(answers.follows(Term(3), ms(100)));
         answers.hears_of(Term(4));
         assert!(!answers.follows(Term(3), ms(200)));
@@ -136,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn r2a_a_quorum_of_every_set_of_voters_has_to_say_so() {
+    fn r2a_a_quorum_of_every_voter_set_must_confirm() {
         let set = |ids: &[u64]| ids.iter().map(|id| RaftId(*id)).collect::<BTreeSet<_>>();
         let said = |ids: &[(u64, u64)]| -> BTreeMap<RaftId, Duration> {
             ids.iter().map(|(id, ago)| (RaftId(*id), Duration::from_millis(*ago))).collect()

@@ -55,7 +55,7 @@ impl Bounds {
 
     /// What a takeover from `server` waits for. `remembered` is this node's own memory of earlier times, which counts
     /// only below level 11.
-    pub(super) fn of(&self, server: &ServerName, remembered: LeaseBound) -> LeaseBound {
+    pub(super) fn bound_for(&self, server: &ServerName, remembered: LeaseBound) -> LeaseBound {
         match self.servers.get(server) {
             None => remembered,
             Some(bound) if planted::is(Planted::WatchdogByNewTimes) => {

@@ -9,7 +9,7 @@ use std::{
 use super::{Grant, Request, bounds::Bounds};
 use crate::{
     ids::{BootId, Incarnation, Revision, ServerName, Term},
-    membership::{boot::NewBoot, fencing::Fences, knob::Late, times::Present},
+    membership::{boot::NewBoot, fencing::Fences, knob::LateRenewal, times::EffectiveTiming},
     planted::{self, Planted},
     registry::{State, lease_bounds::LeaseBound},
     time::Timestamp,
@@ -107,18 +107,18 @@ pub enum GrantorAction {
 /// ```
 #[derive(Clone, Debug)]
 pub struct Grantor {
-    times: Present,
+    times: EffectiveTiming,
     bounds: Bounds,
     members: BTreeMap<ServerName, Incarnation>,
     fences: Fences,
     silent: BTreeSet<ServerName>,
     committed: VecDeque<(Timestamp, u64)>,
-    leading: Option<Leading>,
-    late: Option<Late>,
+    leading: Option<LeaderTable>,
+    late: Option<LateRenewal>,
 }
 
 #[derive(Clone, Debug)]
-struct Leading {
+struct LeaderTable {
     term: Term,
     born: Timestamp,
     confirmed: Option<Timestamp>,
@@ -139,7 +139,7 @@ struct Slot {
     /// The highest applied index that it has reported.
     applied: u64,
     /// Set once it is declared dead or to be fenced: it gets no more grants.
-    judged: Option<Judged>,
+    judged: Option<DeathProposal>,
     /// The last node of another boot that asked to replace it.
     successor: Option<Successor>,
     /// When a successor's admission was last proposed. Grants stop at the first proposal.
@@ -165,7 +165,7 @@ impl Slot {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Judged {
+enum DeathProposal {
     /// The proposal is in flight.
     Proposed,
     /// Its outcome is unknown: propose it again.
@@ -176,7 +176,7 @@ impl Grantor {
     #[must_use]
     pub fn new(timing: Timing) -> Self {
         Self {
-            times: Present::settled(timing),
+            times: EffectiveTiming::settled(timing),
             bounds: Bounds::default(),
             members: BTreeMap::new(),
             fences: Fences::default(),
@@ -188,7 +188,7 @@ impl Grantor {
     }
 
     /// Applies a timing change.
-    pub fn set_times(&mut self, times: Present) {
+    pub fn set_times(&mut self, times: EffectiveTiming) {
         // The previous leader may already have granted the longer leases.
         let longer = times.waited.lease.saturating_sub(self.times.waited.lease);
         let slots = self.leading.iter_mut().flat_map(|leading| leading.table.values_mut());
@@ -202,7 +202,7 @@ impl Grantor {
     }
 
     /// Takes the worst renewal delay since the last call.
-    pub fn latest(&mut self) -> Option<Late> {
+    pub fn latest(&mut self) -> Option<LateRenewal> {
         self.late.take()
     }
 
@@ -239,7 +239,8 @@ impl Grantor {
         match event {
             GrantorEvent::Elected(term) => {
                 if self.term() != Some(term) {
-                    self.leading = Some(Leading { term, born: now, confirmed: None, table: BTreeMap::new() });
+                    self.leading =
+                        Some(LeaderTable { term, born: now, confirmed: None, table: BTreeMap::new() });
                     self.bounds.elected(now);
                     self.fill_table(now);
                 }
@@ -268,11 +269,13 @@ impl Grantor {
             GrantorEvent::Stopped { server, before } => return self.stopped(server, before, now),
             GrantorEvent::Youngest(sent) => self.wait_no_longer(sent),
             GrantorEvent::Tick => {
-                return self.judge(now).into_iter().chain(self.expire_bounds(now)).collect();
+                return self.declare_overdue_dead(now).into_iter().chain(self.expire_bounds(now)).collect();
             }
-            GrantorEvent::JudgementRefused(server) => self.set_judged(&server, None),
+            GrantorEvent::JudgementRefused(server) => self.set_declared_dead(&server, None),
             // It may still be committed, so grants stay withheld.
-            GrantorEvent::JudgementUnclear(server) => self.set_judged(&server, Some(Judged::Unclear)),
+            GrantorEvent::JudgementUnclear(server) => {
+                self.set_declared_dead(&server, Some(DeathProposal::Unclear))
+            }
         }
         Vec::new()
     }
@@ -287,7 +290,7 @@ impl Grantor {
             if !known {
                 // A new incarnation of a known server: the old one's lease still counts.
                 let old = leading.table.get(server).map_or(now, |slot| slot.until);
-                let lease = self.bounds.of(server, waited).lease;
+                let lease = self.bounds.bound_for(server, waited).lease;
                 let until = if planted::is(Planted::EmptyTable) { old } else { old.max(now + lease) };
                 let (incarnation, entered) = (*incarnation, now);
                 let slot = Slot {
@@ -313,7 +316,7 @@ impl Grantor {
         let Some(leading) = &mut self.leading else { return };
         for (server, slot) in &mut leading.table {
             if slot.entered == leading.born && slot.heard.is_none() {
-                slot.until = slot.until.min(sent + self.bounds.of(server, waited).lease);
+                slot.until = slot.until.min(sent + self.bounds.bound_for(server, waited).lease);
             }
         }
     }
@@ -402,7 +405,7 @@ impl Grantor {
         let since = unapplied.map_or(counted, |(at, _)| counted.min(*at));
         let by = now.since(since).saturating_sub(self.times.timing.beat * 3);
         if !by.is_zero() && self.late.as_ref().is_none_or(|late| late.by < by) {
-            self.late = Some(Late { server: server.clone(), by });
+            self.late = Some(LateRenewal { server: server.clone(), by });
         }
     }
 
@@ -428,7 +431,7 @@ impl Grantor {
                 let again = slot.admitted.map(|at| at + self.times.timing.lease);
                 return Some((server, again.unwrap_or(slot.until + grace)));
             }
-            let due = if slot.judged == Some(Judged::Proposed) {
+            let due = if slot.judged == Some(DeathProposal::Proposed) {
                 return None;
             } else if !fences.guarded.contains(server) {
                 slot.until + grace
@@ -448,7 +451,7 @@ impl Grantor {
 
     /// How long a server may still act after its lease expires.
     fn grace(&self, server: &ServerName) -> Duration {
-        let bound = self.bounds.of(server, LeaseBound::of(&self.times.waited));
+        let bound = self.bounds.bound_for(server, LeaseBound::of(&self.times.waited));
         let mut grace = bound.grace();
         if planted::is(Planted::NoBudget) {
             grace = grace.saturating_sub(self.times.waited.guard_budget);
@@ -459,7 +462,7 @@ impl Grantor {
         grace
     }
 
-    fn judge(&mut self, now: Timestamp) -> Vec<GrantorAction> {
+    fn declare_overdue_dead(&mut self, now: Timestamp) -> Vec<GrantorAction> {
         let due = self.judgements().filter(|(_, due)| now >= *due);
         let due: BTreeSet<ServerName> = due.map(|(server, _)| server.clone()).collect();
         let Some(leading) = &mut self.leading else { return Vec::new() };
@@ -474,7 +477,7 @@ impl Grantor {
                 continue;
             }
             let guarded = self.fences.guarded.contains(server);
-            slot.judged = Some(Judged::Proposed); // in the same step: withheld before it is proposed
+            slot.judged = Some(DeathProposal::Proposed); // in the same step: withheld before it is proposed
             let (server, incarnation) = (server.clone(), slot.incarnation);
             let silent = now.since(slot.heard.unwrap_or(slot.entered));
             judged.push(if guarded {
@@ -493,7 +496,7 @@ impl Grantor {
         let Some(slot) = slot.filter(|slot| slot.incarnation < before && slot.judged.is_none()) else {
             return Vec::new();
         };
-        slot.judged = Some(Judged::Proposed); // R4: withheld before it is proposed
+        slot.judged = Some(DeathProposal::Proposed); // R4: withheld before it is proposed
         let incarnation = slot.incarnation;
         let silent = now.since(slot.heard.unwrap_or(slot.entered));
         vec![GrantorAction::Judge { server, incarnation, silent }]
@@ -504,11 +507,11 @@ impl Grantor {
         let before = std::mem::replace(&mut self.fences, fences);
         let freed: Vec<_> = before.withheld.difference(&self.fences.withheld).cloned().collect();
         for server in freed {
-            self.set_judged(&server, None);
+            self.set_declared_dead(&server, None);
         }
     }
 
-    fn set_judged(&mut self, server: &ServerName, judged: Option<Judged>) {
+    fn set_declared_dead(&mut self, server: &ServerName, judged: Option<DeathProposal>) {
         if let Some(slot) = self.leading.as_mut().and_then(|leading| leading.table.get_mut(server)) {
             slot.judged = judged;
         }

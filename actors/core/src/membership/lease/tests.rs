@@ -53,7 +53,7 @@ fn confirm(grantor: &mut Grantor, sent: u64, now: u64) {
 }
 
 #[test]
-fn who_has_not_applied_an_entry_is_late_and_a_request_that_was_held_back_makes_nobody_so() {
+fn an_unapplied_entry_makes_a_server_late_but_a_delayed_request_does_not() {
     for (has_applied, late) in [(0, Some(450)), (7, None)] {
         let mut grantor = leading(0);
         grantor.on(GrantorEvent::Committed(7), ms(100));
@@ -104,7 +104,7 @@ fn a_lease_is_fresh_until_the_leaders_next_round_and_for_one_beat_only() {
 }
 
 #[test]
-fn r9_a_server_is_judged_at_the_moment_that_was_said() {
+fn r9_a_server_is_declared_dead_at_the_announced_time() {
     let mut grantor = leading(0);
     assert_eq!(grantor.next_judgement(), Some(ms(1064)));
     assert_eq!(grantor.on(GrantorEvent::Tick, ms(1063)), []);
@@ -197,7 +197,7 @@ fn fenced(actions: &[GrantorAction]) -> bool {
 }
 
 #[test]
-fn r36_a_silent_server_with_a_fence_is_fenced_when_its_lease_has_run_out_and_never_judged() {
+fn r36_a_silent_server_with_a_fence_is_fenced_at_lease_expiry_not_declared_dead() {
     let mut grantor = leading_with_fence();
     silence(&mut grantor, true);
     assert_eq!(grantor.on(GrantorEvent::Tick, ms(809)), [], "a node that restarts keeps its services");
@@ -257,7 +257,7 @@ fn a_clean_stop_is_given_the_whole_wait() {
 }
 
 #[test]
-fn r4_whoever_shall_be_fenced_is_granted_nothing_also_by_the_next_leader() {
+fn r4_no_leader_grants_a_lease_to_a_server_awaiting_fencing() {
     let mut grantor = leading(0);
     confirm(&mut grantor, 1, 2);
     grantor.on(GrantorEvent::Fences(fences(&[KIKI])), ms(3));
@@ -279,7 +279,7 @@ fn r4_a_fencing_that_was_given_up_withholds_nothing_more() {
 }
 
 #[test]
-fn r3_nothing_is_granted_or_judged_before_election() {
+fn r3_nothing_is_granted_or_declared_dead_before_election() {
     let mut grantor = Grantor::new(timing());
     grantor.on(GrantorEvent::Members(members(1)), ms(0));
     confirm(&mut grantor, 10, 20);
@@ -306,7 +306,7 @@ fn r4_judging_withholds_grants_at_once_until_the_judgement_is_refused() {
 }
 
 #[test]
-fn who_is_not_answered_asks_by_a_call_until_it_is() {
+fn an_unanswered_holder_falls_back_to_calls_until_answered() {
     let mut holder = holder();
     assert!(!calls(&mut holder, 1000) && !calls(&mut holder, 1149), "an answer takes a while");
     assert!(calls(&mut holder, 1150) && calls(&mut holder, 1200), "and again at every beat");
@@ -479,7 +479,7 @@ fn takeover_never_overlaps(seed: u64) {
 }
 
 #[test]
-fn r2a_a_new_leader_waits_for_no_longer_than_its_voters_say() {
+fn r2a_a_new_leader_waits_no_longer_than_its_voters_report() {
     let wait = timing().takeover_wait();
     let judged = |grantor: &mut Grantor, at: Timestamp| !grantor.on(GrantorEvent::Tick, at).is_empty();
     let mut grantor = leading(1000);

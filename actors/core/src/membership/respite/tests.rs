@@ -31,7 +31,7 @@ fn presence(text: &str) -> Presence {
 
 /// Observes one presence per second; returns the penalties that begin, in seconds.
 fn pauses(story: &[&str]) -> Vec<u64> {
-    let mut respites = Respites::default();
+    let mut respites = FlapDamping::default();
     let kiki = ServerName::from("kiki");
     let looks =
         story.iter().zip(0..).filter_map(|(text, second)| respites.look(&kiki, &presence(text), at(second)));
@@ -46,7 +46,7 @@ fn a_server_whose_lease_ends_again_and_again_rests_longer_each_time() {
 }
 
 #[test]
-fn who_was_judged_lost_in_between_rests_too_and_who_left_or_booted_does_not() {
+fn a_server_declared_dead_is_damped_but_one_that_left_or_booted_is_not() {
     assert_eq!(pauses(&["1 up a", "1 lost a", "2 up a", "2 lost a", "3 up a"]), [10]);
     assert_eq!(pauses(&["1 up a", "1 left a", "2 up a", "2 left a", "3 up a", "3 left a", "4 up a"]), []);
     assert_eq!(pauses(&["1 up a", "2 up b", "3 up c", "4 up d"]), []);
@@ -54,8 +54,8 @@ fn who_was_judged_lost_in_between_rests_too_and_who_left_or_booted_does_not() {
 }
 
 #[test]
-fn what_was_long_ago_is_forgotten() {
-    let (mut respites, kiki) = (Respites::default(), ServerName::from("kiki"));
+fn old_losses_are_forgotten() {
+    let (mut respites, kiki) = (FlapDamping::default(), ServerName::from("kiki"));
     for (life, second) in [(1, 0), (2, 10), (3, 20)] {
         respites.look(&kiki, &presence(&format!("{life} up a")), at(second));
     }
@@ -65,7 +65,7 @@ fn what_was_long_ago_is_forgotten() {
 }
 
 #[test]
-fn who_rests_is_given_what_nobody_else_could_run_and_what_somebody_chose_it_for() {
+fn a_damped_server_gets_only_groups_that_need_it_or_were_sent_to_it() {
     let set =
         |names: &str| -> BTreeSet<ServerName> { names.split_whitespace().map(ServerName::from).collect() };
     let (mimi, resting) = (ServerName::from("mimi"), set("lala mimi"));

@@ -21,7 +21,7 @@ struct Case {
     number: u64,
     wanted: BTreeSet<RaftId>,
     place: Option<&'static str>,
-    found: Found,
+    found: RecordReading,
     note: Option<TieBreakNote>,
 }
 
@@ -32,12 +32,12 @@ impl Case {
             number,
             wanted: set(voters),
             place: Some("witness"),
-            found: Found::Read(Some(record(number, mode))),
+            found: RecordReading::Read(Some(record(number, mode))),
             note: Some(note(number, mode, true)),
         }
     }
 
-    fn step(&self) -> Result<Option<Step>, Trouble> {
+    fn step(&self) -> Result<Option<Step>, TieBreakProblem> {
         next_step(&Input {
             me: A,
             lineage: &Lineage::from("one"),
@@ -56,17 +56,18 @@ fn pair() -> Case {
     Case::settled(&[A, B], 3, Mode::Pair(A, B))
 }
 
-fn writes(from: (u64, Mode), to: (u64, Mode)) -> Result<Option<Step>, Trouble> {
+fn writes(from: (u64, Mode), to: (u64, Mode)) -> Result<Option<Step>, TieBreakProblem> {
     Ok(Some(Step::Write { from: Some(record(from.0, from.1)), to: record(to.0, to.1) }))
 }
 
-fn votes(voters: &[RaftId], number: u64) -> Result<Option<Step>, Trouble> {
+fn votes(voters: &[RaftId], number: u64) -> Result<Option<Step>, TieBreakProblem> {
     Ok(Some(Step::Vote { voters: set(voters), number }))
 }
 
 #[test]
 fn r17_founding_commits_before_it_writes_and_again_after() {
-    let founder = Case { found: Found::Read(None), note: None, ..Case::settled(&[A], 1, Mode::Sole(A)) };
+    let founder =
+        Case { found: RecordReading::Read(None), note: None, ..Case::settled(&[A], 1, Mode::Sole(A)) };
     assert_eq!(founder.step(), Ok(Some(Step::Write { from: None, to: record(1, Mode::Sole(A)) })));
     let written = Case { note: Some(note(1, Mode::Sole(A), false)), ..Case::settled(&[A], 1, Mode::Sole(A)) };
     let made = Step::Note { record: record(1, Mode::Sole(A)), made: true };
@@ -76,11 +77,11 @@ fn r17_founding_commits_before_it_writes_and_again_after() {
 
 #[test]
 fn r17_a_record_that_is_gone_is_a_loss_and_one_of_others_is_refused() {
-    let lost = Case { found: Found::Read(None), ..pair() };
-    assert_eq!(lost.step(), Err(Trouble::Lost("witness".into())));
+    let lost = Case { found: RecordReading::Read(None), ..pair() };
+    assert_eq!(lost.step(), Err(TieBreakProblem::Lost("witness".into())));
     let foreign = Record { lineage: Lineage::from("other"), ..record(3, Mode::Pair(A, B)) };
-    let foreign = Case { found: Found::Read(Some(foreign)), ..pair() };
-    assert_eq!(foreign.step(), Err(Trouble::Foreign("witness".into())));
+    let foreign = Case { found: RecordReading::Read(Some(foreign)), ..pair() };
+    assert_eq!(foreign.step(), Err(TieBreakProblem::Foreign("witness".into())));
 }
 
 #[test]
@@ -97,13 +98,13 @@ fn r15_widened_only_with_the_number_that_both_have() {
 fn r15_closed_before_a_third_comes_and_narrowed_before_one_of_two_leaves() {
     let third = Case { wanted: set(&[A, B, C]), ..pair() };
     assert_eq!(third.step(), writes((3, Mode::Pair(A, B)), (4, Mode::Majority)));
-    let closed = Case { found: Found::Read(Some(record(4, Mode::Majority))), ..third };
+    let closed = Case { found: RecordReading::Read(Some(record(4, Mode::Majority))), ..third };
     let closed = Case { note: Some(note(4, Mode::Majority, true)), ..closed };
     assert_eq!(closed.step(), votes(&[A, B, C], 5));
 
     let leaves = Case { wanted: set(&[A]), ..pair() };
     assert_eq!(leaves.step(), writes((3, Mode::Pair(A, B)), (4, Mode::Sole(A))));
-    let narrowed = Case { found: Found::Read(Some(record(4, Mode::Sole(A)))), ..leaves };
+    let narrowed = Case { found: RecordReading::Read(Some(record(4, Mode::Sole(A)))), ..leaves };
     assert_eq!(narrowed.step(), votes(&[A], 5));
     let stays = Case { wanted: set(&[A, B]), ..narrowed };
     assert_eq!(stays.step(), votes(&[A, B], 5), "and back: a number that both have first");
@@ -121,17 +122,17 @@ fn three_become_two_straight_from_closed_to_both() {
 fn r15_the_write_of_an_earlier_leader_is_overtaken_before_the_voters_change() {
     // It committed a note for the pair and died; its write may still be in flight.
     let mut third = Case { wanted: set(&[A, B, C]), ..Case::settled(&[A, B], 6, Mode::Majority) };
-    third.found = Found::Read(Some(record(5, Mode::Majority)));
+    third.found = RecordReading::Read(Some(record(5, Mode::Majority)));
     third.note = Some(note(6, Mode::Pair(A, B), true));
     assert_eq!(third.step(), writes((5, Mode::Majority), (7, Mode::Majority)));
 }
 
 #[test]
 fn r15_only_its_owner_changes_a_record_that_names_one() {
-    let other = Case { found: Found::Read(Some(record(4, Mode::Sole(B)))), ..pair() };
+    let other = Case { found: RecordReading::Read(Some(record(4, Mode::Sole(B)))), ..pair() };
     assert_eq!(other.step(), Ok(Some(Step::HandOver(B))));
-    let gone = Case { found: Found::Read(Some(record(4, Mode::Sole(C)))), ..pair() };
-    assert_eq!(gone.step(), Err(Trouble::Taken(C)));
+    let gone = Case { found: RecordReading::Read(Some(record(4, Mode::Sole(C)))), ..pair() };
+    assert_eq!(gone.step(), Err(TieBreakProblem::Taken(C)));
 }
 
 #[test]
@@ -143,11 +144,11 @@ fn after_a_claim_the_note_follows_the_record() {
 
 #[test]
 fn a_record_at_another_place_is_outnumbered_before_one_is_made_here() {
-    let moved = Case { place: Some("files"), found: Found::Read(None), ..pair() };
+    let moved = Case { place: Some("files"), found: RecordReading::Read(None), ..pair() };
     assert_eq!(moved.step(), votes(&[A, B], 4));
     let moved = Case { number: 4, ..moved };
     assert_eq!(moved.step(), Ok(Some(Step::Write { from: None, to: record(4, Mode::Pair(A, B)) })));
-    let dropped = Case { place: None, found: Found::NotRead, ..pair() };
+    let dropped = Case { place: None, found: RecordReading::NotRead, ..pair() };
     assert_eq!(dropped.step(), votes(&[A, B], 4));
     let dropped = Case { number: 4, ..dropped };
     let reset = Step::Note { record: record(4, Mode::Majority), made: false };
@@ -156,7 +157,7 @@ fn a_record_at_another_place_is_outnumbered_before_one_is_made_here() {
 
 #[test]
 fn nothing_without_a_reading_and_nothing_while_the_last_change_is_not_committed() {
-    let unread = Case { found: Found::NotRead, ..pair() };
+    let unread = Case { found: RecordReading::NotRead, ..pair() };
     assert_eq!(unread.step(), Ok(Some(Step::Read)));
     let case = Case { wanted: set(&[A, B, C]), ..pair() };
     let (lineage, configs) = (Lineage::from("one"), case.configs.clone());

@@ -149,7 +149,7 @@ proptest! {
     }
 
     #[test]
-    fn what_was_chosen_is_chosen_again((all, voting) in situations()) {
+    fn the_choice_of_voters_is_stable((all, voting) in situations()) {
         let set = choose(&all, &voting);
         prop_assert_eq!(choose(&all, &set), set);
     }

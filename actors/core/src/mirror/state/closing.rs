@@ -1,17 +1,17 @@
 //! Demotion: removes the device, disconnects the peers and closes the volume.
 
 use super::{
-    Action, Mirror, NotPromoted,
+    Action, Mirror, PromoteError,
     opening::Device,
-    proposals::{Answer, Asked},
+    proposals::{Answer, PendingProposal},
 };
 use crate::registry::mirror::VolumeCommand;
 
 /// The progress of closing.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ends {
+pub(super) struct CloseProgress {
     /// Why the promotion failed, if it did.
-    pub why: Option<NotPromoted>,
+    pub why: Option<PromoteError>,
     /// `Demoted` has to be emitted.
     demoted: bool,
     /// The peers were disconnected, and `Close` was proposed.
@@ -24,7 +24,7 @@ impl Mirror {
     pub(super) fn demote(&mut self, todo: &mut Vec<Action>) {
         match &mut self.tenure {
             None => todo.push(Action::Demoted),
-            Some(tenure) => tenure.ends.get_or_insert_with(Ends::default).demoted = true,
+            Some(tenure) => tenure.ends.get_or_insert_with(CloseProgress::default).demoted = true,
         }
     }
 
@@ -49,7 +49,7 @@ impl Mirror {
         }
         if !ends.closing && !ends.closed {
             // Wait for an earlier proposal, unless it was refused or its outcome is unknown.
-            if self.asked.as_ref().is_some_and(|asked: &Asked| asked.answer == Answer::None) {
+            if self.asked.as_ref().is_some_and(|asked: &PendingProposal| asked.answer == Answer::None) {
                 return;
             }
             self.asked = None;
@@ -75,7 +75,7 @@ impl Mirror {
             return;
         }
         if !tenure.promoted {
-            todo.push(Action::Promoted(Err(ends.why.clone().unwrap_or(NotPromoted::Stopped))));
+            todo.push(Action::Promoted(Err(ends.why.clone().unwrap_or(PromoteError::Stopped))));
         }
         if ends.demoted {
             todo.push(Action::Demoted);

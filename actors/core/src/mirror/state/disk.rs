@@ -1,11 +1,11 @@
 //! Handles the failure of the primary's local disk, which counts as the loss of a replica (R27).
 
-use super::{Action, Mirror, NotPromoted, Note, PeerMode};
+use super::{Action, Mirror, Note, PeerMode, PromoteError};
 use crate::{
     ids::ServerName,
     mirror::{
         DiskState,
-        lapse::{self, Lapse},
+        lapse::{self, MirrorMutant},
     },
 };
 
@@ -38,7 +38,7 @@ impl Mirror {
         todo.push(Action::Tell(Note::DiskFailed(why.clone())));
         let volume = self.rules.volume.clone();
         if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted) {
-            tenure.end(NotPromoted::NoDisk(volume, why));
+            tenure.end(PromoteError::NoDisk(volume, why));
         }
         // A generation that was being stored is now kept in memory only.
         self.copy_stored();
@@ -63,7 +63,7 @@ impl Mirror {
             .facts
             .as_ref()
             .is_some_and(|(facts, _)| facts.good.iter().any(|server| *server != self.rules.me));
-        if self.is_good(&self.rules.me) && others && !lapse::is(Lapse::OwnDiskKeptGood) {
+        if self.is_good(&self.rules.me) && others && !lapse::is(MirrorMutant::OwnDiskKeptGood) {
             return; // first commit it as outdated
         }
         let goes_on = |peer: &ServerName| self.peers.get(peer).is_some_and(|peer| !peer.is_lost());
@@ -83,13 +83,13 @@ impl Mirror {
                     self.disk = OwnDisk::Through(peer);
                 }
             }
-            _ if self.rules.diskless && self.is_about_to_be_told() => {}
+            _ if self.rules.diskless && self.is_receiving_generation() => {}
             _ => self.fail_io(todo),
         }
     }
 
     /// Whether a good, in-sync peer is being sent the latest generation.
-    fn is_about_to_be_told(&self) -> bool {
+    fn is_receiving_generation(&self) -> bool {
         let being = |(name, peer): (&ServerName, &super::Peer)| {
             self.is_good(name) && peer.is_in_step() && peer.setting == Some(PeerMode::Required)
         };
@@ -103,7 +103,7 @@ impl Mirror {
             tenure.failing = true;
             todo.push(Action::FailIo);
             if !tenure.promoted {
-                tenure.end(NotPromoted::NoDisk(
+                tenure.end(PromoteError::NoDisk(
                     volume,
                     "it failed while the volume was being opened".to_owned(),
                 ));

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{Action, Mirror, NotPromoted, OwnDisk, Peer, PeerMode, Wake, closing::Ends};
+use super::{Action, Mirror, OwnDisk, Peer, PeerMode, PromoteError, Wake, closing::CloseProgress};
 use crate::{
     ids::{Epoch, ServerName},
     mirror::{
         DiskState,
-        lapse::{self, Lapse},
+        lapse::{self, MirrorMutant},
     },
     registry::mirror::{Volume, VolumeCommand},
 };
@@ -22,7 +22,7 @@ pub(super) struct Tenure {
     pub wants: Option<Epoch>,
     /// The epoch under which it is open.
     pub epoch: Option<Epoch>,
-    pub stored: Stored,
+    pub stored: EpochStorage,
     /// The timeout for peers to connect has expired.
     pub waited: bool,
     pub device: Device,
@@ -30,12 +30,12 @@ pub(super) struct Tenure {
     pub promoted: bool,
     /// I/O is failing, and only closing remains.
     pub failing: bool,
-    pub ends: Option<Ends>,
+    pub ends: Option<CloseProgress>,
 }
 
 /// Whether the epoch is stored durably.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stored {
+pub(super) enum EpochStorage {
     No,
     Asked,
     Yes,
@@ -57,7 +57,7 @@ impl Tenure {
             owned: false,
             wants: None,
             epoch: None,
-            stored: Stored::No,
+            stored: EpochStorage::No,
             waited: false,
             device: Device::None,
             promoted: false,
@@ -67,8 +67,8 @@ impl Tenure {
     }
 
     /// Begins closing. The first reason is kept.
-    pub fn end(&mut self, why: NotPromoted) {
-        self.ends.get_or_insert_with(Ends::default).why.get_or_insert(why);
+    pub fn end(&mut self, why: PromoteError) {
+        self.ends.get_or_insert_with(CloseProgress::default).why.get_or_insert(why);
     }
 }
 
@@ -80,9 +80,9 @@ impl Mirror {
             return;
         };
         if tenure.ends.is_some() || tenure.failing {
-            todo.push(Action::Promoted(Err(NotPromoted::Stopped)));
+            todo.push(Action::Promoted(Err(PromoteError::Stopped)));
         } else if tenure.group_epoch != group_epoch {
-            todo.push(Action::Promoted(Err(NotPromoted::NotOwner(self.rules.group.clone()))));
+            todo.push(Action::Promoted(Err(PromoteError::NotOwner(self.rules.group.clone()))));
         } else if tenure.promoted {
             todo.push(Action::Promoted(Ok(())));
         }
@@ -112,7 +112,7 @@ impl Mirror {
             todo.push(Action::FailIo);
         }
         if !tenure.promoted {
-            tenure.end(NotPromoted::NotOwner(self.rules.group.clone()));
+            tenure.end(PromoteError::NotOwner(self.rules.group.clone()));
         }
     }
 
@@ -130,8 +130,8 @@ impl Mirror {
             return;
         }
         if let Some(epoch) = tenure.epoch {
-            if tenure.stored == Stored::No {
-                tenure.stored = Stored::Asked;
+            if tenure.stored == EpochStorage::No {
+                tenure.stored = EpochStorage::Asked;
                 todo.push(Action::StoreEpoch(epoch));
             }
             return;
@@ -156,17 +156,17 @@ impl Mirror {
     }
 
     /// The next command towards a new epoch; `None` if the local replica must first store its generation.
-    fn first_step(&self) -> Result<Option<VolumeCommand>, NotPromoted> {
+    fn first_step(&self) -> Result<Option<VolumeCommand>, PromoteError> {
         let name = || self.rules.volume.clone();
         let me = &self.rules.me;
         let Some(own) = &self.own else {
-            return Err(NotPromoted::NoDisk(name(), "it is not open".to_owned()));
+            return Err(PromoteError::NoDisk(name(), "it is not open".to_owned()));
         };
         if let OwnDisk::Failed { why } = &self.disk {
-            return Err(NotPromoted::NoDisk(name(), why.clone()));
+            return Err(PromoteError::NoDisk(name(), why.clone()));
         }
         if matches!(own.disk, DiskState::Failed | DiskState::Diskless) {
-            return Err(NotPromoted::NoDisk(name(), own.disk.to_string()));
+            return Err(PromoteError::NoDisk(name(), own.disk.to_string()));
         }
         let group_epoch = self.tenure.as_ref().map(|tenure| tenure.group_epoch).unwrap_or_default();
         let Some((facts, _)) = &self.facts else {
@@ -192,14 +192,14 @@ impl Mirror {
     }
 
     /// Whether the local replica may become primary.
-    fn may_open(&self, facts: &Volume) -> Result<(), NotPromoted> {
+    fn may_open(&self, facts: &Volume) -> Result<(), PromoteError> {
         let name = || self.rules.volume.clone();
         let (Some(own), me) = (&self.own, &self.rules.me) else { return Ok(()) };
-        if !facts.good.contains(me) && !lapse::is(Lapse::AnyCopy) {
-            return Err(NotPromoted::NotGood { volume: name(), good: facts.good.clone() });
+        if !facts.good.contains(me) && !lapse::is(MirrorMutant::AnyCopy) {
+            return Err(PromoteError::NotGood { volume: name(), good: facts.good.clone() });
         }
         if own.geometry.size < facts.size {
-            return Err(NotPromoted::OtherSize {
+            return Err(PromoteError::OtherSize {
                 volume: name(),
                 found: own.geometry.size,
                 size: facts.size,
@@ -209,23 +209,23 @@ impl Mirror {
         if forced.is_some_and(|forced| forced.server == *me && forced.generation == facts.generation) {
             return Ok(()); // forced by an operator
         }
-        if own.disk == DiskState::Inconsistent && !lapse::is(Lapse::AnyCopy) {
-            return Err(NotPromoted::Inconsistent(name()));
+        if own.disk == DiskState::Inconsistent && !lapse::is(MirrorMutant::AnyCopy) {
+            return Err(PromoteError::Inconsistent(name()));
         }
         // A good replica stores each generation before the next begins.
         let own = own.history.generation();
-        if own.next() < facts.generation && !lapse::is(Lapse::AnyCopy) {
-            return Err(NotPromoted::Older { volume: name(), own, known: facts.generation });
+        if own.next() < facts.generation && !lapse::is(MirrorMutant::AnyCopy) {
+            return Err(PromoteError::Older { volume: name(), own, known: facts.generation });
         }
         Ok(())
     }
 
     /// The epoch is durable, so older ones are refused here (R31). Connects to the peers.
     pub(super) fn epoch_stored(&mut self, todo: &mut Vec<Action>) {
-        let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.stored == Stored::Asked) else {
+        let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.stored == EpochStorage::Asked) else {
             return;
         };
-        tenure.stored = Stored::Yes;
+        tenure.stored = EpochStorage::Yes;
         let Some(epoch) = tenure.epoch else { return };
         if let Some(own) = &mut self.own {
             own.epoch = epoch;
@@ -242,7 +242,7 @@ impl Mirror {
     pub(super) fn is_serving(&self) -> bool {
         self.tenure.as_ref().is_some_and(|tenure| {
             let goes_on = tenure.ends.is_none() || tenure.device != Device::None;
-            tenure.stored == Stored::Yes && !tenure.failing && goes_on
+            tenure.stored == EpochStorage::Yes && !tenure.failing && goes_on
         })
     }
 
@@ -286,6 +286,6 @@ impl Mirror {
             return;
         };
         tenure.device = Device::None;
-        tenure.end(NotPromoted::NoDevice(self.rules.volume.clone(), why));
+        tenure.end(PromoteError::NoDevice(self.rules.volume.clone(), why));
     }
 }

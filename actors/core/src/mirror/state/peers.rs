@@ -1,11 +1,11 @@
 //! The primary's state for each peer: connected, in sync, resyncing or lost.
 
-use super::{Action, Mirror, Note, OwnDisk, PeerMode, Wake, Wish, opening::Tenure};
+use super::{Action, Mirror, Note, OwnDisk, PeerMode, ResyncRequest, Wake, opening::Tenure};
 use crate::{
     ids::{Generation, ServerName},
     mirror::{
-        handshake::{Course, Meeting, Unwelcome, Welcome, course},
-        lapse::{self, Lapse},
+        handshake::{CompletedHandshake, HandshakeRefusal, SyncDecision, Welcome, course},
+        lapse::{self, MirrorMutant},
     },
 };
 
@@ -26,7 +26,7 @@ pub(super) struct Peer {
     /// An operator cancelled its resync, and only an operator restarts it.
     cancelled: bool,
     /// Its last refusal.
-    refused: Option<Unwelcome>,
+    refused: Option<HandshakeRefusal>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +84,7 @@ impl Peer {
     /// Whether its resync has finished and every write waits for it.
     pub fn is_back(&self) -> bool {
         let done = matches!(self.stream, Stream::Behind { .. }) && self.resync == Resync::Done;
-        done && (self.is_set(PeerMode::Required) || lapse::is(Lapse::NotYetRequired))
+        done && (self.is_set(PeerMode::Required) || lapse::is(MirrorMutant::NotYetRequired))
     }
 
     /// The state's name in the generated table of transitions.
@@ -132,7 +132,7 @@ impl Mirror {
         }
     }
 
-    pub(super) fn refused(&mut self, name: &ServerName, why: Unwelcome, todo: &mut Vec<Action>) {
+    pub(super) fn refused(&mut self, name: &ServerName, why: HandshakeRefusal, todo: &mut Vec<Action>) {
         let Some(peer) = self.peers.get_mut(name) else { return };
         if peer.refused.as_ref() != Some(&why) {
             peer.refused = Some(why.clone());
@@ -217,13 +217,13 @@ impl Mirror {
     pub(super) fn is_left_good(&self, name: &ServerName, peer: &Peer) -> bool {
         let waited = self.tenure.as_ref().is_some_and(|tenure| tenure.waited);
         let never_met = peer.is_lost() && peer.generation == Generation(0);
-        lapse::is(Lapse::PeerStaysGood) && waited && never_met && !self.claimed.contains_key(name)
+        lapse::is(MirrorMutant::PeerStaysGood) && waited && never_met && !self.claimed.contains_key(name)
     }
 
     /// Takes the next step with one peer.
     pub(super) fn attend(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
         let Some(mut peer) = self.peers.remove(name) else { return };
-        self.look_at(name, &mut peer, todo);
+        self.evaluate_handshake(name, &mut peer, todo);
         if peer.setting.is_none() {
             self.step_with(name, &mut peer, todo);
         }
@@ -232,7 +232,7 @@ impl Mirror {
 
     /// Evaluates a handshake. Waits until no proposal is in flight and the local replica has the latest
     /// generation, because both can change the result.
-    fn look_at(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
+    fn evaluate_handshake(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
         let Stream::Met(welcome, differing) = &peer.stream else { return };
         let ready = self.asked.is_none() && self.is_stepped() && !self.claimed.contains_key(name);
         let (Some(own), Some((facts, _))) = (&self.own, &self.facts) else { return };
@@ -240,22 +240,22 @@ impl Mirror {
             return;
         }
         let good = facts.good.contains(name);
-        let compare = facts.compare.contains(name) && !lapse::is(Lapse::NotCompared);
-        let course = course(&Meeting { own, differing: *differing, good, compare, welcome });
+        let compare = facts.compare.contains(name) && !lapse::is(MirrorMutant::NotCompared);
+        let course = course(&CompletedHandshake { own, differing: *differing, good, compare, welcome });
         let discard = peer.rebuild.is_some_and(|rebuild| rebuild.discard);
         let all = peer.rebuild.is_some_and(|rebuild| rebuild.full);
         peer.stream = match course {
-            Course::InStep if all => Stream::Behind { full: true, save: false },
-            Course::InStep => Stream::InStep,
-            Course::Resync { full } => Stream::Behind { full: full || all, save: false },
-            Course::Diverged if discard => Stream::Behind { full: compare || all, save: true },
-            Course::PeerIsNewer if discard => Stream::Behind { full: true, save: true },
-            Course::Diverged | Course::PeerIsNewer => {
+            SyncDecision::InStep if all => Stream::Behind { full: true, save: false },
+            SyncDecision::InStep => Stream::InStep,
+            SyncDecision::Resync { full } => Stream::Behind { full: full || all, save: false },
+            SyncDecision::Diverged if discard => Stream::Behind { full: compare || all, save: true },
+            SyncDecision::PeerIsNewer if discard => Stream::Behind { full: true, save: true },
+            SyncDecision::Diverged | SyncDecision::PeerIsNewer => {
                 todo.push(Action::Tell(Note::Diverged(name.clone())));
                 todo.push(Action::Disconnect { peer: name.clone() });
                 if good && let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted) {
                     let (volume, peer) = (self.rules.volume.clone(), name.clone());
-                    tenure.end(super::NotPromoted::PeerIsNewer { volume, peer });
+                    tenure.end(super::PromoteError::PeerIsNewer { volume, peer });
                 }
                 peer.lose();
                 Stream::Apart
@@ -283,14 +283,14 @@ impl Mirror {
                 todo.push(Action::Tell(Note::InStep(name.clone())));
             }
             Stream::Behind { full, save } => {
-                let out = out || lapse::is(Lapse::TargetStaysGood);
-                if out && self.is_told(name) {
+                let out = out || lapse::is(MirrorMutant::TargetStaysGood);
+                if out && self.generation_is_stored(name) {
                     self.copy_to(name, peer, full, save, todo);
                 }
             }
             Stream::Calling | Stream::Resting | Stream::Apart => {
-                let out = out || lapse::is(Lapse::AloneAtOnce);
-                if out && self.is_told(name) && peer.mode != Some(PeerMode::Absent) {
+                let out = out || lapse::is(MirrorMutant::AloneAtOnce);
+                if out && self.generation_is_stored(name) && peer.mode != Some(PeerMode::Absent) {
                     let was = peer.mode.replace(PeerMode::Absent);
                     let promoted = self.tenure.as_ref().is_some_and(|tenure| tenure.promoted);
                     peer.set(name, PeerMode::Absent, own, todo);
@@ -304,7 +304,7 @@ impl Mirror {
 
     /// Whether the local replica and all other in-sync ones have stored the latest generation, so that writes
     /// may complete without `except`.
-    fn is_told(&self, except: &ServerName) -> bool {
+    fn generation_is_stored(&self, except: &ServerName) -> bool {
         let told = |(name, peer): (&ServerName, &Peer)| {
             name == except
                 || !peer.is_in_step()
@@ -346,23 +346,23 @@ impl Mirror {
             Resync::No => peer.set(name, PeerMode::Syncing, own, todo),
             Resync::Running => {}
             Resync::Done => {
-                if !peer.is_set(PeerMode::Required) && !lapse::is(Lapse::NotYetRequired) {
+                if !peer.is_set(PeerMode::Required) && !lapse::is(MirrorMutant::NotYetRequired) {
                     peer.set(name, PeerMode::Required, own, todo);
                 }
             }
         }
     }
 
-    pub(super) fn wish(&mut self, wish: Wish, todo: &mut Vec<Action>) {
+    pub(super) fn on_operator_request(&mut self, wish: ResyncRequest, todo: &mut Vec<Action>) {
         match wish {
-            Wish::Rebuild { peer, full, discard } => self.rebuild(&peer, full, discard, todo),
-            Wish::Pause | Wish::Resume => {
-                self.resting = wish == Wish::Pause;
+            ResyncRequest::Rebuild { peer, full, discard } => self.rebuild(&peer, full, discard, todo),
+            ResyncRequest::Pause | ResyncRequest::Resume => {
+                self.resting = wish == ResyncRequest::Pause;
                 for (name, _) in self.peers.iter().filter(|(_, peer)| peer.resync == Resync::Running) {
                     todo.push(Action::PauseResync { peer: name.clone(), rest: self.resting });
                 }
             }
-            Wish::Cancel => {
+            ResyncRequest::Cancel => {
                 for (_, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.resync == Resync::Running) {
                     (peer.cancelled, peer.rebuild) = (true, None);
                 }

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use super::{Action, Mirror, Outcome, OwnDisk, Wake, opening::Device, peers::Stream};
 use crate::{
     ids::{Revision, ServerName},
-    mirror::lapse::{self, Lapse},
+    mirror::lapse::{self, MirrorMutant},
     registry::mirror::VolumeCommand,
 };
 
 /// A proposal in flight.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct PendingProposal {
     pub command: VolumeCommand,
     /// The volume revision that it read.
     read: Revision,
@@ -30,7 +30,7 @@ pub(super) enum Answer {
 impl Mirror {
     pub(super) fn propose(&mut self, command: VolumeCommand, todo: &mut Vec<Action>) {
         let read = self.revision();
-        self.asked = Some(Asked { command: command.clone(), read, answer: Answer::None });
+        self.asked = Some(PendingProposal { command: command.clone(), read, answer: Answer::None });
         todo.push(Action::Propose { command, read: self.facts.as_ref().map(|(_, revision)| *revision) });
     }
 
@@ -54,7 +54,7 @@ impl Mirror {
         let known = self.revision();
         let _settled = self.asked.take_if(|asked| asked.read < known);
         self.claimed.retain(|_, read| *read >= known);
-        if lapse::is(Lapse::NotAsIfCommitted) {
+        if lapse::is(MirrorMutant::NotAsIfCommitted) {
             self.claimed.clear();
         }
     }
@@ -68,14 +68,14 @@ impl Mirror {
         let me = self.rules.me.clone();
         let may_be_good = facts.good.iter().chain(self.claimed.keys()).filter(|server| **server != me);
         let mut going: BTreeSet<ServerName> = may_be_good.filter(|peer| self.goes(peer)).cloned().collect();
-        if self.disk.is_failed() && facts.good.contains(&me) && !lapse::is(Lapse::OwnDiskKeptGood) {
+        if self.disk.is_failed() && facts.good.contains(&me) && !lapse::is(MirrorMutant::OwnDiskKeptGood) {
             going.insert(me.clone());
         }
         let leaves = |going: &BTreeSet<ServerName>| facts.good.difference(going).next().is_some();
         if !leaves(&going) && going.contains(&me) {
             going = BTreeSet::from([me.clone()]); // the unreachable replicas have all the data
         }
-        if going.is_empty() || !leaves(&going) && !lapse::is(Lapse::NoneGood) {
+        if going.is_empty() || !leaves(&going) && !lapse::is(MirrorMutant::NoneGood) {
             return; // `mind_disk` fails I/O if no replica is usable
         }
         self.propose(VolumeCommand::Outdate { server: me, epoch, copies: going }, todo);
@@ -94,7 +94,7 @@ impl Mirror {
             // It reconnected while the outcome of its "UpToDate" proposal was unknown.
             Stream::Met(..) => self.claimed.contains_key(name),
             Stream::InStep => false,
-            Stream::Behind { .. } => peer.is_behind() && !lapse::is(Lapse::TargetStaysGood),
+            Stream::Behind { .. } => peer.is_behind() && !lapse::is(MirrorMutant::TargetStaysGood),
         }
     }
 

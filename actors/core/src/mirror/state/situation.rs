@@ -2,7 +2,7 @@
 
 use super::{
     Mirror, OwnDisk,
-    opening::{Device, Stored},
+    opening::{Device, EpochStorage},
     peers::Peer,
 };
 
@@ -23,7 +23,7 @@ impl Mirror {
         }
         match (tenure.epoch, tenure.stored, tenure.promoted, &self.disk) {
             (None, ..) => "Proposing",
-            (_, Stored::No | Stored::Asked, ..) => "Storing",
+            (_, EpochStorage::No | EpochStorage::Asked, ..) => "Storing",
             (_, _, false, _) => "Meeting",
             (.., OwnDisk::Works) => "Open",
             (.., OwnDisk::Failed { .. }) => "Open, disk failed",

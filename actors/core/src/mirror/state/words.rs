@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::{Epoch, Generation, GroupName, Revision, ServerName, VolumeName},
-    mirror::handshake::{Unwelcome, Welcome},
+    mirror::handshake::{HandshakeRefusal, Welcome},
     registry::mirror::{Volume, VolumeCommand},
 };
 
@@ -51,7 +51,7 @@ pub enum Event {
         differing: u64,
     },
     /// A peer has refused this primary.
-    PeerRefused { peer: ServerName, why: Unwelcome },
+    PeerRefused { peer: ServerName, why: HandshakeRefusal },
     /// The stream to a peer has ended, or could not be opened.
     PeerLost { peer: ServerName, why: String },
     /// The outcome of a proposal.
@@ -83,7 +83,7 @@ pub enum Event {
         size: u64,
     },
     /// An operator's request.
-    Wish(Wish),
+    Wish(ResyncRequest),
     /// A timer set with `Wake` has expired.
     Woken(Wake),
 }
@@ -91,7 +91,7 @@ pub enum Event {
 /// An operator's request to a primary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Wish {
+pub enum ResyncRequest {
     /// Resync a peer.
     Rebuild {
         peer: ServerName,
@@ -181,7 +181,7 @@ pub enum Action {
     /// Fail all current and future I/O with an error (R34).
     FailIo,
     /// The result of the promotion.
-    Promoted(Result<(), NotPromoted>),
+    Promoted(Result<(), PromoteError>),
     /// The demotion has ended.
     Demoted,
     /// Set a timer; `Woken` follows.
@@ -192,7 +192,7 @@ pub enum Action {
 
 /// Why a volume was not opened here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum NotPromoted {
+pub enum PromoteError {
     /// The local replica is not up to date.
     #[error("the copy of {volume} on this server is not up to date; good copies are on {}", list(good))]
     NotGood {
@@ -255,7 +255,7 @@ pub enum Note {
     /// Split brain.
     Diverged(ServerName),
     /// A peer refuses.
-    Refused(ServerName, Unwelcome),
+    Refused(ServerName, HandshakeRefusal),
     /// The local disk has failed.
     DiskFailed(String),
     /// A peer's disk has failed.

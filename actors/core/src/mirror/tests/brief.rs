@@ -6,7 +6,7 @@ use crate::{
     ids::ServerName,
     mirror::{
         handshake::Welcome,
-        state::{Action, Event, Note, Outcome, PeerMode, Wish},
+        state::{Action, Event, Note, Outcome, PeerMode, ResyncRequest},
     },
     registry::mirror::Volume,
 };
@@ -66,16 +66,16 @@ pub fn event(event: &Event) -> String {
     }
 }
 
-fn wished(wish: &Wish) -> String {
+fn wished(wish: &ResyncRequest) -> String {
     match wish {
-        Wish::Rebuild { peer, full, discard } => {
+        ResyncRequest::Rebuild { peer, full, discard } => {
             let all = if *full { ", all of it" } else { "" };
             let discard = if *discard { ", also over what only it has" } else { "" };
             format!("rebuild {peer}{all}{discard}")
         }
-        Wish::Pause => "pause".to_owned(),
-        Wish::Resume => "resume".to_owned(),
-        Wish::Cancel => "cancel".to_owned(),
+        ResyncRequest::Pause => "pause".to_owned(),
+        ResyncRequest::Resume => "resume".to_owned(),
+        ResyncRequest::Cancel => "cancel".to_owned(),
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    lapse::{self, Lapse},
+    lapse::{self, MirrorMutant},
     moves::Move,
     path::What,
     settings::{Gap, Settings},
@@ -158,7 +158,7 @@ fn all_of(start: World) {
 }
 
 #[test]
-fn every_interleaving_of_two_copies_in_step() {
+fn every_interleaving_of_two_replicas_in_sync() {
     all_of(opened(None));
 }
 
@@ -175,9 +175,9 @@ fn every_interleaving_of_a_resync() {
 /// What so few choices can meet is found.
 #[test]
 fn without_a_rule_an_interleaving_is_found() {
-    let rules: [(Option<Lapse>, Option<Gap>); 6] = [
-        (Some(Lapse::PeerStaysGood), None),
-        (Some(Lapse::TargetStaysGood), None),
+    let rules: [(Option<MirrorMutant>, Option<Gap>); 6] = [
+        (Some(MirrorMutant::PeerStaysGood), None),
+        (Some(MirrorMutant::TargetStaysGood), None),
         (None, Some(Gap::SentBeforeLog)),
         (None, Some(Gap::LogForgotten)),
         (None, Some(Gap::OlderFrames)),

@@ -6,7 +6,7 @@ use super::{
     path::{Copying, Path},
     world::World,
 };
-use crate::mirror::state::{Event, Wake, Wish};
+use crate::mirror::state::{Event, ResyncRequest, Wake};
 
 /// One small step of the world. Flights, streams and commands are named by their places.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub enum Move {
     },
     Slow(Side, Side),
     /// An operator.
-    Wish(Side, Wish),
+    Wish(Side, ResyncRequest),
     Force(Side),
     Grow(Side),
 }

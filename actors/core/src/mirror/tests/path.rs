@@ -12,7 +12,7 @@ use crate::{
     mirror::{
         activity::{Activity, Entry},
         dirty_map::DirtyMap,
-        handshake::Unwelcome,
+        handshake::HandshakeRefusal,
         history::History,
         state::PeerMode,
     },
@@ -31,7 +31,7 @@ pub struct Path {
     pub history: History,
     pub calling: Vec<Option<Epoch>>,
     /// What a peer refused with last.
-    pub refusals: Vec<Option<Unwelcome>>,
+    pub refusals: Vec<Option<HandshakeRefusal>>,
     pub modes: Vec<PeerMode>,
     /// `SetPeer` came since the stream was met.
     pub carries: Vec<bool>,

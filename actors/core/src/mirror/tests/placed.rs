@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use super::{
     disk::name,
-    lapse::{self, Lapse},
+    lapse::{self, MirrorMutant},
     settings::Settings,
     world::World,
 };
@@ -37,15 +37,15 @@ fn given(boots: &[usize]) -> Option<usize> {
 }
 
 #[test]
-fn r40_a_group_is_given_to_nobody_until_the_one_with_the_good_copy_boots() {
+fn r40_a_group_stays_unassigned_until_the_good_replica_boots() {
     lapse::take_out(None);
     assert_eq!(given(&[1]), None);
     assert_eq!(given(&[1, 0]), Some(0));
 }
 
 #[test]
-fn r40_without_it_whoever_boots_first_is_given_the_group() {
-    lapse::take_out(Some(Lapse::AnyCopy));
+fn r40_without_it_the_first_server_to_boot_gets_the_group() {
+    lapse::take_out(Some(MirrorMutant::AnyCopy));
     let given = given(&[1]);
     lapse::take_out(None);
     assert_eq!(given, Some(1));

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     ids::{Incarnation, Revision},
     mirror::{
-        lapse::{self, Lapse},
+        lapse::{self, MirrorMutant},
         state::{Event, Outcome},
     },
     registry::{Author, Command, Key, Proposal, Reply, apply, mirror::VolumeCommand, state::StartEvent},
@@ -55,7 +55,7 @@ impl World {
         }
         let Asked { from, incarnation, command, read, answered } = self.asked.remove(at);
         let mut read = vec![(Key::Volume(volume()), read.unwrap_or_default())];
-        if lapse::is(Lapse::OlderFacts) || lapse::is(Lapse::AnyEpoch) {
+        if lapse::is(MirrorMutant::OlderFacts) || lapse::is(MirrorMutant::AnyEpoch) {
             read.clear();
         }
         let whole = Command::Volume { volume: volume(), command: command.clone() };
@@ -168,11 +168,11 @@ impl World {
     }
 
     /// An operator's word to whoever has the volume open.
-    pub fn wish(&mut self, side: Side, wish: crate::mirror::state::Wish) -> bool {
-        use crate::mirror::state::Wish;
+    pub fn wish(&mut self, side: Side, wish: crate::mirror::state::ResyncRequest) -> bool {
+        use crate::mirror::state::ResyncRequest;
         let Some(process) = self.process(side) else { return false };
         let incarnation = process.incarnation;
-        if let Wish::Rebuild { peer, discard: true, .. } = &wish {
+        if let ResyncRequest::Rebuild { peer, discard: true, .. } = &wish {
             let peer = side_of(peer);
             self.apart.remove(&(side, peer));
         }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     ids::ServerName,
-    mirror::state::{Wake, Wish},
+    mirror::state::{ResyncRequest, Wake},
 };
 
 /// The steps in which everything must have come to rest.
@@ -87,8 +87,8 @@ impl Walk {
                     continue;
                 }
                 self.make(Move::Wake(owner, Wake::Patience));
-                let wish = Wish::Rebuild { peer: name(peer), full: false, discard: true };
-                self.make(Move::Wish(owner, Wish::Resume));
+                let wish = ResyncRequest::Rebuild { peer: name(peer), full: false, discard: true };
+                self.make(Move::Wish(owner, ResyncRequest::Resume));
                 self.make(Move::Wish(owner, wish));
             }
         }

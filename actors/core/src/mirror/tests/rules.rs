@@ -2,12 +2,12 @@
 //! too rare for walks: evicting a region from the log early (R29), clearing bits early, and not flushing the
 //! source (R30). Every rule also has a scenario in `stories/`, which alone covers those three.
 
-use super::{Lapse, noticed, settings::Gap};
+use super::{MirrorMutant, noticed, settings::Gap};
 
 /// The walks that it may take at most.
 const WALKS: u64 = 600;
 
-fn is_noticed(rule: &str, lapse: Option<Lapse>, gap: Option<Gap>, sides: usize) {
+fn is_noticed(rule: &str, lapse: Option<MirrorMutant>, gap: Option<Gap>, sides: usize) {
     match noticed(lapse, gap, sides, WALKS) {
         Some((seed, why)) => {
             println!("{rule}: noticed in walk {seed}: {}", why.lines().next().unwrap_or_default());
@@ -20,7 +20,7 @@ macro_rules! rule {
     ($name:ident, $rule:literal, lapse $lapse:ident, $sides:literal) => {
         #[test]
         fn $name() {
-            is_noticed($rule, Some(Lapse::$lapse), None, $sides);
+            is_noticed($rule, Some(MirrorMutant::$lapse), None, $sides);
         }
     };
     ($name:ident, $rule:literal, gap $gap:ident, $sides:literal) => {

@@ -10,13 +10,13 @@ use std::{fs, path::Path};
 use super::{
     Side,
     disk::name,
-    lapse::{self, Lapse},
+    lapse::{self, MirrorMutant},
     moves::{Held, Move, pairs},
     settings::{Gap, Settings},
     table::Table,
     world::World,
 };
-use crate::mirror::state::{Wake, Wish};
+use crate::mirror::state::{ResyncRequest, Wake};
 
 /// A story as it is written.
 struct Story {
@@ -125,12 +125,12 @@ impl World {
     }
 }
 
-fn wish_of(words: &[&str]) -> Wish {
+fn wish_of(words: &[&str]) -> ResyncRequest {
     match *words {
-        ["pause"] => Wish::Pause,
-        ["resume"] => Wish::Resume,
-        ["cancel"] => Wish::Cancel,
-        ["rebuild", peer, ref how @ ..] => Wish::Rebuild {
+        ["pause"] => ResyncRequest::Pause,
+        ["resume"] => ResyncRequest::Resume,
+        ["cancel"] => ResyncRequest::Cancel,
+        ["rebuild", peer, ref how @ ..] => ResyncRequest::Rebuild {
             peer: name(side(peer)),
             full: how.contains(&"full"),
             discard: how.contains(&"discard"),
@@ -168,8 +168,8 @@ fn played(text: &str, settings: &Settings, table: &mut Table) -> (String, Option
     (out, world.broken)
 }
 
-fn taken_out(rule: &str) -> (Option<Lapse>, Option<Gap>) {
-    let lapse = Lapse::ALL.into_iter().find(|lapse| format!("{lapse:?}") == rule);
+fn taken_out(rule: &str) -> (Option<MirrorMutant>, Option<Gap>) {
+    let lapse = MirrorMutant::ALL.into_iter().find(|lapse| format!("{lapse:?}") == rule);
     let gap = Gap::ALL.into_iter().find(|gap| format!("{gap:?}") == rule);
     assert!(lapse.is_some() || gap.is_some(), "{rule} is no rule that can be taken out");
     (lapse, gap)
@@ -228,8 +228,10 @@ fn every_story_of_a_rule_ends_badly_without_it() {
         seen.push(rule);
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let names =
-        Lapse::ALL.iter().map(|it| format!("{it:?}")).chain(Gap::ALL.iter().map(|it| format!("{it:?}")));
+    let names = MirrorMutant::ALL
+        .iter()
+        .map(|it| format!("{it:?}"))
+        .chain(Gap::ALL.iter().map(|it| format!("{it:?}")));
     let missing: Vec<String> = names.filter(|rule| !seen.contains(rule)).collect();
     assert!(missing.is_empty(), "no story is told without {missing:?}");
 }

@@ -12,10 +12,10 @@ use super::{
 use crate::{
     ids::{Epoch, Lineage},
     mirror::{
-        handshake::{Hello, Unwelcome, Welcome, answer},
+        handshake::{HandshakeRefusal, Hello, Welcome, answer},
         history::History,
         state::Event,
-        wire::Wires,
+        wire::WireVersions,
     },
 };
 
@@ -157,7 +157,7 @@ impl World {
     }
 
     /// What a peer would say to a primary that calls; `None`: nothing.
-    pub fn said_to(&mut self, side: Side, peer: Side) -> Option<Result<Hello, Unwelcome>> {
+    pub fn said_to(&mut self, side: Side, peer: Side) -> Option<Result<Hello, HandshakeRefusal>> {
         let own = self.servers[side].disk.size;
         let path = &self.process(side)?.path;
         let (epoch, history) = (path.calling[peer]?, path.history.clone());
@@ -170,13 +170,13 @@ impl World {
         let geometry = crate::mirror::geometry::Geometry::of(own);
         let lineage = Lineage::new("history-1");
         let primary_name = name(side);
-        let (volume, wire) = (volume(), Wires::OURS);
+        let (volume, wire) = (volume(), WireVersions::OURS);
         let hello =
             Hello { lineage: lineage.clone(), volume, primary: primary_name, epoch, geometry, history, wire };
         if !open {
-            return Some(Err(Unwelcome::NoVolume(super::world::volume())));
+            return Some(Err(HandshakeRefusal::NoVolume(super::world::volume())));
         }
-        Some(answer(&copy, &lineage, primary, Wires::OURS, &hello).map(|_| hello))
+        Some(answer(&copy, &lineage, primary, WireVersions::OURS, &hello).map(|_| hello))
     }
 
     /// A primary calls a peer.

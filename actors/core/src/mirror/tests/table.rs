@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::mirror::state::{Action, Event, Wake, Wish};
+use crate::mirror::state::{Action, Event, ResyncRequest, Wake};
 
 /// Who, in which situation, at which event.
 pub type Place = (String, String, &'static str);
@@ -60,10 +60,10 @@ pub fn kind(event: &Event) -> &'static str {
         Event::AttachFailed { .. } => "AttachFailed",
         Event::Detached => "Detached",
         Event::Resized { .. } => "Resized",
-        Event::Wish(Wish::Rebuild { .. }) => "Wish rebuild",
-        Event::Wish(Wish::Pause) => "Wish pause",
-        Event::Wish(Wish::Resume) => "Wish resume",
-        Event::Wish(Wish::Cancel) => "Wish cancel",
+        Event::Wish(ResyncRequest::Rebuild { .. }) => "Wish rebuild",
+        Event::Wish(ResyncRequest::Pause) => "Wish pause",
+        Event::Wish(ResyncRequest::Resume) => "Wish resume",
+        Event::Wish(ResyncRequest::Cancel) => "Wish cancel",
         Event::Woken(Wake::Meet) => "Woken: meet",
         Event::Woken(Wake::Again) => "Woken: again",
         Event::Woken(Wake::Patience) => "Woken: patience",

@@ -9,7 +9,7 @@ use super::{
     world::{Counts, World},
 };
 use crate::{
-    mirror::state::{Wake, Wish},
+    mirror::state::{ResyncRequest, Wake},
     registry::mirror::VolumeCommand,
 };
 
@@ -263,12 +263,12 @@ impl Walk {
     }
 }
 
-fn some_wish(random: &mut Random, peer: Side) -> Wish {
-    let rebuild = |full, discard| Wish::Rebuild { peer: name(peer), full, discard };
+fn some_wish(random: &mut Random, peer: Side) -> ResyncRequest {
+    let rebuild = |full, discard| ResyncRequest::Rebuild { peer: name(peer), full, discard };
     match random.below(6) {
-        0 => Wish::Pause,
-        1..=2 => Wish::Resume,
-        3 => Wish::Cancel,
+        0 => ResyncRequest::Pause,
+        1..=2 => ResyncRequest::Resume,
+        3 => ResyncRequest::Cancel,
         4 => rebuild(random.chance(50), false),
         _ => rebuild(random.chance(50), true),
     }

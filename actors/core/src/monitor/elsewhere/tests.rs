@@ -50,7 +50,7 @@ impl Story {
         self.server(server, Command::MonitorReport { monitor, server: name, report });
     }
 
-    fn web(&self, over: bool) -> Elsewhere {
+    fn web(&self, over: bool) -> CrossCheck {
         elsewhere(&self.0, &"gateway".into(), &"web".into(), &"kiki".into(), over)
     }
 
@@ -62,45 +62,45 @@ impl Story {
 use MonitorState::{Error, Normal, Unused};
 
 #[test]
-fn a_router_that_nobody_reaches_moves_nothing() {
+fn a_router_that_no_server_reaches_moves_nothing() {
     let mut story = gateway(&[]);
     for server in ["kiki", "lala", "momo"] {
         story.finds(server, Normal, "");
     }
     story.finds("kiki", Error, "no answer");
-    assert_eq!(story.web(false), Elsewhere::Open, "what the others said is from before");
+    assert_eq!(story.web(false), CrossCheck::Open, "what the others said is from before");
     assert_eq!((story.asked("lala"), story.asked("kiki")), (vec!["kiki".to_owned()], vec![]));
     story.finds("lala", Error, "no answer");
-    assert_eq!(story.web(false), Elsewhere::Open);
+    assert_eq!(story.web(false), CrossCheck::Open);
     story.finds("momo", Error, "no answer");
-    assert_eq!(story.web(false), Elsewhere::Nowhere);
-    assert_eq!(story.web(true), Elsewhere::Nowhere, "for as long as it takes");
+    assert_eq!(story.web(false), CrossCheck::Nowhere);
+    assert_eq!(story.web(true), CrossCheck::Nowhere, "for as long as it takes");
 }
 
 #[test]
-fn one_that_reaches_it_is_better_off_once_it_has_looked_again() {
+fn a_server_that_reaches_it_is_preferred_after_a_new_probe() {
     let mut story = gateway(&[]);
     story.finds("lala", Normal, "");
     story.finds("kiki", Error, "no answer");
     story.finds("momo", Error, "no answer");
-    assert_eq!(story.web(false), Elsewhere::Open);
+    assert_eq!(story.web(false), CrossCheck::Open);
     story.finds("lala", Normal, "well here, and not on kiki");
-    assert_eq!(story.web(false), Elsewhere::Better);
+    assert_eq!(story.web(false), CrossCheck::Better);
     let bad = |server: &str| is_bad_for(&story.0, &"web".into(), &server.into());
     assert_eq!(["kiki", "lala", "momo"].map(bad), [true, false, true], "the group goes to lala");
     assert!(!is_bad_for(&story.0, &"mail".into(), &"kiki".into()), "no matter of this monitor's");
 }
 
 #[test]
-fn who_does_not_answer_or_never_looks_counts_as_well_off() {
+fn a_silent_or_non_probing_server_counts_as_healthy() {
     let mut story = gateway(&[]);
     story.finds("kiki", Error, "no answer");
     story.finds("lala", Unused, "its target is not online here");
     story.finds("momo", Error, "no answer");
-    assert_eq!((story.web(false), story.web(true)), (Elsewhere::Open, Elsewhere::Better));
+    assert_eq!((story.web(false), story.web(true)), (CrossCheck::Open, CrossCheck::Better));
     let mut story = gateway(&["kiki"]);
     story.finds("kiki", Error, "no answer");
-    assert_eq!(story.web(false), Elsewhere::Better, "as its list of servers says");
+    assert_eq!(story.web(false), CrossCheck::Better, "as its list of servers says");
     assert!(story.asked("lala").is_empty());
 }
 
@@ -111,11 +111,11 @@ fn without_another_server_there_is_nowhere_to_go() {
     for server in ["lala", "momo"] {
         story.leader(Command::ServerGone { server: server.into(), incarnation: Incarnation(1) });
     }
-    assert_eq!(story.web(true), Elsewhere::Nowhere);
+    assert_eq!(story.web(true), CrossCheck::Nowhere);
 }
 
 #[test]
-fn a_server_that_runs_nothing_of_it_asks_nobody() {
+fn a_server_that_runs_none_of_it_asks_no_peer() {
     let mut story = gateway(&[]);
     story.finds("lala", Error, "no answer");
     assert!(story.asked("kiki").is_empty() && story.asked("momo").is_empty());

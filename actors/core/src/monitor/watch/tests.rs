@@ -90,7 +90,7 @@ fn oracle_watch_finds_the_end_of_its_process_at_once_after_the_start_delay() {
 }
 
 #[test]
-fn a_copy_that_is_being_brought_up_to_date_is_a_caution_and_no_finding() {
+fn a_resyncing_replica_is_a_caution_and_no_failure() {
     let mut watch = new(&MonitorConfig {
         start_delay: Duration::ZERO,
         ..watch(MonitorKind::Mirror, MonitorTiming::Always, 0)
@@ -112,7 +112,7 @@ fn a_copy_that_is_being_brought_up_to_date_is_a_caution_and_no_finding() {
 }
 
 #[test]
-fn what_has_changed_is_looked_at_at_once_and_a_caution_says_what_it_is_about() {
+fn a_change_is_probed_at_once_and_a_caution_gives_its_reason() {
     let mut watch = new(&MonitorConfig {
         start_delay: Duration::ZERO,
         ..watch(MonitorKind::Mirror, MonitorTiming::Always, 0)
@@ -135,7 +135,7 @@ fn what_has_changed_is_looked_at_at_once_and_a_caution_says_what_it_is_about() {
 }
 
 #[test]
-fn who_is_asked_looks_at_once_and_says_anew_how_it_is() {
+fn a_requested_probe_runs_at_once_and_reports_again() {
     let asked = |by: &[&str]| Event::Asked(by.iter().map(|name| (*name).into()).collect());
     let mut watch = new(&watch(script(), MonitorTiming::Always, 1));
     play(
@@ -161,7 +161,7 @@ fn who_is_asked_looks_at_once_and_says_anew_how_it_is() {
 }
 
 #[test]
-fn who_is_asked_looks_although_its_target_is_elsewhere() {
+fn a_requested_probe_runs_although_its_target_is_elsewhere() {
     let mut watch = new(&watch(script(), MonitorTiming::WhileActive, 0));
     play(
         &mut watch,
@@ -188,7 +188,7 @@ fn a_process_that_ends_within_the_start_delay_is_found_when_that_is_over() {
 }
 
 #[test]
-fn looks_follow_each_other_from_end_to_beginning() {
+fn the_interval_runs_from_the_end_of_one_probe_to_the_next() {
     let mut watch = new(&watch(script(), MonitorTiming::WhileActive, 0));
     play(
         &mut watch,
@@ -204,7 +204,7 @@ fn looks_follow_each_other_from_end_to_beginning() {
 }
 
 #[test]
-fn a_finding_needs_more_bad_looks_in_a_row_than_retries() {
+fn a_failure_needs_more_consecutive_failed_probes_than_retries() {
     let mut watch = new(&watch(script(), MonitorTiming::WhileActive, 2));
     play(
         &mut watch,
@@ -249,7 +249,7 @@ fn always_counts_its_delay_from_the_nodes_start_and_asks_for_no_target() {
 }
 
 #[test]
-fn suspended_it_does_not_look_and_what_was_under_way_counts_for_nothing() {
+fn a_suspended_monitor_does_not_probe_and_ignores_pending_results() {
     let mut watch = new(&watch(script(), MonitorTiming::WhileActive, 0));
     play(
         &mut watch,
@@ -269,7 +269,7 @@ fn suspended_it_does_not_look_and_what_was_under_way_counts_for_nothing() {
 }
 
 #[test]
-fn a_server_that_is_not_in_its_list_never_looks() {
+fn a_server_that_is_not_in_its_list_never_probes() {
     let mut config = watch(script(), MonitorTiming::Always, 0);
     config.servers = vec!["lala".into()];
     let mut watch = new(&config);
@@ -283,7 +283,7 @@ fn a_server_that_is_not_in_its_list_never_looks() {
 }
 
 #[test]
-fn a_late_look_is_no_finding_and_is_said_when_the_next_is_late_too() {
+fn a_late_probe_is_no_failure_and_is_reported_if_the_next_is_late_too() {
     let late = || Event::Late("it ended".into());
     let mut config = watch(script(), MonitorTiming::Always, 1);
     config.start_delay = Duration::ZERO;
@@ -316,7 +316,7 @@ fn a_late_look_is_no_finding_and_is_said_when_the_next_is_late_too() {
 }
 
 #[test]
-fn one_that_an_operator_suspends_takes_back_what_it_found_and_looks_no_more() {
+fn a_suspended_monitor_withdraws_its_failure_and_stops_probing() {
     let mut watch =
         new(&MonitorConfig { start_delay: Duration::ZERO, ..watch(script(), MonitorTiming::Always, 0) });
     play(
@@ -337,7 +337,7 @@ fn one_that_an_operator_suspends_takes_back_what_it_found_and_looks_no_more() {
 }
 
 #[test]
-fn what_an_operator_says_is_found_once_and_holds_for_a_while() {
+fn an_injected_failure_is_reported_once_and_lasts_a_while() {
     let mut config = watch(script(), MonitorTiming::Always, 3);
     (config.start_delay, config.interval) = (Duration::ZERO, Duration::from_secs(20));
     let mut watch = new(&config);
@@ -360,7 +360,7 @@ fn what_an_operator_says_is_found_once_and_holds_for_a_while() {
 }
 
 #[test]
-fn what_an_operator_says_of_a_process_is_over_when_that_was_restarted() {
+fn an_injected_process_failure_ends_with_the_restart() {
     let mut config = watch(MonitorKind::Pid, MonitorTiming::WhileActive, 0);
     config.start_delay = Duration::ZERO;
     let mut watch = new(&config);
@@ -526,7 +526,7 @@ fn every_short_script_keeps_the_rules() {
 }
 
 #[test]
-fn what_is_not_well_at_first_has_the_whole_interval_to_mend() {
+fn an_initially_unhealthy_target_has_the_whole_interval_to_recover() {
     let config = watch(script(), MonitorTiming::Always, 1);
     let config = MonitorConfig { start_delay: Duration::ZERO, target: None, ..config };
     for number in 0..50 {
@@ -538,7 +538,7 @@ fn what_is_not_well_at_first_has_the_whole_interval_to_mend() {
 }
 
 #[test]
-fn a_thousand_monitors_look_at_different_times_and_those_of_about_the_same_time_together() {
+fn a_thousand_monitors_spread_their_probes_and_batch_close_ones() {
     let config = watch(script(), MonitorTiming::Always, 0);
     let config = MonitorConfig { start_delay: Duration::ZERO, target: None, ..config };
     let mut looks: BTreeMap<Timestamp, usize> = BTreeMap::new();

@@ -2,12 +2,12 @@
 //! it up again.
 
 use crate::{
-    config::{Automatic, GroupConfig, Named, StartKind},
+    config::{Automatic, DependencyTarget, GroupConfig, StartKind},
     ids::{GroupName, Revision},
     placement::{
         board::Board,
-        order::Order,
-        snapshot::{Member, ServerId, Standing, TargetId, UnitId},
+        order::DependencyOrder,
+        snapshot::{Member, MemberState, ServerId, TargetId, UnitId},
     },
     reason::Reason,
     registry::state::{StartEvent, Target, Vacate},
@@ -15,7 +15,7 @@ use crate::{
 
 /// Why an unowned unit does not start automatically, regardless of other units.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::placement) enum Closed {
+pub(in crate::placement) enum StartBlocker {
     Disabled,
     /// Its desired state is offline.
     Offline,
@@ -48,19 +48,19 @@ impl Reach {
         let waits = |kind: &StartKind| {
             matches!(kind, StartKind::Hard { .. } | StartKind::Weak { concurrent: false, .. })
         };
-        let circle = Order::of(&graph(board, &matters, waits)).circle;
+        let circle = DependencyOrder::of(&graph(board, &matters, waits)).circle;
         let any = |kind: &StartKind| !matches!(kind, StartKind::Pullup { .. });
-        let nodes = Order::of(&graph(board, &matters, any)).nodes.into_iter();
+        let nodes = DependencyOrder::of(&graph(board, &matters, any)).nodes.into_iter();
         let order: Vec<UnitId> = nodes.filter(|node| *node < count && matters[*node]).collect();
         let mut reach = Self { order: Vec::new(), circle, servers: vec![Vec::new(); count] };
         for unit in &order {
-            reach.servers[*unit] = reach.of(board, *unit);
+            reach.servers[*unit] = reach.servers_for(board, *unit);
         }
         Self { order, ..reach }
     }
 
     /// The servers on which a unit runs or may start automatically.
-    fn of(&self, board: &Board<'_>, unit: UnitId) -> Vec<ServerId> {
+    fn servers_for(&self, board: &Board<'_>, unit: UnitId) -> Vec<ServerId> {
         let snapshot = &board.snapshot.units[unit];
         if board.snapshot.units[unit].serves.is_empty() {
             return Vec::new(); // no unit depends on it
@@ -157,27 +157,27 @@ fn graph(board: &Board<'_>, matters: &[bool], counts: impl Fn(&StartKind) -> boo
 
 /// A unit that has to be started as a dependency of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::placement) struct Needed {
+pub(in crate::placement) struct DependencyStart {
     pub(in crate::placement) unit: UnitId,
     pub(in crate::placement) on: Option<ServerId>,
 }
 
 impl Board<'_> {
-    pub(in crate::placement) fn closed(&self, unit: UnitId, config: &GroupConfig) -> Option<Closed> {
+    pub(in crate::placement) fn closed(&self, unit: UnitId, config: &GroupConfig) -> Option<StartBlocker> {
         let entry = self.snapshot.units[unit].entry;
         if !config.enabled {
-            return Some(Closed::Disabled);
+            return Some(StartBlocker::Disabled);
         }
         if entry.target.value == Target::Offline {
-            return Some(Closed::Offline);
+            return Some(StartBlocker::Offline);
         }
         let vacated = entry.ownership.value.vacated.as_ref()?;
         if vacated.event == StartEvent::Failover && config.failover == Automatic::Manual {
-            return Some(Closed::Manual);
+            return Some(StartBlocker::Manual);
         }
         match &vacated.reason {
             Reason::DependencyStopped { on } if vacated.waits_there() && self.pulled_up(unit).is_empty() => {
-                Some(Closed::Stopped { on: on.clone() })
+                Some(StartBlocker::Stopped { on: on.clone() })
             }
             _ => None,
         }
@@ -254,9 +254,9 @@ impl Board<'_> {
         let of = &self.snapshot.units[unit];
         let Some(config) = of.config.filter(|_| self.vacant(unit)) else { return false };
         match self.closed(unit, config) {
-            Some(Closed::Offline) => of.entry.target.modified <= asked,
-            Some(Closed::Manual | Closed::Stopped { .. }) => of.entry.ownership.modified <= asked,
-            Some(Closed::Disabled) | None => false,
+            Some(StartBlocker::Offline) => of.entry.target.modified <= asked,
+            Some(StartBlocker::Manual | StartBlocker::Stopped { .. }) => of.entry.ownership.modified <= asked,
+            Some(StartBlocker::Disabled) | None => false,
         }
     }
 
@@ -288,8 +288,8 @@ impl Board<'_> {
         unit: UnitId,
         servers: &[ServerId],
         reach: &Reach,
-    ) -> (Vec<Needed>, Option<Named>) {
-        let mut best: Option<(Vec<Needed>, Option<Named>)> = None;
+    ) -> (Vec<DependencyStart>, Option<DependencyTarget>) {
+        let mut best: Option<(Vec<DependencyStart>, Option<DependencyTarget>)> = None;
         for server in servers {
             let Some(found) = self.missing(unit, *server, reach) else { continue };
             if found.0.is_empty() {
@@ -310,7 +310,12 @@ impl Board<'_> {
 
     /// The units to start so that a unit can run on a server, and the first dependency that it waits for;
     /// `None` if its dependencies cannot be satisfied there.
-    fn missing(&self, unit: UnitId, server: ServerId, reach: &Reach) -> Option<(Vec<Needed>, Option<Named>)> {
+    fn missing(
+        &self,
+        unit: UnitId,
+        server: ServerId,
+        reach: &Reach,
+    ) -> Option<(Vec<DependencyStart>, Option<DependencyTarget>)> {
         let (mut needed, mut waits) = (Vec::new(), None);
         for (target, intermediate, global) in self.hard(unit) {
             if self.is_up(target, unit, (!global).then_some(server), intermediate) {
@@ -324,7 +329,7 @@ impl Board<'_> {
             let everywhere = if global { self.everywhere() } else { Vec::new() };
             let (sleeper, _) = self.sleeper(target, unit, if global { &everywhere } else { &here })?;
             let on = self.chosen(unit).filter(|chosen| !global && *chosen == server);
-            needed.push(Needed { unit: sleeper, on });
+            needed.push(DependencyStart { unit: sleeper, on });
         }
         Some((needed, waits))
     }
@@ -342,14 +347,14 @@ impl Board<'_> {
         unit: UnitId,
         servers: &[ServerId],
         reach: &Reach,
-    ) -> (Vec<Needed>, Option<Named>) {
+    ) -> (Vec<DependencyStart>, Option<DependencyTarget>) {
         let (mut needed, mut waiting) = (Vec::new(), None);
         for (target, kind) in &self.snapshot.units[unit].start {
             let StartKind::Weak { concurrent, global, uniform } = *kind else { continue };
             let here = |server: ServerId| global || servers.contains(&server);
             let there = self.members(*target, unit, None).any(|member| {
                 let at = self.snapshot.units[member.unit].owner;
-                member.standing != Standing::Failed && at.is_none_or(here)
+                member.standing != MemberState::Failed && at.is_none_or(here)
             });
             let everywhere = self.everywhere();
             if uniform {
@@ -357,12 +362,14 @@ impl Board<'_> {
                 let members = self.snapshot.targets[*target].members.iter().map(|member| member.unit);
                 let sleeping = members.filter(|member| *member != unit && self.can_be_woken(*member, asked));
                 let runnable = sleeping.filter(|id| !self.candidates(*id, StartEvent::Start).is_empty());
-                needed.extend(runnable.map(|unit| Needed { unit, on: None }));
+                needed.extend(runnable.map(|unit| DependencyStart { unit, on: None }));
             } else if !there && !reach.comes(self, *target, unit, here) {
                 let near = if global { None } else { self.sleeper(*target, unit, servers) };
-                let found = near.map(|(unit, server)| Needed { unit, on: Some(server) });
-                let anywhere =
-                    || self.sleeper(*target, unit, &everywhere).map(|(unit, _)| Needed { unit, on: None });
+                let found = near.map(|(unit, server)| DependencyStart { unit, on: Some(server) });
+                let anywhere = || {
+                    self.sleeper(*target, unit, &everywhere)
+                        .map(|(unit, _)| DependencyStart { unit, on: None })
+                };
                 needed.extend(found.or_else(anywhere));
             }
             let up = self.is_up(*target, unit, None, true);

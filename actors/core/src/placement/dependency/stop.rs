@@ -18,7 +18,7 @@ use crate::{
 
 /// A unit's stop dependency is down or stopping.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::placement) struct Lost {
+pub(in crate::placement) struct LostDependency {
     /// The unit that provided the dependency.
     pub(in crate::placement) on: UnitId,
     /// The destination and reason, if the unit can follow its dependency.
@@ -28,7 +28,7 @@ pub(in crate::placement) struct Lost {
 impl Board<'_> {
     /// The stop dependency that a running unit has lost, if any. With `only_leaving`, only units that are
     /// being released count.
-    pub(in crate::placement) fn lost(&self, unit: UnitId, only_leaving: bool) -> Option<Lost> {
+    pub(in crate::placement) fn lost(&self, unit: UnitId, only_leaving: bool) -> Option<LostDependency> {
         let of = &self.snapshot.units[unit];
         let owner = of.owner?;
         let on = of.stop.iter().find_map(|(target, dependency)| {
@@ -45,7 +45,7 @@ impl Board<'_> {
             fall.filter(|(at, _)| *at > of.entry.ownership.modified).map(|(_, on)| on)
         })?;
         let follows = self.destination(on).filter(|(to, reason)| self.can_follow(unit, on, to, reason));
-        Some(Lost { on, follows: follows.or_else(|| self.elsewhere(unit, on)) })
+        Some(LostDependency { on, follows: follows.or_else(|| self.elsewhere(unit, on)) })
     }
 
     /// The member of a target that went down and came back between two placement rounds, after the unit had
@@ -58,13 +58,13 @@ impl Board<'_> {
         let scope = of.owner.filter(|_| !dependency.global);
         let (fell, on) = self.snapshot.targets[target].last_fall(unit, scope, dependency.intermediate)?;
         let mut up = self.members(target, unit, scope).filter(|m| m.standing.is_up(dependency.intermediate));
-        (fell > self.looked_at(unit)? && up.all(|member| member.rose > fell)).then_some(on)
+        (fell > self.up_since_revision(unit)? && up.all(|member| member.rose > fell)).then_some(on)
     }
 
     /// The revision since which a unit has been up without interruption, with the same configuration, cluster
     /// mode and node incarnations; `None` if it is not up. Earlier failures were handled, or ignored on
     /// purpose.
-    fn looked_at(&self, unit: UnitId) -> Option<Revision> {
+    fn up_since_revision(&self, unit: UnitId) -> Option<Revision> {
         let (state, entry) = (self.snapshot.state, self.snapshot.units[unit].entry);
         let facts = || entry.facts.values().map(|facts| &facts.value);
         if facts().any(|facts| facts.fell >= facts.rose) {

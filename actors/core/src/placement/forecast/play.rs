@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Change, Ended, Forecast, Impossible, Picture, Step, What,
+    Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Step, StepKind,
     outage::{Outage, phase},
 };
 use crate::{
@@ -39,7 +39,7 @@ const MANY: usize = 300;
 const BLUR: u64 = 250;
 
 /// A scheduled event.
-enum Due {
+enum ScheduledEvent {
     Gone(ServerName),
     Ends {
         group: GroupName,
@@ -63,8 +63,8 @@ struct Owner {
     releasing: bool,
 }
 
-pub(super) struct Play<'a> {
-    picture: &'a Picture,
+pub(super) struct Simulation<'a> {
+    picture: &'a ClusterSnapshot,
     by: Author,
     state: State,
     fit: BTreeSet<ServerName>,
@@ -73,7 +73,7 @@ pub(super) struct Play<'a> {
     dark: BTreeSet<(ServerName, NetworkName)>,
     base: WallTime,
     now: u64,
-    agenda: BTreeMap<(u64, u64), Due>,
+    agenda: BTreeMap<(u64, u64), ScheduledEvent>,
     sequence: u64,
     owners: BTreeMap<GroupName, Owner>,
     /// Groups with changes that their owners have not handled yet.
@@ -86,8 +86,8 @@ pub(super) struct Play<'a> {
     outages: BTreeMap<GroupName, Outage>,
 }
 
-impl<'a> Play<'a> {
-    pub(super) fn new(picture: &'a Picture, by: &str) -> Self {
+impl<'a> Simulation<'a> {
+    pub(super) fn new(picture: &'a ClusterSnapshot, by: &str) -> Self {
         let state = picture.state.clone();
         let none = BTreeSet::new();
         let outage = |name| Outage::new(name, &state, &none);
@@ -114,7 +114,7 @@ impl<'a> Play<'a> {
         }
     }
 
-    pub(super) fn run(mut self, what_if: &[Change]) -> Result<Forecast, Impossible> {
+    pub(super) fn run(mut self, what_if: &[Change]) -> Result<Forecast, ForecastError> {
         for change in what_if {
             self.suppose(change)?;
         }
@@ -132,7 +132,7 @@ impl<'a> Play<'a> {
 
     // --- quorum -----------------------------------------------------------------------------------
 
-    fn quorum(&self) -> Option<Ended> {
+    fn quorum(&self) -> Option<ForecastOutcome> {
         let voting = self.picture.voting();
         let lives = |server: &&ServerName| {
             // The registry does not track witnesses: assume that one is up unless the forecast loses it.
@@ -148,13 +148,13 @@ impl<'a> Play<'a> {
         let tie_break = settings.is_some_and(|settings| settings.votes.tie_break != TieBreak::None)
             && !self.picture.no_tie_break;
         let needed = if voters == 2 && tie_break { 1 } else { voters / 2 + 1 };
-        (left < needed).then_some(Ended::NoQuorum { voters, left, needed })
+        (left < needed).then_some(ForecastOutcome::NoQuorum { voters, left, needed })
     }
 
     fn stand_down(&mut self) {
         let lease = self.state.timing().map(|timing| timing.lease);
         self.now += lease.map_or(0, millis);
-        self.say(What::StandDown, None);
+        self.say(StepKind::StandDown, None);
         self.silent.extend(self.state.servers.keys().cloned());
         let all: Vec<GroupName> = self.state.groups.keys().cloned().collect();
         for group in all {
@@ -164,7 +164,7 @@ impl<'a> Play<'a> {
 
     // --- rounds -----------------------------------------------------------------------------------
 
-    fn play(&mut self) -> Ended {
+    fn play(&mut self) -> ForecastOutcome {
         for _ in 0..ROUNDS {
             self.look();
             let lost = self.silent.len();
@@ -180,12 +180,12 @@ impl<'a> Play<'a> {
                 continue;
             }
             return match refusal {
-                Some(refusal) => Ended::Stuck { refusal },
-                None if self.held.is_empty() => Ended::Settled,
-                None => Ended::Waiting { groups: self.held.iter().cloned().collect() },
+                Some(refusal) => ForecastOutcome::Stuck { refusal },
+                None if self.held.is_empty() => ForecastOutcome::Settled,
+                None => ForecastOutcome::Waiting { groups: self.held.iter().cloned().collect() },
             };
         }
-        Ended::Unfinished { rounds: ROUNDS }
+        ForecastOutcome::Unfinished { rounds: ROUNDS }
     }
 
     /// Runs one placement round. Returns whether any decision was accepted, and the last refusal.
@@ -224,24 +224,24 @@ impl<'a> Play<'a> {
         self.state.groups.get(group)?.ownership.value.owner.clone()
     }
 
-    fn named(&self, command: &Command) -> Option<What> {
+    fn named(&self, command: &Command) -> Option<StepKind> {
         let owner = |group: &GroupName| {
             let owner = &self.state.groups.get(group)?.ownership.value.owner;
             owner.clone()
         };
         Some(match command {
             Command::Assign { group, server, .. } => {
-                What::Assign { group: group.clone(), server: server.clone() }
+                StepKind::Assign { group: group.clone(), server: server.clone() }
             }
             Command::Release { group, to, .. } => {
-                What::Release { group: group.clone(), server: owner(group)?, to: to.clone() }
+                StepKind::Release { group: group.clone(), server: owner(group)?, to: to.clone() }
             }
-            Command::StartGroup { group, .. } => What::Want { group: group.clone() },
-            Command::FillPools { members } => What::Pools { members: members.clone() },
+            Command::StartGroup { group, .. } => StepKind::Want { group: group.clone() },
+            Command::FillPools { members } => StepKind::Pools { members: members.clone() },
             Command::Finally { group, resource, action, .. } => {
-                What::Finally { group: group.clone(), resource: resource.clone(), action: *action }
+                StepKind::Finally { group: group.clone(), resource: resource.clone(), action: *action }
             }
-            other => What::Asked { what: other.to_string() },
+            other => StepKind::Asked { what: other.to_string() },
         })
     }
 
@@ -257,7 +257,7 @@ impl<'a> Play<'a> {
         let command = Command::ServerStopped { server: server.clone(), incarnation: presence.incarnation };
         let done = self.apply(Author::Server(server.clone()), Some(Reason::SaidSo), Vec::new(), command);
         self.fit.remove(&server);
-        self.say(What::Stopped { server }, None);
+        self.say(StepKind::Stopped { server }, None);
         done.is_ok()
     }
 
@@ -269,8 +269,8 @@ impl<'a> Play<'a> {
             let ((at, _), due) = entry.remove_entry();
             self.now = self.now.max(at);
             match due {
-                Due::Gone(server) => self.gone(&server),
-                Due::Ends { group, epoch, resource, start } => {
+                ScheduledEvent::Gone(server) => self.gone(&server),
+                ScheduledEvent::Ends { group, epoch, resource, start } => {
                     if self.owners.get(&group).is_none_or(|owner| owner.epoch != epoch) {
                         continue;
                     }
@@ -282,7 +282,9 @@ impl<'a> Play<'a> {
                         self.tell(&group, Event::Stopped(resource));
                     }
                 }
-                Due::Looked { group, epoch, resource } => self.others_look(&group, epoch, &resource),
+                ScheduledEvent::Looked { group, epoch, resource } => {
+                    self.others_look(&group, epoch, &resource)
+                }
             }
         }
         true
@@ -299,7 +301,7 @@ impl<'a> Play<'a> {
         };
         let silent = Duration::from_millis(self.now);
         let Some(leader) = self.fit.iter().next().cloned() else { return };
-        self.say(What::Gone { server: server.clone() }, None);
+        self.say(StepKind::Gone { server: server.clone() }, None);
         // Refused, correctly, if the server has left in the meantime.
         let _ = self.apply(Author::Leader(leader), Some(Reason::LeaseRanOut { silent }), Vec::new(), command);
     }
@@ -398,7 +400,7 @@ impl<'a> Play<'a> {
                 let command = Command::Released { group: group.clone(), epoch, server: server.clone() };
                 let done = self.apply(Author::Server(server.clone()), None, Vec::new(), command);
                 if done.is_ok() {
-                    self.say(What::Released { group: group.clone(), server }, None);
+                    self.say(StepKind::Released { group: group.clone(), server }, None);
                 }
             }
             Action::CountRetry(resource, kind) => {
@@ -430,12 +432,12 @@ impl<'a> Play<'a> {
         epoch: Epoch,
         start: bool,
     ) {
-        let due = Due::Ends { group: group.clone(), epoch, resource: resource.clone(), start };
+        let due = ScheduledEvent::Ends { group: group.clone(), epoch, resource: resource.clone(), start };
         let config = self.owners.get(group).map(|owner| owner.life.config()).filter(|_| start);
         if let Some(network) = config.and_then(|config| self.dark(config, resource, &server)) {
             let what = Some(cable::no_carrier(&network));
             let (of, name) = (group.clone(), resource.clone());
-            self.say(What::Fails { group: of, resource: name, server, network, start }, None);
+            self.say(StepKind::Fails { group: of, resource: name, server, network, start }, None);
             self.tell(group, Event::Missing(resource.clone(), what)); // its start goes on once it can
             return;
         }
@@ -449,9 +451,9 @@ impl<'a> Play<'a> {
         let (g, r) = (group.clone(), resource.clone());
         self.say(
             if start {
-                What::Start { group: g, resource: r, server, takes_ms }
+                StepKind::Start { group: g, resource: r, server, takes_ms }
             } else {
-                What::Stop { group: g, resource: r, server, takes_ms }
+                StepKind::Stop { group: g, resource: r, server, takes_ms }
             },
             None,
         );
@@ -488,7 +490,7 @@ impl<'a> Play<'a> {
         let was_down = self.outages.get(group).is_some_and(Outage::is_down);
         let done = self.apply(Author::Server(server.clone()), None, Vec::new(), command);
         if done.is_ok() && online && was_down {
-            self.say(What::Online { group: group.clone(), server }, None);
+            self.say(StepKind::Online { group: group.clone(), server }, None);
         }
     }
 
@@ -541,16 +543,16 @@ impl<'a> Play<'a> {
         Timestamp(self.wall().0.saturating_mul(1_000_000))
     }
 
-    fn plan(&mut self, after: u64, due: Due) {
+    fn plan(&mut self, after: u64, due: ScheduledEvent) {
         self.sequence += 1;
         self.agenda.insert((self.now.saturating_add(after), self.sequence), due);
     }
 
-    fn say(&mut self, what: What, reason: Option<Reason>) {
+    fn say(&mut self, what: StepKind, reason: Option<Reason>) {
         self.steps.push(Step { after_ms: self.now, what, reason });
     }
 
-    fn close(self, ended: Ended) -> Forecast {
+    fn close(self, ended: ForecastOutcome) -> Forecast {
         let Self { state, outages, silent, steps, .. } = self;
         let wanted_and_not_up = state
             .groups

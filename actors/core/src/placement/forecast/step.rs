@@ -14,7 +14,7 @@ use crate::{
 pub struct Step {
     /// The time since the start of the forecast.
     pub after_ms: u64,
-    pub what: What,
+    pub what: StepKind,
     /// Present if the step is a placement decision.
     pub reason: Option<Reason>,
 }
@@ -22,7 +22,7 @@ pub struct Step {
 /// What happens in a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "snake_case")]
-pub enum What {
+pub enum StepKind {
     /// Hypothetical: a server loses power.
     Lost { server: ServerName },
     /// Hypothetical: a server starts.
@@ -86,7 +86,7 @@ pub enum What {
     StandDown,
 }
 
-impl What {
+impl StepKind {
     #[must_use]
     pub fn group(&self) -> Option<&GroupName> {
         match self {
@@ -154,7 +154,7 @@ fn takes(f: &mut fmt::Formatter<'_>, takes_ms: Option<u64>) -> fmt::Result {
     }
 }
 
-impl fmt::Display for What {
+impl fmt::Display for StepKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lost { server } => write!(f, "{server} is lost"),

@@ -77,11 +77,11 @@ fn tell(state: &mut State, command: Command) {
 }
 
 /// All servers up, `web` on kiki, `mail` on lala, all measured: 30 ms to start, 20 ms to stop.
-fn running(servers: &[&str], networks: &[&str]) -> Picture {
+fn running(servers: &[&str], networks: &[&str]) -> ClusterSnapshot {
     running_with(config(servers, networks), servers, &[("web", "kiki"), ("mail", "lala")])
 }
 
-fn running_with(config: ClusterConfig, servers: &[&str], owners: &[(&str, &str)]) -> Picture {
+fn running_with(config: ClusterConfig, servers: &[&str], owners: &[(&str, &str)]) -> ClusterSnapshot {
     let mut state = State::default();
     let lineage = Lineage::new("l");
     tell(&mut state, Command::Initialise { lineage, config, founder: "kiki".into(), text: None });
@@ -124,7 +124,7 @@ fn running_with(config: ClusterConfig, servers: &[&str], owners: &[(&str, &str)]
             facts.insert(resource, Item { value, created, modified, at });
         }
     }
-    Picture::of(state)
+    ClusterSnapshot::of(state)
 }
 
 const THREE: [&str; 3] = ["kiki", "lala", "mimi"];
@@ -160,7 +160,7 @@ fn a_lost_server_is_taken_over_after_the_wait_in_the_order_of_its_resources() {
     assert_eq!((web.stop_ms, web.wait_ms, web.start_ms, web.total_ms()), (0, 1064, 60, Some(1124)));
     assert_eq!(
         (forecast.interruptions.len(), &forecast.down, &forecast.ended),
-        (1, &vec![], &Ended::Settled)
+        (1, &vec![], &ForecastOutcome::Settled)
     );
     let why = forecast.steps[2].reason.as_ref().unwrap();
     assert_eq!(why, &Reason::ServerGone { server: "kiki".into() });
@@ -198,7 +198,7 @@ fn a_move_stops_first_and_starts_then() {
 }
 
 #[test]
-fn what_was_never_measured_is_named() {
+fn unmeasured_durations_are_named() {
     let mut picture = running(&THREE, &["lan"]);
     picture.state.groups.get_mut(&"web".into()).unwrap().facts.remove(&"app".into());
     let what_if = [Change::ServerDown { server: "kiki".into() }];
@@ -208,7 +208,7 @@ fn what_was_never_measured_is_named() {
 }
 
 #[test]
-fn stopped_groups_are_down_because_somebody_wants_it() {
+fn stopped_groups_are_down_by_request() {
     let picture = running(&THREE, &["lan"]);
     let stopped = forecast(&picture, &[Change::Stop { group: "web".into() }], "aoi").unwrap();
     assert_eq!((about(&stopped, "web").total_ms(), &stopped.down), (None, &vec![]));
@@ -219,12 +219,12 @@ fn without_a_quorum_everything_ends_with_its_lease() {
     let down = |server: &str| Change::ServerDown { server: server.into() };
     let picture = running(&THREE, &["lan"]);
     let forecast = forecast(&picture, &[down("kiki"), down("lala")], "aoi").unwrap();
-    assert_eq!(forecast.ended, Ended::NoQuorum { voters: 3, left: 1, needed: 2 });
+    assert_eq!(forecast.ended, ForecastOutcome::NoQuorum { voters: 3, left: 1, needed: 2 });
     assert_eq!(forecast.down, ["mail".into(), "web".into()]);
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
+fn impossible_scenarios_are_refused() {
     let picture = running(&THREE, &["lan"]);
     let impossible = |change: Change| forecast(&picture, &[change], "aoi").unwrap_err().to_string();
     assert_eq!(
@@ -244,7 +244,7 @@ fn a_server_that_comes_back_takes_home_what_fails_back() {
     config.groups.get_mut(&"web".into()).unwrap().failback = Automatic::Auto;
     tell(&mut picture.state, Command::SetConfig { config });
     tell(&mut picture.state, Command::ServerGone { server: "kiki".into(), incarnation: Incarnation(1) });
-    let picture = Picture::of(picture.state);
+    let picture = ClusterSnapshot::of(picture.state);
     // First what is under way now: lala takes it; then home is back.
     let forecast = forecast(&picture, &[Change::ServerUp { server: "kiki".into() }], "aoi").unwrap();
     let web = about(&forecast, "web");
@@ -252,7 +252,7 @@ fn a_server_that_comes_back_takes_home_what_fails_back() {
 }
 
 #[test]
-fn what_only_one_server_could_run_is_stranded() {
+fn a_group_with_only_one_possible_server_is_stranded() {
     let none = BTreeSet::new();
     assert_eq!(
         stranded(&running(&THREE, &["lan"]), &none),
@@ -273,7 +273,7 @@ fn what_only_one_server_could_run_is_stranded() {
 }
 
 #[test]
-fn the_matrix_has_a_row_for_each_server_cable_and_network() {
+fn the_matrix_has_a_row_for_each_server_link_and_network() {
     let rows = matrix(&running(&THREE, &["lan", "cross"]), &BTreeSet::new());
     assert_eq!(rows.len(), 3 + 6 + 2);
     let of = |loss: &Loss| rows.iter().find(|row| row.loss == *loss).unwrap();
@@ -292,18 +292,18 @@ fn the_matrix_has_a_row_for_each_server_cable_and_network() {
 }
 
 #[test]
-fn the_only_cable_of_a_server_cuts_it_off_and_the_only_network_all() {
+fn the_only_link_of_a_server_cuts_it_off_and_the_only_network_all() {
     let rows = matrix(&running(&THREE, &["lan"]), &BTreeSet::new());
     let of = |loss: &Loss| rows.iter().find(|row| row.loss == *loss).unwrap();
     let cable = of(&Loss::Cable { server: "kiki".into(), network: "lan".into() });
     assert_eq!((&cable.cut_off, cable.interruptions.len()), (&vec!["kiki".into()], 1));
     let network = of(&Loss::Network { network: "lan".into() });
     assert_eq!((network.cut_off.len(), &network.down), (3, &vec!["mail".into(), "web".into()]));
-    assert!(matches!(network.ended, Ended::NoQuorum { .. }));
+    assert!(matches!(network.ended, ForecastOutcome::NoQuorum { .. }));
 }
 
 #[test]
-fn a_broken_cable_leaves_one_path_that_matters() {
+fn a_broken_link_leaves_one_path_that_matters() {
     let broken = BTreeSet::from([("kiki".into(), "cross".into())]);
     let rows = matrix(&running(&THREE, &["lan", "cross"]), &broken);
     let lan = rows.iter().find(|r| r.loss == Loss::Cable { server: "kiki".into(), network: "lan".into() });
@@ -311,7 +311,7 @@ fn a_broken_cable_leaves_one_path_that_matters() {
 }
 
 /// `mail` is a program that `web` needs on its server, to start and to run.
-fn dependent() -> Picture {
+fn dependent() -> ClusterSnapshot {
     let mut config = config(&THREE, &["lan"]);
     let mail = config.groups.get_mut(&"mail".into()).unwrap();
     mail.servers = vec!["kiki".into(), "lala".into()];
@@ -319,7 +319,7 @@ fn dependent() -> Picture {
     let web = config.groups.get_mut(&"web".into()).unwrap();
     web.resources.remove(&"db".into());
     web.resources.insert("app".into(), exec(&[]));
-    let on = Named::Resource("post".into());
+    let on = DependencyTarget::Resource("post".into());
     let kind = StartKind::Hard { intermediate: false, global: false };
     web.start = vec![StartDependency { on: on.clone(), kind }];
     web.stop = vec![StopDependency { on, intermediate: false, global: false, shutdown: false }];
@@ -327,7 +327,7 @@ fn dependent() -> Picture {
 }
 
 #[test]
-fn what_needs_a_group_stops_before_it_and_starts_after_it() {
+fn dependents_of_a_group_stop_before_it_and_start_after_it() {
     let forecast = forecast(&dependent(), &[Change::ServerDown { server: "kiki".into() }], "aoi").unwrap();
     let online: Vec<String> = steps(&forecast).into_iter().filter(|step| step.contains("online")).collect();
     assert_eq!(online, [" 1094 mail is online on lala", " 1124 web is online on lala"]);
@@ -337,7 +337,7 @@ fn what_needs_a_group_stops_before_it_and_starts_after_it() {
     let at = |words: &str| text.iter().position(|step| step.contains(words)).unwrap();
     assert!(at("kiki has stopped web") < at("kiki stops post"), "{text:#?}");
     assert!(at("mail is online on lala") < at("lala starts app"), "{text:#?}");
-    assert_eq!((&moved.ended, &moved.down), (&Ended::Settled, &vec![]), "{text:#?}");
+    assert_eq!((&moved.ended, &moved.down), (&ForecastOutcome::Settled, &vec![]), "{text:#?}");
     let web = about(&moved, "web");
     assert_eq!((web.stop_ms, web.wait_ms, web.start_ms), (20, 50, 30));
 }

@@ -83,7 +83,7 @@ pub(super) fn solve(problem: &impl Problem) -> Vec<usize> {
             continue;
         };
         let mut place = end;
-        while let Some(Some(Way { by: Some((from, moved)), .. })) = ways.get(place) {
+        while let Some(Some(AugmentingPath { by: Some((from, moved)), .. })) = ways.get(place) {
             if let Some(at) = placed.get_mut(*moved) {
                 *at = place;
             }
@@ -123,16 +123,16 @@ fn swaps(problem: &impl Problem, placed: &[usize]) -> Vec<Swap> {
 }
 
 /// An augmenting path: how a new server adds one member to a place.
-struct Way {
+struct AugmentingPath {
     cost: Cost,
     /// The previous place on the path, and the server that moves from there; `None` if the new server comes
     /// here itself.
     by: Option<(usize, usize)>,
 }
 
-fn ways(problem: &impl Problem, server: usize, swaps: &[Swap]) -> Vec<Option<Way>> {
-    let direct = |place| Some(Way { cost: problem.cost_of_moving(server, place)?, by: None });
-    let mut ways: Vec<Option<Way>> = (0..problem.places()).map(direct).collect();
+fn ways(problem: &impl Problem, server: usize, swaps: &[Swap]) -> Vec<Option<AugmentingPath>> {
+    let direct = |place| Some(AugmentingPath { cost: problem.cost_of_moving(server, place)?, by: None });
+    let mut ways: Vec<Option<AugmentingPath>> = (0..problem.places()).map(direct).collect();
     for _ in 0..problem.places() {
         let mut shorter = false;
         for swap in swaps {
@@ -140,7 +140,7 @@ fn ways(problem: &impl Problem, server: usize, swaps: &[Swap]) -> Vec<Option<Way
             let cost = before.cost.plus(&swap.cost);
             let Some(known) = ways.get_mut(swap.to) else { continue };
             if known.as_ref().is_none_or(|known| cost.less_than(&known.cost)) {
-                *known = Some(Way { cost, by: Some((swap.from, swap.server)) });
+                *known = Some(AugmentingPath { cost, by: Some((swap.from, swap.server)) });
                 shorter = true;
             }
         }

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::{
-    placement::report::{Idle, Place, report},
+    placement::report::{UnitLocation, UnplacedReason, report},
     registry::{Item, level},
 };
 
@@ -34,8 +34,8 @@ fn push(story: &mut Story, change: impl FnOnce(&mut ClusterConfig)) {
 fn why_nowhere(story: &Story, group: &str) -> String {
     let input = Input { state: &story.state, fit: &story.fit, since_start: story.since_start };
     match report(&input, &group.into()).unwrap().place {
-        Place::Nowhere { because } => {
-            assert!(matches!(because, Idle::StillHeld { .. }), "{because}");
+        UnitLocation::Nowhere { because } => {
+            assert!(matches!(because, UnplacedReason::StillHeld { .. }), "{because}");
             because.to_string()
         }
         other => panic!("{other}"),
@@ -76,7 +76,7 @@ fn a_resource_that_went_to_another_group_is_waited_for_as_long_as_its_old_group_
 }
 
 #[test]
-fn what_has_nothing_in_common_is_not_waited_for() {
+fn unrelated_groups_are_not_waited_for() {
     let mut story = with_address();
     push(&mut story, |config| {
         let mut web = config.groups.remove(&"web".into()).unwrap();
@@ -97,7 +97,7 @@ const BETTER: &str = "web (epoch 1) should be released \
                       (what ip needs of the outside is missing on kiki, and not elsewhere)";
 
 #[test]
-fn a_group_that_lacks_something_moves_to_the_best_server_that_has_it_and_not_before_that_has_looked() {
+fn a_blocked_group_moves_to_the_best_capable_server_after_it_has_probed() {
     let mut story = with_address();
     lacks(&mut story, "kiki", Some("no carrier"));
     assert_eq!(story.decide(), "");
@@ -113,7 +113,7 @@ fn a_group_that_lacks_something_moves_to_the_best_server_that_has_it_and_not_bef
 }
 
 #[test]
-fn what_is_missing_everywhere_moves_nothing_and_what_is_back_is_forgotten() {
+fn a_prerequisite_missing_everywhere_moves_nothing_and_clears_on_return() {
     let mut story = with_address();
     for server in ["kiki", "lala", "mimi"] {
         lacks(&mut story, server, Some("no carrier"));
@@ -128,7 +128,7 @@ fn what_is_missing_everywhere_moves_nothing_and_what_is_back_is_forgotten() {
 }
 
 #[test]
-fn nobody_goes_home_to_where_it_is_missing_until_it_is_back() {
+fn no_failback_until_the_missing_prerequisite_returns() {
     let mut story = with_address();
     push(&mut story, |config| config.groups.get_mut(&"web".into()).unwrap().failback = Automatic::Auto);
     lacks(&mut story, "kiki", Some("no carrier"));
@@ -147,7 +147,7 @@ fn nobody_goes_home_to_where_it_is_missing_until_it_is_back() {
 }
 
 #[test]
-fn manual_failover_waits_for_the_cable() {
+fn manual_failover_waits_for_the_link() {
     let mut story = with_address();
     push(&mut story, |config| config.groups.get_mut(&"web".into()).unwrap().failover = Automatic::Manual);
     lacks(&mut story, "kiki", Some("no carrier"));

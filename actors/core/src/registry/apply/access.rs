@@ -5,8 +5,8 @@ use crate::{
     ids::{Fingerprint, RaftId, ServerName},
     registry::{
         Author, Key, Refusal,
-        access::{Access, Issued, Revoked, Which},
-        certified::Certified,
+        access::{Access, IssuedCertificate, Revocation, RevocationScope},
+        certified::MemberCertificate,
     },
     time::WallTime,
 };
@@ -15,8 +15,8 @@ use crate::{
 const KEPT: u64 = 90 * 24 * 3600 * 1000;
 
 /// The revocation record for a member's former key.
-fn given_up(server: &ServerName, at: WallTime, by: &Author) -> Revoked {
-    Revoked { whose: Some(format!("server {server}")), at, by: by.clone() }
+fn given_up(server: &ServerName, at: WallTime, by: &Author) -> Revocation {
+    Revocation { whose: Some(format!("server {server}")), at, by: by.clone() }
 }
 
 impl Change<'_> {
@@ -87,7 +87,7 @@ impl Change<'_> {
     ) -> Result<(), Refusal> {
         self.presence(server)?;
         self.is_new_key(server, key)?;
-        let certified = Certified { key: key.clone(), since: self.at, until };
+        let certified = MemberCertificate { key: key.clone(), since: self.at, until };
         self.change_access(|access| drop(access.certified.insert(server.clone(), certified)));
         Ok(())
     }
@@ -114,7 +114,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    pub(super) fn issue_certificate(&mut self, key: &Fingerprint, issued: Issued) {
+    pub(super) fn issue_certificate(&mut self, key: &Fingerprint, issued: IssuedCertificate) {
         let at = self.at;
         self.change_access(|access| {
             access.issued.retain(|_, one| one.until >= WallTime(at.0.saturating_sub(KEPT)));
@@ -122,9 +122,9 @@ impl Change<'_> {
         });
     }
 
-    pub(super) fn revoke(&mut self, which: &Which, author: &Author) -> Result<(), Refusal> {
+    pub(super) fn revoke(&mut self, which: &RevocationScope, author: &Author) -> Result<(), Refusal> {
         let access = self.access();
-        if let Which::One(key) = which
+        if let RevocationScope::One(key) = which
             && let Some(server) = access.member_with(key)
         {
             return Err(Refusal::KeyOfMember(server.clone()));
@@ -133,17 +133,17 @@ impl Change<'_> {
         self.change_access(|access| {
             let Access { issued, revoked, only_listed, only_listed_of, passwords, .. } = access;
             let mut revoke = |key: &Fingerprint, whose: Option<String>| {
-                revoked.entry(key.clone()).or_insert(Revoked { whose, at, by: author.clone() });
+                revoked.entry(key.clone()).or_insert(Revocation { whose, at, by: author.clone() });
             };
             match which {
-                Which::One(key) => revoke(key, issued.get(key).map(|one| one.name.clone())),
-                Which::Of(name) => {
+                RevocationScope::One(key) => revoke(key, issued.get(key).map(|one| one.name.clone())),
+                RevocationScope::Of(name) => {
                     let theirs = issued.iter().filter(|(_, one)| one.name == *name);
                     theirs.for_each(|(key, one)| revoke(key, Some(one.name.clone())));
                     only_listed_of.insert(name.clone());
                     passwords.remove(name);
                 }
-                Which::Unlisted => *only_listed = true,
+                RevocationScope::Unlisted => *only_listed = true,
             }
         });
         Ok(())

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::Change;
 use crate::{
     alerts::noted::noted,
-    config::Outlet,
+    config::NotifyChannel,
     registry::{
         Author, Key, Level, State,
-        alerts::{ALERTS_LIMIT, Alert, AlertCommand, Alerts, Lasting, Seen},
+        alerts::{ALERTS_LIMIT, ActiveCondition, Alert, AlertAck, AlertCommand, Alerts},
     },
 };
 
@@ -27,7 +27,7 @@ impl Change<'_> {
                     other => other.to_string(),
                 };
                 let unseen = alerts.kept.iter_mut().filter(|a| a.seen.is_none() && ids.contains(&a.id));
-                unseen.for_each(|alert| Arc::make_mut(alert).seen = Some(Seen { by: by.clone(), at }));
+                unseen.for_each(|alert| Arc::make_mut(alert).seen = Some(AlertAck { by: by.clone(), at }));
             }
             AlertCommand::Told { outlet, to } => {
                 if let Some(told) = alerts.told.get_mut(outlet) {
@@ -69,7 +69,7 @@ pub(super) fn follow(state: &mut State) {
     let Some(change) = state.history.back().cloned() else { return };
     // A newly configured channel gets only the alerts from now on.
     let notify = state.settings.as_ref().map(|settings| &settings.value.notify);
-    for outlet in Outlet::ALL {
+    for outlet in NotifyChannel::ALL {
         if notify.is_some_and(|notify| notify.wanted(outlet).is_some()) {
             state.alerts.told.entry(outlet).or_insert(state.alerts.last);
         } else {
@@ -97,7 +97,7 @@ pub(super) fn follow(state: &mut State) {
 }
 
 /// Whether an active alert's subject still exists. A restarted node reports its own findings again.
-fn still_means(state: &State, lasting: &Lasting) -> bool {
+fn still_means(state: &State, lasting: &ActiveCondition) -> bool {
     if let Some(server) = &lasting.found_by {
         let presence = state.presence(server);
         return presence.is_some_and(|presence| presence.up && presence.started != state.revision);

@@ -6,9 +6,9 @@ use crate::{
     ids::{Incarnation, RaftId, Revision, ServerName},
     registry::{
         Author, Key, Level, Refusal,
-        admission::{Entry, Knock},
+        admission::{JoinCredentials, JoinOutcome},
         command::TokenRefusal,
-        state::{Place, Presence, ServerMode, Token},
+        state::{GrantedRaftId, Presence, ServerMode, Token},
     },
     time::WallTime,
 };
@@ -37,8 +37,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    pub(super) fn join(&mut self, knock: &Knock<'_>, author: &Author) -> Result<(), Refusal> {
-        let Knock { token, server, by, .. } = *knock;
+    pub(super) fn join(&mut self, knock: &JoinCredentials<'_>, author: &Author) -> Result<(), Refusal> {
+        let JoinCredentials { token, server, by, .. } = *knock;
         // Checked before the token, so that every version gives the same reply.
         if !self.state.servers.contains_key(server) {
             return Err(Refusal::NoSuchServer(server.clone()));
@@ -48,21 +48,21 @@ impl Change<'_> {
             Err(Refusal::StillUp(_) | Refusal::Token(TokenRefusal::OpenForWitness))
                 if self.state.level() < Level::ACCESS =>
             {
-                Entry::Anew
+                JoinOutcome::Anew
             }
             entry => entry?,
         };
-        if entry == Entry::Anew {
+        if entry == JoinOutcome::Anew {
             by.map_or(Ok(()), |by| self.is_new_key(server, &by.key))?;
         }
         self.touched(Key::Token(token.to_owned()));
-        if let Entry::Again(raft_id) = entry {
+        if let JoinOutcome::Again(raft_id) = entry {
             self.raft_id = Some(raft_id);
             return Ok(());
         }
         let raft_id = self.admit(server);
         if let Some(known) = self.state.tokens.get(token).map(|token| token.value.clone()) {
-            let gave = by.map(|by| Place { to: by.clone(), raft_id });
+            let gave = by.map(|by| GrantedRaftId { to: by.clone(), raft_id });
             let used = Token { used_by: Some(server.clone()), gave, ..known };
             let item = self.renewed(used, Key::Token(token.to_owned()), |s| s.tokens.get(token));
             self.state.tokens.insert(token.to_owned(), item);

@@ -3,7 +3,7 @@
 use super::Change;
 use crate::registry::{
     Author, Refusal,
-    keys::{KeysCommand, NewKeys, Stage},
+    keys::{KeyRotation, KeysCommand, Stage},
 };
 
 impl Change<'_> {
@@ -18,7 +18,7 @@ impl Change<'_> {
                 if self.state.stage_of_keys() == Some(Stage::Shown) {
                     return Err(Refusal::KeysChangeOver(self.state.without_keys(Stage::Shown)));
                 }
-                let keys = NewKeys {
+                let keys = KeyRotation {
                     authority: authority.clone(),
                     since: at,
                     by: author.clone(),

@@ -3,7 +3,7 @@
 use super::Change;
 use crate::{
     ids::{Incarnation, ServerName},
-    registry::{Key, Level, Refusal, level::Spoken},
+    registry::{Key, Level, Refusal, level::SupportedVersion},
 };
 
 impl Change<'_> {
@@ -11,7 +11,7 @@ impl Change<'_> {
         &mut self,
         server: &ServerName,
         incarnation: Incarnation,
-        speaks: &Spoken,
+        speaks: &SupportedVersion,
     ) -> Result<(), Refusal> {
         let presence = self.presence(server)?;
         if presence.incarnation != incarnation {

@@ -9,10 +9,10 @@ use super::Change;
 use crate::{
     config::ClusterConfig,
     ids::{Epoch, Generation, GroupName, Revision, ServerName, VolumeName},
-    mirror::lapse::{self, Lapse},
+    mirror::lapse::{self, MirrorMutant},
     registry::{
         Key, Refusal,
-        mirror::{Forced, Volume, VolumeCommand, configured_volume},
+        mirror::{ForcedReplica, Volume, VolumeCommand, configured_volume},
     },
 };
 
@@ -28,7 +28,7 @@ impl Change<'_> {
         let key = Key::Volume(name.clone());
         let by_hand = matches!(command, VolumeCommand::Force { .. } | VolumeCommand::Forget);
         let names_it = read.iter().any(|(named, _)| *named == key);
-        let lapsed = lapse::is(Lapse::OlderFacts) || lapse::is(Lapse::AnyEpoch);
+        let lapsed = lapse::is(MirrorMutant::OlderFacts) || lapse::is(MirrorMutant::AnyEpoch);
         if !by_hand && !names_it && !lapsed {
             let now = self.state.revision_of(&key);
             return Err(Refusal::MovedOn { key, then: Revision(0), now });
@@ -59,7 +59,7 @@ impl Change<'_> {
             }
             VolumeCommand::Force { server } => self.forced(name, server)?,
             VolumeCommand::Forget => {
-                self.not_open(name, &self.known(name)?)?;
+                self.not_open(name, &self.existing_volume(name)?)?;
                 self.forget_volume(name);
                 return Ok(());
             }
@@ -69,16 +69,16 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn known(&self, name: &VolumeName) -> Result<Volume, Refusal> {
+    fn existing_volume(&self, name: &VolumeName) -> Result<Volume, Refusal> {
         let known = self.state.volumes.get(name).map(|item| item.value.clone());
         known.ok_or_else(|| Refusal::NoSuchVolume(name.clone()))
     }
 
     /// The volume, if this server has it open under this epoch (R25).
     fn opened(&self, name: &VolumeName, server: &ServerName, epoch: Epoch) -> Result<Volume, Refusal> {
-        let volume = self.known(name)?;
+        let volume = self.existing_volume(name)?;
         let is_theirs = volume.epoch == epoch && volume.owner.as_ref() == Some(server);
-        if !is_theirs && !lapse::is(Lapse::AnyEpoch) {
+        if !is_theirs && !lapse::is(MirrorMutant::AnyEpoch) {
             let (volume, current) = (name.clone(), volume.epoch);
             return Err(Refusal::OtherVolumeEpoch { volume, named: epoch, current });
         }
@@ -131,16 +131,16 @@ impl Change<'_> {
         epoch: Epoch,
         away: &BTreeSet<ServerName>,
     ) -> Result<Volume, Refusal> {
-        let mut volume = self.known(name)?;
+        let mut volume = self.existing_volume(name)?;
         self.owned_by_at(&volume.group, server, group_epoch)?;
         if epoch != volume.epoch.next() {
             let (volume, current) = (name.clone(), volume.epoch);
             return Err(Refusal::OtherVolumeEpoch { volume, named: epoch, current });
         }
-        if !volume.good.contains(server) && !lapse::is(Lapse::AnyCopy) {
+        if !volume.good.contains(server) && !lapse::is(MirrorMutant::AnyCopy) {
             return Err(Refusal::NotGood { volume: name.clone(), server: server.clone() });
         }
-        if lapse::is(Lapse::AnyCopy) {
+        if lapse::is(MirrorMutant::AnyCopy) {
             volume.good.insert(server.clone());
         }
         let mut gone = away.clone();
@@ -149,7 +149,7 @@ impl Change<'_> {
             // from this one in those blocks.
             let thirds = volume.good.iter().filter(|copy| *copy != crashed && *copy != server);
             let thirds: BTreeSet<ServerName> = thirds.cloned().collect();
-            if !lapse::is(Lapse::NotCompared) {
+            if !lapse::is(MirrorMutant::NotCompared) {
                 volume.compare.extend(thirds.iter().cloned());
                 gone.extend(thirds);
             }
@@ -188,14 +188,14 @@ impl Change<'_> {
 
     /// Only for a volume that is not open.
     fn forced(&self, name: &VolumeName, server: &ServerName) -> Result<Volume, Refusal> {
-        let mut volume = self.known(name)?;
+        let mut volume = self.existing_volume(name)?;
         self.not_open(name, &volume)?;
         let copies = self.copies(name);
         if !copies.contains(server) {
             return Err(Refusal::NotAllowed { group: volume.group, server: server.clone() });
         }
         volume.generation = volume.generation.next();
-        volume.forced = Some(Forced {
+        volume.forced = Some(ForcedReplica {
             server: server.clone(),
             instead_of: volume.good.clone(),
             generation: volume.generation,
@@ -235,7 +235,7 @@ impl Change<'_> {
     pub(super) fn follow_configuration(&mut self) {
         let names: Vec<VolumeName> = self.state.volumes.keys().cloned().collect();
         for name in names {
-            let Ok(mut volume) = self.known(&name) else { continue };
+            let Ok(mut volume) = self.existing_volume(&name) else { continue };
             let is_open = self.state.is_open(&volume);
             let groups = self.state.groups.iter();
             let configs = groups.filter_map(|(group, entry)| Some((group, &entry.config.as_ref()?.value)));
@@ -281,7 +281,7 @@ impl Change<'_> {
 /// Marks replicas as outdated, but never the last good one. Begins a new generation if that changes the set.
 fn without(name: &VolumeName, volume: &mut Volume, copies: &BTreeSet<ServerName>) -> Result<(), Refusal> {
     let left: BTreeSet<ServerName> = volume.good.difference(copies).cloned().collect();
-    if left.is_empty() && !lapse::is(Lapse::NoneGood) {
+    if left.is_empty() && !lapse::is(MirrorMutant::NoneGood) {
         return Err(Refusal::LastGood(name.clone()));
     }
     if left != volume.good {

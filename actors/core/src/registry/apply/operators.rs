@@ -8,7 +8,7 @@ use crate::{
     reason::Reason,
     registry::{
         Author, Level, Proposal, Refusal,
-        command::ModeWord,
+        command::ClusterModeLabel,
         state::{ClusterMode, Failures, GroupState, StartEvent, Target, Vacate},
     },
 };
@@ -141,7 +141,7 @@ impl Change<'_> {
     fn running(&self) -> Result<(), Refusal> {
         match self.state.cluster_mode() {
             ClusterMode::Running => Ok(()),
-            mode => Err(Refusal::WrongMode(ModeWord(mode))),
+            mode => Err(Refusal::WrongMode(ClusterModeLabel(mode))),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     registry::{
         Proposal, Refusal,
         command::Charge,
-        state::{AfterStop, Assigned, ServerMode, StartEvent, Vacate},
+        state::{AfterStop, GroupAssignment, ServerMode, StartEvent, Vacate},
     },
 };
 
@@ -31,7 +31,7 @@ impl Change<'_> {
             return Err(Refusal::OtherEpoch { group: group.clone(), named: epoch, current: ownership.epoch });
         }
         self.may_run(group, server)?;
-        let assigned = Assigned {
+        let assigned = GroupAssignment {
             reason: proposal.reason.clone().unwrap_or(Reason::StillWanted),
             event,
             at: proposal.at,

@@ -8,7 +8,7 @@ use crate::{
     registry::{
         Author, Refusal,
         state::{StartEvent, Target, Vacate},
-        wishes::Wishes,
+        wishes::DesiredState,
     },
 };
 
@@ -17,7 +17,7 @@ impl Change<'_> {
         &mut self,
         config: &ClusterConfig,
         text: &str,
-        wishes: &Wishes,
+        wishes: &DesiredState,
         author: &Author,
     ) -> Result<(), Refusal> {
         self.may_leave_out(config, None)?;

@@ -5,12 +5,12 @@ use crate::{
     ids::ServerName,
     registry::{
         Key, Refusal,
-        roles::{Noted, NotedOf},
+        roles::{AgentAttribute, ServerAttribute},
     },
 };
 
 impl Change<'_> {
-    pub(super) fn note(
+    pub(super) fn set_attribute(
         &mut self,
         name: &str,
         server: Option<&ServerName>,
@@ -24,7 +24,7 @@ impl Change<'_> {
         match (server, value) {
             (None, _) => noted.cluster = value.cloned(),
             (Some(server), Some(value)) => {
-                noted.servers.insert(server.clone(), NotedOf { value: value.clone(), until_reboot });
+                noted.servers.insert(server.clone(), ServerAttribute { value: value.clone(), until_reboot });
             }
             (Some(server), None) => drop(noted.servers.remove(server)),
         }
@@ -34,9 +34,10 @@ impl Change<'_> {
 
     /// Deletes a server's attributes: all of them, or those that last until a reboot.
     pub(super) fn forget_notes_of(&mut self, server: &ServerName, all: bool) {
-        let over = |noted: &Noted| noted.servers.get(server).is_some_and(|of| all || of.until_reboot);
+        let over =
+            |noted: &AgentAttribute| noted.servers.get(server).is_some_and(|of| all || of.until_reboot);
         let notes = self.state.notes.iter().filter(|(_, item)| over(&item.value));
-        let stale: Vec<(String, Noted)> =
+        let stale: Vec<(String, AgentAttribute)> =
             notes.map(|(name, item)| (name.clone(), item.value.clone())).collect();
         for (name, mut noted) in stale {
             noted.servers.remove(server);
@@ -44,7 +45,7 @@ impl Change<'_> {
         }
     }
 
-    fn set_note(&mut self, name: &str, noted: Noted) {
+    fn set_note(&mut self, name: &str, noted: AgentAttribute) {
         let key = Key::Note(name.to_owned());
         if noted.is_empty() {
             if self.state.notes.remove(name).is_some() {

@@ -9,7 +9,7 @@ use crate::{
     reason::Reason,
     registry::{
         Key, Level, Refusal,
-        command::ModeWord,
+        command::ClusterModeLabel,
         state::{AfterStop, ClusterMode, MonitorReport, MonitorState, ServerMode, Standby},
     },
     time::WallTime,
@@ -189,7 +189,7 @@ impl Change<'_> {
             ClusterMode::Stopping(_) => !matches!(now, ClusterMode::Stopping(_)),
         };
         if !allowed {
-            return Err(Refusal::WrongMode(ModeWord(now)));
+            return Err(Refusal::WrongMode(ClusterModeLabel(now)));
         }
         let item = self.renewed(mode, Key::Mode, |s| s.mode.as_ref());
         self.state.mode = Some(item);

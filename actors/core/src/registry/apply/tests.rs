@@ -7,8 +7,8 @@ use std::{collections::BTreeMap, time::Duration};
 use super::*;
 use crate::{
     config::{
-        Automatic, Cardinality, ClusterConfig, ClusterSettings, Exclusive, ExecConfig, FinalAction,
-        GroupConfig, MonitorConfig, MonitorKind, MonitorTiming, Named, PlacementPolicy, PoolConfig,
+        Automatic, Cardinality, ClusterConfig, ClusterSettings, DependencyTarget, Exclusive, ExecConfig,
+        FinalAction, GroupConfig, MonitorConfig, MonitorKind, MonitorTiming, PlacementPolicy, PoolConfig,
         RecoveryConfig, RecoveryTarget, ResourceConfig, ResourceDefinition, ResourceKind, ServerConfig,
         Startup, StopDependency,
     },
@@ -17,7 +17,7 @@ use crate::{
     registry::{
         Author,
         command::{Charge, TokenRefusal},
-        level::{KNOWN, Spoken},
+        level::{KNOWN, SupportedVersion},
         state::{
             AfterStop, ClusterMode, FAILURES_LIMIT, Facts, FailedResource, FailureKind, Failures,
             GroupReport, GroupState, MonitorReport, MonitorState, Ownership, ResourceReport, ResourceState,
@@ -232,7 +232,7 @@ impl Play {
         for server in ["kiki", "lala", "momo"] {
             let server = ServerName::from(server);
             let incarnation = self.state.presence(&server).unwrap().incarnation;
-            self.ok(Command::Announce { server, incarnation, speaks: Spoken::here("1") });
+            self.ok(Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") });
         }
         self.ok(Command::RaiseLevel { level: KNOWN });
     }

@@ -8,13 +8,13 @@ use crate::{
     ids::{Epoch, GroupName, ResourceName, ServerName},
     registry::{
         Key, Level, Refusal,
-        waiting::{Held, Lack},
+        waiting::{ExclusiveHoldings, PrerequisiteReport},
     },
 };
 
 impl Change<'_> {
     /// Resets the counters of every server, so that each is tried again, and counts the round.
-    pub(super) fn climb_anew(
+    pub(super) fn restart_escalation(
         &mut self,
         group: &GroupName,
         epoch: Epoch,
@@ -60,7 +60,9 @@ impl Change<'_> {
         let mut lack = match known {
             Some(known) => known,
             None if owner && what.is_none() => return Ok(()),
-            None if owner => Lack { epoch, resource: resource.clone(), servers: BTreeMap::new() },
+            None if owner => {
+                PrerequisiteReport { epoch, resource: resource.clone(), servers: BTreeMap::new() }
+            }
             // Other servers report only on what the owner lacks.
             None => return Err(Refusal::NotOwner { group: group.clone(), server: server.clone() }),
         };
@@ -75,7 +77,7 @@ impl Change<'_> {
 
     /// After an epoch has ended, keeps only the servers that lack something, so that the group does not
     /// return to them.
-    fn set_lack(&mut self, group: &GroupName, mut lack: Lack, current: bool) {
+    fn set_lack(&mut self, group: &GroupName, mut lack: PrerequisiteReport, current: bool) {
         if !current {
             lack.servers.retain(|_, what| what.is_some());
         }
@@ -109,12 +111,12 @@ impl Change<'_> {
         }
         let Some(entry) = self.state.groups.get(group) else { return };
         let (Some(owner), Some(config)) = (&entry.ownership.value.owner, &entry.config) else { return };
-        let mut held = Held::of(&config.value, owner);
+        let mut held = ExclusiveHoldings::of(&config.value, owner);
         if let Some(known) = self.state.held.get(group) {
             held = held.and(known.clone());
         }
         if let Some(next) = next {
-            held = held.without(&Held::of(next, owner));
+            held = held.without(&ExclusiveHoldings::of(next, owner));
         }
         if held.is_empty() {
             self.state.held.remove(group);

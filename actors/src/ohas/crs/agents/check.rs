@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 use tasuki_core::{
     config::{CheckConfig, ExecConfig, ResourceKind},
     group::lifecycle::CheckedState,
-    monitor::{LookAnswer, LookError, LookOrder, Program},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest, Program},
     recovery::pause::in_place,
     registry::state::ClusterMode,
     time::Timestamp,
@@ -14,7 +14,7 @@ use tasuki_core::{
 };
 
 use super::notify;
-use crate::{context::Context, ports::ResourceOrder};
+use crate::{context::Context, ports::ResourceRequest};
 
 /// Check interval until the first success, which the start waits for, and after a check that could not be run
 /// in time.
@@ -22,7 +22,7 @@ const SOON: Duration = Duration::from_secs(1);
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Checked {
+pub enum CheckResult {
     /// The state and its `STATE_DETAILS`.
     Is(CheckedState, String),
     /// The resource was stopped deliberately outside the cluster, and should stay stopped.
@@ -31,7 +31,7 @@ pub enum Checked {
 
 /// Checks immediately, then one interval after the end of each check. Never returns, even if there is no
 /// check.
-pub async fn run(context: &Context, order: &ResourceOrder, say: impl Fn(Checked)) -> Infallible {
+pub async fn run(context: &Context, order: &ResourceRequest, say: impl Fn(CheckResult)) -> Infallible {
     let programs = order.kind.programs(&order.resource, Call::Check);
     let Some(exec) = programs else { return std::future::pending().await };
     let Some(check) = &exec.check else { return std::future::pending().await };
@@ -43,29 +43,29 @@ pub async fn run(context: &Context, order: &ResourceOrder, say: impl Fn(Checked)
         // No checks run while the cluster is suspended.
         let looks = context.state().cluster_mode() != ClusterMode::Suspended && !changes_role();
         let answer = if looks { Some(context.ports.prober.look(&look).await) } else { None };
-        let speaks = |answer: &Result<LookAnswer, LookError>| match answer {
-            Err(LookError::NotRun(_) | LookError::Late(_)) => true,
-            Err(LookError::Failed(_)) => !order.kind.is_silent_about(None),
+        let speaks = |answer: &Result<ProbeOutput, ProbeError>| match answer {
+            Err(ProbeError::NotRun(_) | ProbeError::Late(_)) => true,
+            Err(ProbeError::Failed(_)) => !order.kind.is_silent_about(None),
             Ok(answer) => !order.kind.is_silent_about(Some(answer.code)),
         };
         if let Some(answer) = answer.filter(speaks).filter(|_| !changes_role()) {
-            let before = std::mem::replace(&mut late, matches!(answer, Err(LookError::Late(_))));
+            let before = std::mem::replace(&mut late, matches!(answer, Err(ProbeError::Late(_))));
             // A check that could not be run in time says nothing about the resource: report it only if it
             // repeats.
             if before || !late {
                 let mendable = matches!(&answer, Ok(answer) if order.kind.may_be_mended(answer.code));
                 let mut checked = read(answer.map(|answer| as_of_exec(&order.kind, answer)));
-                if let Checked::Is(CheckedState::Failed(why), _) = &checked
+                if let CheckResult::Is(CheckedState::Failed(why), _) = &checked
                     && mendable
                 {
                     // The instance keeps its role during recovery; another server would otherwise take it at
                     // once.
-                    say(Checked::Is(CheckedState::Online, format!("its agent is recovering it: {why}")));
+                    say(CheckResult::Is(CheckedState::Online, format!("its agent is recovering it: {why}")));
                     if recovers_in_place(context, order, &mut recovered).await {
-                        checked = Checked::Is(CheckedState::Online, String::new());
+                        checked = CheckResult::Is(CheckedState::Online, String::new());
                     }
                 }
-                well |= matches!(checked, Checked::Is(CheckedState::Online, _));
+                well |= matches!(checked, CheckResult::Is(CheckedState::Online, _));
                 say(checked);
             }
         }
@@ -76,7 +76,7 @@ pub async fn run(context: &Context, order: &ResourceOrder, say: impl Fn(Checked)
 
 /// Lets the agent recover a failed instance in place. Returns whether the failure can be ignored: not if the
 /// instance fails repeatedly or has lost its role meanwhile.
-async fn recovers_in_place(context: &Context, order: &ResourceOrder, last: &mut Option<Timestamp>) -> bool {
+async fn recovers_in_place(context: &Context, order: &ResourceRequest, last: &mut Option<Timestamp>) -> bool {
     let has_role = || context.state().has_role(order.resource.as_str(), context.me());
     let had_role = has_role();
     let runs = notify::recover(context, order, had_role).await;
@@ -85,7 +85,7 @@ async fn recovers_in_place(context: &Context, order: &ResourceOrder, last: &mut 
     runs && in_place(before, now) && has_role() == had_role
 }
 
-fn look(exec: &ExecConfig, check: &CheckConfig, told: &BTreeMap<String, String>) -> LookOrder {
+fn look(exec: &ExecConfig, check: &CheckConfig, told: &BTreeMap<String, String>) -> ProbeRequest {
     let mut environment = told.clone();
     exec.tell(&mut environment);
     let program = Program {
@@ -95,15 +95,15 @@ fn look(exec: &ExecConfig, check: &CheckConfig, told: &BTreeMap<String, String>)
         nice: 0,
         environment,
     };
-    LookOrder::exec(program, check.timeout)
+    ProbeRequest::exec(program, check.timeout)
 }
 
 /// Maps a result to the conventions of an `exec` resource's check.
-fn as_of_exec(kind: &ResourceKind, LookAnswer { code, first_line }: LookAnswer) -> LookAnswer {
+fn as_of_exec(kind: &ResourceKind, ProbeOutput { code, first_line }: ProbeOutput) -> ProbeOutput {
     // A healthy agent's output is a timestamped log line, which would change the registry at every check.
     let code = kind.check_code(code);
     let only_logs = code == 0 && kind.has_agent();
-    LookAnswer { code, first_line: if only_logs { String::new() } else { first_line } }
+    ProbeOutput { code, first_line: if only_logs { String::new() } else { first_line } }
 }
 
 /// | exit code | means |
@@ -114,11 +114,13 @@ fn as_of_exec(kind: &ResourceKind, LookAnswer { code, first_line }: LookAnswer) 
 /// | 3, or the check could not be run | unknown |
 /// | 4 | intermediate |
 /// | others, or the check took too long | failed |
-fn read(answer: Result<LookAnswer, LookError>) -> Checked {
-    let LookAnswer { code, first_line } = match answer {
+fn read(answer: Result<ProbeOutput, ProbeError>) -> CheckResult {
+    let ProbeOutput { code, first_line } = match answer {
         Ok(answer) => answer,
-        Err(LookError::NotRun(why) | LookError::Late(why)) => return Checked::Is(CheckedState::Unknown, why),
-        Err(LookError::Failed(why)) => return Checked::Is(CheckedState::Failed(why.clone()), why),
+        Err(ProbeError::NotRun(why) | ProbeError::Late(why)) => {
+            return CheckResult::Is(CheckedState::Unknown, why);
+        }
+        Err(ProbeError::Failed(why)) => return CheckResult::Is(CheckedState::Failed(why.clone()), why),
     };
     let led_in = |what: &str| match first_line.as_str() {
         "" => what.to_owned(),
@@ -127,13 +129,17 @@ fn read(answer: Result<LookAnswer, LookError>) -> Checked {
     let state = match code {
         0 => CheckedState::Online,
         1 => CheckedState::Failed(led_in("its check reports that it is not running")),
-        2 => return Checked::StoppedOnPurpose(led_in("its check reports an intentional stop")),
+        2 => return CheckResult::StoppedOnPurpose(led_in("its check reports an intentional stop")),
         3 => CheckedState::Unknown,
         4 => CheckedState::Intermediate,
         other => CheckedState::Failed(led_in(&format!("its check failed with exit code {other}"))),
     };
-    Checked::Is(state, first_line)
+    CheckResult::Is(state, first_line)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::CheckResult as Checked;
 
 #[cfg(test)]
 mod tests {
@@ -142,15 +148,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_that_is_well_says_no_more_than_that() {
+    fn a_healthy_agent_reports_no_detail() {
         let typed = |name: &str| TypedConfig {
             name: name.into(),
             values: BTreeMap::new(),
             per_server: BTreeMap::new(),
         };
         let answer = |name: &str, code| {
-            let answer = LookAnswer { code, first_line: "18:27:22 INFO: a line".into() };
-            let LookAnswer { code, first_line } = as_of_exec(&ResourceKind::Typed(typed(name)), answer);
+            let answer = ProbeOutput { code, first_line: "18:27:22 INFO: a line".into() };
+            let ProbeOutput { code, first_line } = as_of_exec(&ResourceKind::Typed(typed(name)), answer);
             (code, !first_line.is_empty())
         };
         assert_eq!(answer("ocf:heartbeat:nginx", 0), (0, false));
@@ -159,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn exit_codes_are_read_as_the_table_says() {
+    fn exit_codes_are_interpreted_by_the_table() {
         let table = [
             (0, CheckedState::Online),
             (1, CheckedState::Failed("its check reports that it is not running: line".into())),
@@ -169,19 +175,22 @@ mod tests {
             (127, CheckedState::Failed("its check failed with exit code 127: line".into())),
         ];
         for (code, state) in table {
-            let answer = LookAnswer { code, first_line: "line".into() };
-            assert_eq!(read(Ok(answer)), Checked::Is(state, "line".into()), "{code}");
+            let answer = ProbeOutput { code, first_line: "line".into() };
+            assert_eq!(read(Ok(answer)), CheckResult::Is(state, "line".into()), "{code}");
         }
-        let answer = LookAnswer { code: 2, first_line: String::new() };
+        let answer = ProbeOutput { code: 2, first_line: String::new() };
         let why = "its check reports an intentional stop";
-        assert_eq!(read(Ok(answer)), Checked::StoppedOnPurpose(why.into()));
+        assert_eq!(read(Ok(answer)), CheckResult::StoppedOnPurpose(why.into()));
     }
 
     #[test]
-    fn a_check_that_cannot_be_run_says_nothing_and_one_that_hangs_says_failed() {
+    fn an_unrunnable_check_gives_no_result_and_a_hung_one_fails() {
         let missing = || "there is no such script".to_owned();
-        assert_eq!(read(Err(LookError::NotRun(missing()))), Checked::Is(CheckedState::Unknown, missing()));
-        let failed = Checked::Is(CheckedState::Failed(missing()), missing());
-        assert_eq!(read(Err(LookError::Failed(missing()))), failed);
+        assert_eq!(
+            read(Err(ProbeError::NotRun(missing()))),
+            CheckResult::Is(CheckedState::Unknown, missing())
+        );
+        let failed = CheckResult::Is(CheckedState::Failed(missing()), missing());
+        assert_eq!(read(Err(ProbeError::Failed(missing()))), failed);
     }
 }

@@ -17,8 +17,8 @@ use tasuki_core::{
 };
 
 use self::{
-    pace::Pace,
-    resource_actor::{ResourceActor, ResourceMsg, Tell},
+    pace::StartLimiter,
+    resource_actor::{NoticeSink, ResourceActor, ResourceMsg},
 };
 use crate::{
     context::Context,
@@ -58,7 +58,7 @@ pub type ResourceKey = (GroupName, ResourceName);
 /// Handle to a node's resource actors.
 #[derive(Default)]
 pub struct Agents {
-    pace: Arc<Pace>,
+    pace: Arc<StartLimiter>,
     supervisor: Slot<SupervisorMsg>,
     roles: Mutex<BTreeMap<Role, Slot<SupervisorMsg>>>,
     resources: Mutex<BTreeMap<ResourceKey, Resource>>,
@@ -68,7 +68,7 @@ pub struct Agents {
 struct Resource {
     role: Role,
     slot: Slot<ResourceMsg>,
-    tell: Tell,
+    tell: NoticeSink,
 }
 
 impl Agents {
@@ -79,7 +79,7 @@ impl Agents {
         context: &Arc<Context>,
         key: &ResourceKey,
         role: Role,
-        tell: &Tell,
+        tell: &NoticeSink,
     ) -> Slot<ResourceMsg> {
         let resource = {
             let mut resources = self.resources.lock().unwrap_or_else(PoisonError::into_inner);

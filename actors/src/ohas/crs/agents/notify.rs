@@ -4,29 +4,29 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use tasuki_core::{
-    group::notices::{Heard, Notice, Operation, RoleChange, heard_name},
+    group::notices::{Notice, NotificationState, Operation, RoleChange, heard_name},
     ids::ServerName,
-    monitor::{LookAnswer, LookOrder, Program},
+    monitor::{ProbeOutput, ProbeRequest, Program},
     registry::{Author, Command, State},
     types::Call,
 };
 use tokio::{sync::watch, time::timeout};
 
-use crate::{context::Context, ports::ResourceOrder, propose::propose};
+use crate::{context::Context, ports::ResourceRequest, propose::propose};
 
 /// Delay before a failed notification is retried.
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Timeout for notifying the other agents: leaving a role unfilled is worse than a missed notification.
-const PATIENCE: Duration = Duration::from_secs(10);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Never returns. Does nothing for a resource that is not promotable.
-pub async fn run(context: &Arc<Context>, order: &ResourceOrder) -> Infallible {
+pub async fn run(context: &Arc<Context>, order: &ResourceRequest) -> Infallible {
     if !order.kind.is_promotable() {
         return std::future::pending().await;
     }
     let resource = order.resource.as_str();
     let mut registry = context.registry.subscribe();
-    let mut heard = Heard::default();
+    let mut heard = NotificationState::default();
     loop {
         let state = registry.borrow_and_update().clone();
         let Some(notice) = heard.next(&state, resource, context.me()) else {
@@ -61,7 +61,7 @@ pub async fn run(context: &Arc<Context>, order: &ResourceOrder) -> Infallible {
             };
             context.tell("resource-warning", format!("group/{}", order.group), text);
             if follows {
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
         }
@@ -80,7 +80,7 @@ async fn until_over(registry: &mut watch::Receiver<Arc<State>>, resource: &str, 
 }
 
 /// Records the delivered notifications in the registry, for the servers that wait for them.
-async fn note(context: &Arc<Context>, resource: &str, heard: &Heard) {
+async fn note(context: &Arc<Context>, resource: &str, heard: &NotificationState) {
     let (name, server) = (heard_name(resource), Some(context.me().clone()));
     let command = Command::Note { name, server, value: heard.noted(), until_reboot: true };
     let author = Author::Server(context.me().clone());
@@ -90,7 +90,7 @@ async fn note(context: &Arc<Context>, resource: &str, heard: &Heard) {
 }
 
 /// Before a local operation, waits until the agents of all instances have been notified.
-pub async fn before(context: &Context, order: &ResourceOrder, starts: bool) {
+pub async fn before(context: &Context, order: &ResourceRequest, starts: bool) {
     let (resource, operation) = match order.kind.promotes() {
         Some(of) => (of, if starts { Operation::Promote } else { Operation::Demote }),
         None if order.kind.is_promotable() => {
@@ -102,12 +102,12 @@ pub async fn before(context: &Context, order: &ResourceOrder, starts: bool) {
     if operation == Operation::Stop {
         // The notification loop has ended with the checks, so notify the local agent here.
         let state = context.state();
-        let told = timeout(PATIENCE, notify(context, order, &state, &change, false, None)).await;
+        let told = timeout(NOTIFY_TIMEOUT, notify(context, order, &state, &change, false, None)).await;
         tracing::debug!(resource, ?told, "notified the agent of its own stop");
     }
     let mut registry = context.registry.subscribe();
     let all = registry.wait_for(|state| state.all_have_heard(resource, &change));
-    if timeout(PATIENCE, all).await.is_err() {
+    if timeout(NOTIFY_TIMEOUT, all).await.is_err() {
         let text =
             format!("{resource}: timed out notifying all agents that it is about to {}", operation.word());
         context.tell("resource-warning", format!("group/{}", order.group), text);
@@ -117,7 +117,7 @@ pub async fn before(context: &Context, order: &ResourceOrder, starts: bool) {
 /// Notifies the agent of a failed local instance of its planned recovery, including promotion if it
 /// `has_role`. Returns whether that alone recovered it: some agents repair at this point what they would
 /// refuse to stop.
-pub async fn recover(context: &Context, order: &ResourceOrder, has_role: bool) -> bool {
+pub async fn recover(context: &Context, order: &ResourceRequest, has_role: bool) -> bool {
     let resource = order.resource.as_str();
     let mut order = order.clone();
     order.environment.extend(context.state().told_of_recovery(resource, context.me(), has_role));
@@ -134,7 +134,7 @@ pub async fn recover(context: &Context, order: &ResourceOrder, has_role: bool) -
 
 async fn notify(
     context: &Context,
-    order: &ResourceOrder,
+    order: &ResourceRequest,
     state: &State,
     change: &RoleChange,
     is_over: bool,
@@ -148,10 +148,10 @@ async fn notify(
     environment.extend(state.told_of_change(order.resource.as_str(), change, is_over, from));
     let program =
         Program { command: check.command.clone(), user: None, directory: None, nice: 0, environment };
-    match context.ports.prober.look(&LookOrder::exec(program, check.timeout)).await {
+    match context.ports.prober.look(&ProbeRequest::exec(program, check.timeout)).await {
         // 3: the agent does not implement notifications.
-        Ok(LookAnswer { code: 0 | 3, .. }) => Ok(()),
-        Ok(LookAnswer { code, first_line }) => {
+        Ok(ProbeOutput { code: 0 | 3, .. }) => Ok(()),
+        Ok(ProbeOutput { code, first_line }) => {
             Err(format!("exit code {code} {first_line}").trim_end().to_owned())
         }
         Err(error) => Err(error.to_string()),

@@ -10,15 +10,15 @@ const AT_A_TIME: usize = 8;
 /// A start that takes longer is assumed not to be CPU-bound and releases its slot.
 const SHORT: Duration = Duration::from_secs(1);
 
-pub struct Pace(Semaphore);
+pub struct StartLimiter(Semaphore);
 
-impl Default for Pace {
+impl Default for StartLimiter {
     fn default() -> Self {
         Self(Semaphore::new(AT_A_TIME))
     }
 }
 
-impl Pace {
+impl StartLimiter {
     /// Runs `start` once a slot is free.
     pub async fn start<T>(&self, start: impl Future<Output = T>) -> T {
         let place = self.0.acquire().await; // never closed
@@ -42,7 +42,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn short_starts_take_turns_and_long_ones_give_their_place_back() {
-        let pace = Pace::default();
+        let pace = StartLimiter::default();
         let began = Instant::now();
         let short = Duration::from_millis(300);
         join_all((0..3 * AT_A_TIME).map(|_| pace.start(async { sleep(short).await }))).await;

@@ -25,26 +25,26 @@ use tokio::{
 
 use super::{
     ResourceKey,
-    check::{self, Checked},
+    check::{self, CheckResult},
     notify,
-    pace::Pace,
+    pace::StartLimiter,
 };
 use crate::{
     context::Context,
-    ports::{AgentError, Probe, Reload, ResourceOrder},
+    ports::{AgentError, Reload, ResourceRequest, RunStatus},
     supervise::Slot,
 };
 
 #[derive(Clone, Debug)]
 pub enum ResourceMsg {
     /// Adopts the resource if it is running.
-    Probe(ResourceOrder),
-    Start(ResourceOrder),
+    Probe(ResourceRequest),
+    Start(ResourceRequest),
     /// Applies new parameters to the running resource, if possible. This ends the exit watch, so probe
     /// afterwards.
-    Reload(ResourceOrder),
+    Reload(ResourceRequest),
     /// Cancels a start in progress.
-    Stop(ResourceOrder),
+    Stop(ResourceRequest),
 }
 
 /// The result of an operation, or an event of the running resource.
@@ -62,30 +62,30 @@ pub enum Outcome {
     Stopped(Result<(), String>),
     /// The resource exited on its own.
     Ended(String),
-    Checked(Checked),
+    Checked(CheckResult),
     /// An external prerequisite is missing here; `None` when all are back.
     Missing(Option<String>),
 }
 
 /// A resource actor's message to its group actor.
 #[derive(Debug)]
-pub enum Told {
+pub enum ResourceNotice {
     /// The actor has (re)started: pending requests must be repeated.
     Ready(ResourceName),
     /// Carries the epoch of the request.
     Outcome(ResourceName, Epoch, Outcome),
 }
 
-/// Delivers a [`Told`]. Without a receiver the message is lost, and the request is repeated later.
-pub type Tell = Arc<dyn Fn(Told) + Send + Sync>;
+/// Delivers a [`ResourceNotice`]. Without a receiver the message is lost, and the request is repeated later.
+pub type NoticeSink = Arc<dyn Fn(ResourceNotice) + Send + Sync>;
 
 pub struct ResourceActor;
 
 pub struct State {
     context: Arc<Context>,
-    pace: Arc<Pace>,
+    pace: Arc<StartLimiter>,
     key: ResourceKey,
-    tell: Tell,
+    tell: NoticeSink,
     under_way: Option<JoinHandle<()>>,
     /// The check reported a failure. Parts of the resource may still run, so it is stopped before the next
     /// start.
@@ -103,7 +103,7 @@ impl Drop for State {
 impl Actor for ResourceActor {
     type Msg = ResourceMsg;
     type State = State;
-    type Arguments = (Arc<Context>, Arc<Pace>, ResourceKey, Slot<ResourceMsg>, Tell);
+    type Arguments = (Arc<Context>, Arc<StartLimiter>, ResourceKey, Slot<ResourceMsg>, NoticeSink);
 
     async fn pre_start(
         &self,
@@ -111,7 +111,7 @@ impl Actor for ResourceActor {
         (context, pace, key, slot, tell): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         slot.set(me);
-        tell(Told::Ready(key.1.clone()));
+        tell(ResourceNotice::Ready(key.1.clone()));
         Ok(State { context, pace, key, tell, under_way: None, failed: Arc::default() })
     }
 
@@ -130,10 +130,10 @@ impl Actor for ResourceActor {
         let failed = state.failed.clone();
         let was_failed = failed.swap(false, Ordering::Relaxed);
         let say = move |outcome| {
-            if let Outcome::Checked(Checked::Is(CheckedState::Failed(_), _)) = &outcome {
+            if let Outcome::Checked(CheckResult::Is(CheckedState::Failed(_), _)) = &outcome {
                 failed.store(true, Ordering::Relaxed);
             }
-            tell(Told::Outcome(resource.clone(), epoch, outcome));
+            tell(ResourceNotice::Outcome(resource.clone(), epoch, outcome));
         };
         state.under_way = Some(tokio::spawn(async move {
             let agent = &context.ports.agent;
@@ -144,11 +144,11 @@ impl Actor for ResourceActor {
             let work = async {
                 match message {
                     ResourceMsg::Probe(order) => match agent.probe(&order).await {
-                        Ok(Probe::Running(ended)) => {
+                        Ok(RunStatus::Running(ended)) => {
                             say(Outcome::Probed(Ok(true)));
                             while_up(&context, &order, ended, &say).await;
                         }
-                        Ok(Probe::Stopped) => say(Outcome::Probed(Ok(false))),
+                        Ok(RunStatus::Stopped) => say(Outcome::Probed(Ok(false))),
                         Err(error) => say(Outcome::Probed(Err(error.to_string()))),
                     },
                     // The agent adopts a running resource, so a repeated start is harmless.
@@ -214,7 +214,7 @@ fn text(error: &AgentError) -> String {
 }
 
 /// Publishes the agent's warnings about a start or stop as events.
-fn tell_remarks(context: &Context, order: &ResourceOrder) {
+fn tell_remarks(context: &Context, order: &ResourceRequest) {
     for remark in context.ports.agent.remarks(&order.group, &order.resource) {
         context.tell(
             "resource-warning",
@@ -246,7 +246,7 @@ async fn follow_missing(
 /// Watches for the resource's exit and runs its checks, until the next operation.
 async fn while_up(
     context: &Arc<Context>,
-    order: &ResourceOrder,
+    order: &ResourceRequest,
     ended: Option<oneshot::Receiver<String>>,
     say: impl Fn(Outcome),
 ) {
@@ -265,6 +265,10 @@ async fn while_up(
     }
 }
 
+// Former names.
+#[doc(hidden)]
+pub use self::{NoticeSink as Tell, ResourceNotice as Told};
+
 #[cfg(test)]
 mod tests {
     use std::{collections::BTreeMap, time::Duration};
@@ -275,19 +279,21 @@ mod tests {
     use super::*;
     use crate::mock::{self, Machine};
 
-    async fn begin(machine: &Arc<Machine>) -> (ActorRef<ResourceMsg>, mpsc::UnboundedReceiver<Told>) {
+    async fn begin(
+        machine: &Arc<Machine>,
+    ) -> (ActorRef<ResourceMsg>, mpsc::UnboundedReceiver<ResourceNotice>) {
         let context = mock::node(mock::with_a_group(), machine);
         let (tell, told) = mpsc::unbounded_channel();
-        let tell: Tell = Arc::new(move |what| drop(tell.send(what)));
+        let tell: NoticeSink = Arc::new(move |what| drop(tell.send(what)));
         let key = ("web".into(), "service".into());
         let arguments = (context, Arc::default(), key, Slot::default(), tell);
         (mock::start(ResourceActor, arguments).await, told)
     }
 
-    fn order(epoch: u64) -> ResourceOrder {
+    fn order(epoch: u64) -> ResourceRequest {
         let (interval, timeout) = (Duration::from_secs(10), Duration::from_secs(1));
         let check = CheckConfig { command: vec!["check".into()], interval, timeout };
-        ResourceOrder {
+        ResourceRequest {
             group: "web".into(),
             resource: "service".into(),
             epoch: Epoch(epoch),
@@ -299,18 +305,18 @@ mod tests {
     }
 
     /// All outcomes so far, with their epochs.
-    async fn outcomes(told: &mut mpsc::UnboundedReceiver<Told>) -> Vec<(u64, Outcome)> {
+    async fn outcomes(told: &mut mpsc::UnboundedReceiver<ResourceNotice>) -> Vec<(u64, Outcome)> {
         mock::settle().await;
         let all = std::iter::from_fn(|| told.try_recv().ok());
         all.filter_map(|told| match told {
-            Told::Ready(_) => None,
-            Told::Outcome(_, epoch, outcome) => Some((epoch.0, outcome)),
+            ResourceNotice::Ready(_) => None,
+            ResourceNotice::Outcome(_, epoch, outcome) => Some((epoch.0, outcome)),
         })
         .collect()
     }
 
     fn online() -> Outcome {
-        Outcome::Checked(Checked::Is(CheckedState::Online, String::new()))
+        Outcome::Checked(CheckResult::Is(CheckedState::Online, String::new()))
     }
 
     #[tokio::test(start_paused = true)]
@@ -326,7 +332,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_end_of_what_is_up_is_told_also_when_it_was_found_running() {
+    async fn the_exit_of_a_running_resource_is_reported_even_if_adopted() {
         let machine = Machine::new();
         let (actor, mut told) = begin(&machine).await;
         actor.cast(ResourceMsg::Start(order(1))).expect("it runs");
@@ -338,7 +344,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_its_check_says_has_failed_is_stopped_before_the_next_start() {
+    async fn a_resource_with_a_failed_check_is_stopped_before_the_next_start() {
         let machine = Machine::new();
         let (actor, mut told) = begin(&machine).await;
         machine.inner().exit_codes.extend([0, 5]);
@@ -346,7 +352,7 @@ mod tests {
         tokio::time::sleep(Duration::from_secs(11)).await;
         let last = outcomes(&mut told).await.pop();
         assert!(
-            matches!(last, Some((1, Outcome::Checked(Checked::Is(CheckedState::Failed(_), _))))),
+            matches!(last, Some((1, Outcome::Checked(CheckResult::Is(CheckedState::Failed(_), _))))),
             "{last:?}"
         );
         actor.cast(ResourceMsg::Start(order(1))).expect("it runs");

@@ -28,19 +28,19 @@ use tasuki_core::{
 };
 
 use self::{
-    orders::{Ask, Asked},
-    reporting::{Lacking, Release, Reporting},
+    orders::{PendingRequest, RequestKind},
+    reporting::{PrerequisiteReporting, Release, Reporting},
 };
 use super::{
     live::LiveResources,
-    place::{Place, Places},
+    place::{GroupSlot, GroupSlots},
 };
 use crate::{
     context::Context,
-    follow::Follow,
+    follow::TaskGuard,
     ohas::crs::agents::{
         Agents,
-        resource_actor::{Tell, Told},
+        resource_actor::{NoticeSink, ResourceNotice},
     },
     propose::propose,
     said::RegistryError,
@@ -51,7 +51,7 @@ use crate::{
 pub enum GroupMsg {
     /// The registry or the lease has changed.
     Registry,
-    Agent(Told),
+    Agent(ResourceNotice),
     /// The revision at which a report was committed, or the error.
     Reported(Result<Revision, RegistryError>),
     /// The missing prerequisite that the registry now records; the outer `None` means that the outcome is
@@ -84,7 +84,7 @@ pub struct Shared {
     /// The running resources, for the monitors.
     pub live: Arc<LiveResources>,
     /// The groups that have a live actor.
-    pub places: Arc<Places>,
+    pub places: Arc<GroupSlots>,
 }
 
 pub struct GroupActor;
@@ -94,13 +94,13 @@ pub struct State {
     shared: Shared,
     me: ActorRef<GroupMsg>,
     /// The resource actors' callback, which stays valid across restarts of this actor.
-    tell: Tell,
+    tell: NoticeSink,
     group: GroupName,
     epoch: Epoch,
     life: Lifecycle,
     event: StartEvent,
     /// The unanswered request of each resource.
-    asked: BTreeMap<ResourceName, Asked>,
+    asked: BTreeMap<ResourceName, PendingRequest>,
     /// The addresses last passed to each resource.
     addresses: BTreeMap<ResourceName, String>,
     /// Results of the initial probes. The group begins once all are in.
@@ -108,7 +108,7 @@ pub struct State {
     begun: bool,
     releasing: Option<Reason>,
     reporting: Reporting,
-    lacking: Lacking,
+    lacking: PrerequisiteReporting,
     release: Release,
     /// Exits observed while the cluster was suspended.
     unwatched: Vec<(ResourceName, String)>,
@@ -116,9 +116,9 @@ pub struct State {
     counters: Item<Failures>,
     /// Revision of the group configuration in use.
     configured: Revision,
-    _follow: [Follow; 2],
+    _follow: [TaskGuard; 2],
     /// Dropped last, which lets the actor of the next epoch start.
-    place: Place,
+    place: GroupSlot,
 }
 
 impl Actor for GroupActor {
@@ -159,13 +159,15 @@ impl Actor for GroupActor {
         shared.live.set(&group, std::iter::empty());
         slot.set(me.clone());
         let follow = [
-            Follow::changes(context.lease_turns.subscribe(), me.clone(), || GroupMsg::Registry),
+            TaskGuard::changes(context.lease_turns.subscribe(), me.clone(), || GroupMsg::Registry),
             // Not aligned with the other timers: there may be thousands of groups.
-            Follow::beats(tokio::time::Instant::now(), Duration::from_secs(1), me.clone(), || GroupMsg::Tick),
+            TaskGuard::beats(tokio::time::Instant::now(), Duration::from_secs(1), me.clone(), || {
+                GroupMsg::Tick
+            }),
         ];
         let resources = life.resources().map(|(name, ..)| name);
-        let place = Place::take((&shared.places, &shared.agents), &group, epoch, resources);
-        let tell: Tell = Arc::new(move |told| {
+        let place = GroupSlot::take((&shared.places, &shared.agents), &group, epoch, resources);
+        let tell: NoticeSink = Arc::new(move |told| {
             slot.cast(GroupMsg::Agent(told)); // if lost, the request is repeated
         });
         let mut state = State {
@@ -183,7 +185,7 @@ impl Actor for GroupActor {
             begun: false,
             releasing: None,
             reporting,
-            lacking: Lacking { said, ..Lacking::default() },
+            lacking: PrerequisiteReporting { said, ..PrerequisiteReporting::default() },
             release: Release::NotYet,
             unwatched: Vec::new(),
             counters,
@@ -193,7 +195,7 @@ impl Actor for GroupActor {
         };
         let resources: Vec<ResourceName> = state.life.resources().map(|(name, ..)| name.clone()).collect();
         for resource in resources {
-            state.ask(&resource, Ask::Probe);
+            state.ask(&resource, RequestKind::Probe);
         }
         Ok(state)
     }
@@ -205,22 +207,22 @@ impl Actor for GroupActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            GroupMsg::Registry => state.look(),
-            GroupMsg::Agent(Told::Ready(resource)) => {
+            GroupMsg::Registry => state.reconcile(),
+            GroupMsg::Agent(ResourceNotice::Ready(resource)) => {
                 // The new actor reports missing prerequisites again.
-                state.on(Event::Missing(resource.clone(), None));
+                state.on_event(Event::Missing(resource.clone(), None));
                 if let Some(asked) = state.asked.get(&resource).copied() {
                     state.ask(&resource, asked.ask);
                 } else if state.begun {
-                    state.ask(&resource, Ask::Probe); // restores the exit watch
+                    state.ask(&resource, RequestKind::Probe); // restores the exit watch
                 }
             }
-            GroupMsg::Agent(Told::Outcome(resource, epoch, outcome)) if epoch == state.epoch => {
+            GroupMsg::Agent(ResourceNotice::Outcome(resource, epoch, outcome)) if epoch == state.epoch => {
                 state.outcome(resource, outcome);
             }
-            GroupMsg::Agent(Told::Outcome(..)) => {}
+            GroupMsg::Agent(ResourceNotice::Outcome(..)) => {}
             GroupMsg::Reported(outcome) => state.reported(outcome),
-            GroupMsg::LackTold(said) => state.lack_told(said),
+            GroupMsg::LackTold(said) => state.on_prerequisite_reported(said),
             GroupMsg::ReleaseDone(outcome) => {
                 // If the outcome is unknown, the registry will show whether this server still owns the group.
                 state.release = match outcome {
@@ -233,18 +235,18 @@ impl Actor for GroupActor {
             }
             GroupMsg::Found { monitor, resources, why, restarts, stands } => {
                 if !state.is_suspended() {
-                    state.on(Event::Found { monitor, resources, why, restarts, stands });
+                    state.on_event(Event::Found { monitor, resources, why, restarts, stands });
                 }
             }
-            GroupMsg::Mended { monitor } => state.on(Event::Mended { monitor }),
+            GroupMsg::Mended { monitor } => state.on_event(Event::Mended { monitor }),
             GroupMsg::Tick => {
                 // No automatic retries while the cluster is suspended.
                 if !state.is_suspended() {
-                    state.on(Event::Tick);
+                    state.on_event(Event::Tick);
                 }
                 state.ask_again();
-                state.tell_lack();
-                state.look();
+                state.report_missing_prerequisite();
+                state.reconcile();
                 state.follow_addresses();
                 state.report_if_due();
                 state.release_if_due();
@@ -257,7 +259,7 @@ impl Actor for GroupActor {
 impl State {
     /// Reacts to a change of the registry or the lease: begins, reconfigures or releases the group, and
     /// handles deferred exits.
-    fn look(&mut self) {
+    fn reconcile(&mut self) {
         let registry = self.context.state();
         let Some(entry) = registry.groups.get(&self.group) else { return };
         let ownership = &entry.ownership.value;
@@ -274,7 +276,7 @@ impl State {
         {
             self.configured = config.modified;
             self.place.holds(config.value.resources.keys());
-            self.on(Event::Configured(Box::new(config.value.clone())));
+            self.on_event(Event::Configured(Box::new(config.value.clone())));
         }
         if let Some(release) = &ownership.release
             && self.releasing.is_none()
@@ -282,7 +284,7 @@ impl State {
             && waits_for(&registry, &self.group).is_empty()
         {
             self.releasing = Some(release.reason.clone());
-            self.on(Event::Release);
+            self.on_event(Event::Release);
         }
         if entry.failures.modified != self.counters.modified {
             // Stable operation also clears the counters, but only an operator's reset clears the history too.
@@ -290,7 +292,7 @@ impl State {
             let reset = none(&entry.failures.value) && !none(&self.counters.value);
             self.counters = entry.failures.clone();
             if reset {
-                self.on(Event::Reset);
+                self.on_event(Event::Reset);
             }
         }
         self.begin();
@@ -326,16 +328,16 @@ impl State {
         let running: BTreeSet<ResourceName> = running.map(|(name, _)| name.clone()).collect();
         if !running.is_empty() {
             let names: Vec<String> = running.iter().map(ToString::to_string).collect();
-            self.tell("group-adopted", format!("found running: {}", names.join(", ")));
+            self.emit_event("group-adopted", format!("found running: {}", names.join(", ")));
         }
-        self.on(Event::Begin { running });
+        self.on_event(Event::Begin { running });
     }
 
     fn is_suspended(&self) -> bool {
         self.context.state().cluster_mode() == ClusterMode::Suspended
     }
 
-    fn on(&mut self, event: Event) {
+    fn on_event(&mut self, event: Event) {
         let now = self.context.ports.clock.now();
         for action in self.life.on(event, now) {
             self.perform(action);
@@ -351,7 +353,7 @@ impl State {
     }
 
     /// Proposes in the background, so that updating a counter does not delay a restart.
-    fn tell_registry(&self, command: Command, why: Option<Reason>) {
+    fn propose_in_background(&self, command: Command, why: Option<Reason>) {
         let context = self.context.clone();
         tokio::spawn(async move {
             let author = Author::Server(context.me().clone());
@@ -361,7 +363,7 @@ impl State {
         });
     }
 
-    fn tell(&self, kind: &str, text: String) {
+    fn emit_event(&self, kind: &str, text: String) {
         self.context.tell(kind, format!("group/{}", self.group), text);
     }
 
@@ -370,13 +372,13 @@ impl State {
     fn perform(&mut self, action: Action) {
         match action {
             Action::Start(resource) => {
-                self.tell("resource-starting", format!("{resource} is starting"));
-                self.ask(&resource, Ask::Start);
+                self.emit_event("resource-starting", format!("{resource} is starting"));
+                self.ask(&resource, RequestKind::Start);
             }
-            Action::Reload(resource) => self.ask(&resource, Ask::Reload),
+            Action::Reload(resource) => self.ask(&resource, RequestKind::Reload),
             Action::Stop(resource) => {
-                self.tell("resource-stopping", format!("{resource} is stopping"));
-                self.ask(&resource, Ask::Stop);
+                self.emit_event("resource-stopping", format!("{resource} is stopping"));
+                self.ask(&resource, RequestKind::Stop);
             }
             Action::Report => {
                 self.reporting.due = true;
@@ -385,23 +387,26 @@ impl State {
             Action::CountRetry(resource, kind) => {
                 let (server, why) = (self.context.me().clone(), self.in_their_words([&resource]));
                 let (group, epoch) = (self.group.clone(), self.epoch);
-                self.tell_registry(Command::CountRetry { group, epoch, resource, server, kind }, why);
+                self.propose_in_background(Command::CountRetry { group, epoch, resource, server, kind }, why);
             }
             Action::CountRestart { monitor, resource } => {
                 let (server, why) = (self.context.me().clone(), self.in_their_words([&resource]));
                 let (group, epoch) = (self.group.clone(), self.epoch);
-                self.tell_registry(Command::CountRestart { group, epoch, monitor, resource, server }, why);
+                self.propose_in_background(
+                    Command::CountRestart { group, epoch, monitor, resource, server },
+                    why,
+                );
             }
             Action::Steady { resource, monitors } => {
                 let (group, epoch) = (self.group.clone(), self.epoch);
-                self.tell_registry(Command::Steady { group, epoch, resource, monitors }, None);
+                self.propose_in_background(Command::Steady { group, epoch, resource, monitors }, None);
             }
             Action::ClimbAnew(resource) => {
-                self.tell("group-tried-again", format!("{resource} will be retried on every server"));
+                self.emit_event("group-tried-again", format!("{resource} will be retried on every server"));
                 let (group, epoch) = (self.group.clone(), self.epoch);
-                self.tell_registry(Command::ClimbAnew { group, epoch, resource }, None);
+                self.propose_in_background(Command::ClimbAnew { group, epoch, resource }, None);
             }
-            Action::Lacks(..) => self.tell_lack(),
+            Action::Lacks(..) => self.report_missing_prerequisite(),
             Action::Released => {
                 self.release = Release::Due;
                 self.release_if_due();

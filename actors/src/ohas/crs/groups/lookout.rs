@@ -13,25 +13,25 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-use crate::{context::Context, ports::ResourceOrder, propose::propose, said::RegistryError};
+use crate::{context::Context, ports::ResourceRequest, propose::propose, said::RegistryError};
 
 /// Identifies a reported outage by group, epoch, resource and first revision. A recurrence is a new outage
 /// and needs new answers.
-type Told = (GroupName, Epoch, ResourceName, Revision);
+type OutageKey = (GroupName, Epoch, ResourceName, Revision);
 /// Watches a missing local prerequisite.
 type Missing = watch::Receiver<Option<String>>;
 
 /// The checks that this server runs for other servers' groups.
 #[derive(Default)]
-pub(super) struct Lookout(BTreeMap<Told, JoinHandle<()>>);
+pub(super) struct AvailabilityChecks(BTreeMap<OutageKey, JoinHandle<()>>);
 
-impl Drop for Lookout {
+impl Drop for AvailabilityChecks {
     fn drop(&mut self) {
         self.0.values().for_each(JoinHandle::abort);
     }
 }
 
-impl Lookout {
+impl AvailabilityChecks {
     /// Runs one check for each group that lacks a prerequisite elsewhere and could run here, and cancels the
     /// rest.
     pub(super) fn follow(&mut self, context: &Arc<Context>, registry: &State) {
@@ -43,7 +43,7 @@ impl Lookout {
                 ((group.clone(), lack.value.epoch, lack.value.resource.clone(), lack.created), config)
             })
         });
-        let told: BTreeMap<Told, &GroupConfig> = told.collect();
+        let told: BTreeMap<OutageKey, &GroupConfig> = told.collect();
         self.0.retain(|known, task| {
             let stays = told.contains_key(known) && !task.is_finished();
             if !stays {
@@ -66,10 +66,10 @@ impl Lookout {
 fn orders<'a>(
     context: &'a Context,
     config: &'a GroupConfig,
-    (group, epoch, ..): &'a Told,
-) -> impl Iterator<Item = ResourceOrder> + 'a {
+    (group, epoch, ..): &'a OutageKey,
+) -> impl Iterator<Item = ResourceRequest> + 'a {
     let addresses = config.resources.iter().filter(|(_, of)| matches!(of.kind, ResourceKind::FloatingIp(_)));
-    addresses.map(move |(name, resource)| ResourceOrder {
+    addresses.map(move |(name, resource)| ResourceRequest {
         group: group.clone(),
         resource: name.clone(),
         epoch: *epoch,
@@ -80,7 +80,7 @@ fn orders<'a>(
     })
 }
 
-async fn look(context: Arc<Context>, (group, epoch, resource, _): Told, mut missing: Vec<Missing>) {
+async fn look(context: Arc<Context>, (group, epoch, resource, _): OutageKey, mut missing: Vec<Missing>) {
     let news = Arc::new(Notify::new());
     let mut watchers = JoinSet::new();
     for one in &missing {

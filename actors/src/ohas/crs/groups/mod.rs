@@ -24,12 +24,12 @@ use tokio::sync::watch;
 pub use self::live::{Live, LiveMap};
 use self::{
     group_actor::{GroupActor, GroupMsg, Shared},
-    lookout::Lookout,
-    returned::Returned,
+    lookout::AvailabilityChecks,
+    returned::RecoverCommands,
 };
 use crate::{
     context::Context,
-    follow::Follow,
+    follow::TaskGuard,
     ohas::crs::agents::{Agents, ResourceKey},
     supervise::{Child, Intensity, Slot, Strategy, SupervisorMsg, SupervisorSpec},
 };
@@ -41,7 +41,7 @@ pub struct Groups {
     supervisor: Slot<SupervisorMsg>,
     owned: Mutex<BTreeMap<(GroupName, Epoch), Slot<GroupMsg>>>,
     shared: Shared,
-    returned: Returned,
+    returned: RecoverCommands,
 }
 
 impl Groups {
@@ -53,7 +53,7 @@ impl Groups {
             supervisor: Slot::default(),
             owned: Mutex::default(),
             shared,
-            returned: Returned::default(),
+            returned: RecoverCommands::default(),
         }
     }
 
@@ -104,7 +104,7 @@ pub enum GroupsMsg {
 }
 
 /// Reconciliation interval when nothing changes.
-const LOOK: Duration = Duration::from_secs(1);
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps one group actor for each group and epoch that this server owns.
 pub struct GroupsActor;
@@ -114,10 +114,10 @@ pub struct State {
     groups: Arc<Groups>,
     /// Resources left at lease expiry and not yet handled.
     left: Vec<(ResourceKey, Epoch)>,
-    lookout: Lookout,
+    lookout: AvailabilityChecks,
     /// The registry and lease state at the last pass, and until when that pass is valid.
     seen: Option<(Arc<Registry>, bool, Timestamp)>,
-    _follow: [Follow; 4],
+    _follow: [TaskGuard; 4],
 }
 
 impl Actor for GroupsActor {
@@ -132,18 +132,18 @@ impl Actor for GroupsActor {
     ) -> Result<State, ActorProcessingErr> {
         groups.keeper.set(me.clone());
         let follow = [
-            Follow::changes(context.registry.subscribe(), me.clone(), || GroupsMsg::Registry),
-            Follow::changes(context.lease_turns.subscribe(), me.clone(), || GroupsMsg::Registry),
-            Follow::changes(groups.shared.places.left(), me.clone(), || GroupsMsg::Free),
+            TaskGuard::changes(context.registry.subscribe(), me.clone(), || GroupsMsg::Registry),
+            TaskGuard::changes(context.lease_turns.subscribe(), me.clone(), || GroupsMsg::Registry),
+            TaskGuard::changes(groups.shared.places.left(), me.clone(), || GroupsMsg::Free),
             // Retries any group actor that failed to start.
-            Follow::beats(context.born, LOOK, me.clone(), || GroupsMsg::Registry),
+            TaskGuard::beats(context.born, RECONCILE_INTERVAL, me.clone(), || GroupsMsg::Registry),
         ];
         look_for_what_was_left(&context, me);
         let mut state = State {
             context,
             groups,
             left: Vec::new(),
-            lookout: Lookout::default(),
+            lookout: AvailabilityChecks::default(),
             seen: None,
             _follow: follow,
         };
@@ -180,7 +180,7 @@ impl State {
         };
         let has = self.seen.as_ref().is_some_and(same);
         if !has {
-            self.seen = Some((registry, holds, now + LOOK / 2));
+            self.seen = Some((registry, holds, now + RECONCILE_INTERVAL / 2));
         }
         has
     }
@@ -301,7 +301,7 @@ mod tests {
         mock::tell(&context, Command::Assign { group, server, epoch: Epoch(1), event })
             .await
             .expect("its own");
-        tokio::time::sleep(LOOK * 2).await;
+        tokio::time::sleep(RECONCILE_INTERVAL * 2).await;
         (context, groups)
     }
 
@@ -315,7 +315,7 @@ mod tests {
         let (context, groups) = owned(&machine).await;
         assert_eq!(machine.done(), [""; 0], "there is no lease yet");
         grant(&context);
-        tokio::time::sleep(LOOK * 2).await;
+        tokio::time::sleep(RECONCILE_INTERVAL * 2).await;
         assert_eq!(machine.done(), ["start service"]);
         let group = |state: &Registry| state.groups[&"web".into()].clone();
         let report = group(&context.state()).report.map(|report| report.value.state);
@@ -325,28 +325,28 @@ mod tests {
         let (epoch, event) = (Epoch(1), StartEvent::Start);
         let release = Command::Release { group: "web".into(), epoch, to: None, event, charge: None };
         mock::tell(&context, release).await.expect("it is to stop");
-        tokio::time::sleep(LOOK * 3).await;
+        tokio::time::sleep(RECONCILE_INTERVAL * 3).await;
         assert_eq!(machine.done(), ["stop service"]);
         assert_eq!(group(&context.state()).ownership.value.owner, None);
         assert!(groups.live().borrow().is_empty() && groups.actor(&"web".into(), epoch).is_none());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_runs_is_adopted_also_by_the_next_actor_of_the_group() {
+    async fn running_resources_are_also_adopted_by_the_next_group_actor() {
         let machine = Machine::new();
         machine.inner().running.insert(("web".into(), "service".into()), Vec::new());
         let (context, groups) = owned(&machine).await;
         grant(&context);
-        tokio::time::sleep(LOOK * 2).await;
+        tokio::time::sleep(RECONCILE_INTERVAL * 2).await;
         let actor = || groups.actor(&"web".into(), Epoch(1)).expect("it has an actor");
         let first = actor();
         first.kill();
-        tokio::time::sleep(LOOK * 2).await;
+        tokio::time::sleep(RECONCILE_INTERVAL * 2).await;
         assert_ne!(actor().get_id(), first.get_id());
         assert_eq!(machine.done(), [""; 0], "nothing was started or stopped");
         // The new actor notices the exit.
         machine.kill("web", "service");
-        tokio::time::sleep(LOOK * 2).await;
+        tokio::time::sleep(RECONCILE_INTERVAL * 2).await;
         assert_eq!(machine.done(), ["start service"]);
     }
 }

@@ -14,19 +14,19 @@ use crate::ohas::crs::agents::Agents;
 
 /// The epoch of each group's live actor.
 #[derive(Default)]
-pub struct Places {
+pub struct GroupSlots {
     held: Mutex<BTreeMap<GroupName, Epoch>>,
     left: watch::Sender<()>,
 }
 
-impl Places {
-    fn held(&self) -> MutexGuard<'_, BTreeMap<GroupName, Epoch>> {
+impl GroupSlots {
+    fn lock_epochs(&self) -> MutexGuard<'_, BTreeMap<GroupName, Epoch>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether an actor of this group is still alive in another epoch.
     pub(super) fn has_other(&self, group: &GroupName, epoch: Epoch) -> bool {
-        self.held().get(group).is_some_and(|other| *other != epoch)
+        self.lock_epochs().get(group).is_some_and(|other| *other != epoch)
     }
 
     /// Changes whenever an actor ends.
@@ -36,22 +36,22 @@ impl Places {
 }
 
 /// Held by a group actor for its lifetime. Dropping it removes the group's resource actors.
-pub(super) struct Place {
-    places: Arc<Places>,
+pub(super) struct GroupSlot {
+    places: Arc<GroupSlots>,
     agents: Arc<Agents>,
     group: GroupName,
     epoch: Epoch,
     resources: BTreeSet<ResourceName>,
 }
 
-impl Place {
+impl GroupSlot {
     pub(super) fn take<'a>(
-        (places, agents): (&Arc<Places>, &Arc<Agents>),
+        (places, agents): (&Arc<GroupSlots>, &Arc<Agents>),
         group: &GroupName,
         epoch: Epoch,
         resources: impl Iterator<Item = &'a ResourceName>,
     ) -> Self {
-        places.held().insert(group.clone(), epoch);
+        places.lock_epochs().insert(group.clone(), epoch);
         Self {
             places: places.clone(),
             agents: agents.clone(),
@@ -69,12 +69,12 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for GroupSlot {
     fn drop(&mut self) {
         for resource in std::mem::take(&mut self.resources) {
             self.agents.forget(&(self.group.clone(), resource));
         }
-        let mut held = self.places.held();
+        let mut held = self.places.lock_epochs();
         if held.get(&self.group) == Some(&self.epoch) {
             held.remove(&self.group);
         }
@@ -91,9 +91,9 @@ mod tests {
 
     #[test]
     fn a_later_ownership_waits_until_the_earlier_one_has_ended() {
-        let (places, agents) = (Arc::new(Places::default()), Arc::new(Agents::default()));
+        let (places, agents) = (Arc::new(GroupSlots::default()), Arc::new(Agents::default()));
         let group = GroupName::from("web");
-        let take = |epoch| Place::take((&places, &agents), &group, Epoch(epoch), std::iter::empty());
+        let take = |epoch| GroupSlot::take((&places, &agents), &group, Epoch(epoch), std::iter::empty());
         let mut left = places.left();
         let first = take(1);
         assert!(!places.has_other(&group, Epoch(1)) && places.has_other(&group, Epoch(2)));

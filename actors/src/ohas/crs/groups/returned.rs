@@ -10,11 +10,11 @@ use std::{
 use tasuki_core::{
     config::ExecConfig,
     group::{
-        environment::{Situation, variables},
-        returned::{Turn, recovering, turn},
+        environment::{CallContext, variables},
+        returned::{RecoverStatus, recovering, turn},
     },
     ids::GroupName,
-    monitor::{LookOrder, Program},
+    monitor::{ProbeRequest, Program},
     placement::dependency::addresses_of,
     registry::{
         State,
@@ -26,9 +26,9 @@ use crate::context::Context;
 
 /// The groups already handled since this node started.
 #[derive(Default)]
-pub(super) struct Returned(Mutex<BTreeSet<GroupName>>);
+pub(super) struct RecoverCommands(Mutex<BTreeSet<GroupName>>);
 
-impl Returned {
+impl RecoverCommands {
     /// Runs the commands that are due.
     pub(super) fn follow(&self, context: &Arc<Context>, registry: &State) {
         let mine = *context.incarnation.borrow();
@@ -39,7 +39,7 @@ impl Returned {
         let mut had = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (group, entry) in &registry.groups {
             let turn = turn(entry, context.me());
-            if turn == Turn::Open || !had.insert(group.clone()) || turn == Turn::None {
+            if turn == RecoverStatus::Open || !had.insert(group.clone()) || turn == RecoverStatus::None {
                 continue;
             }
             for order in orders(context, registry, group) {
@@ -50,14 +50,14 @@ impl Returned {
 }
 
 /// A command with its display name.
-type Order = (String, LookOrder);
+type NamedCommand = (String, ProbeRequest);
 
-fn orders(context: &Context, registry: &State, group: &GroupName) -> Vec<Order> {
+fn orders(context: &Context, registry: &State, group: &GroupName) -> Vec<NamedCommand> {
     let Some(entry) = registry.groups.get(group) else { return Vec::new() };
     let Some(config) = entry.config.as_ref().map(|config| &config.value) else { return Vec::new() };
     let ownership = &entry.ownership.value;
     let order = |(resource, exec, command): (_, &ExecConfig, &Vec<String>)| {
-        let mut environment = variables(&Situation {
+        let mut environment = variables(&CallContext {
             group,
             config,
             resource,
@@ -80,12 +80,12 @@ fn orders(context: &Context, registry: &State, group: &GroupName) -> Vec<Order> 
             nice: 0,
             environment,
         };
-        (format!("{group}/{resource}"), LookOrder::exec(program, exec.start_timeout))
+        (format!("{group}/{resource}"), ProbeRequest::exec(program, exec.start_timeout))
     };
     recovering(registry, group).map(order).collect()
 }
 
-async fn recover(context: Arc<Context>, (whose, order): Order) {
+async fn recover(context: Arc<Context>, (whose, order): NamedCommand) {
     let object = format!("resource/{whose}");
     let failed = match context.ports.prober.look(&order).await {
         Ok(answer) if answer.code == 0 => {

@@ -5,20 +5,20 @@ use std::{sync::Arc, time::Duration};
 use tasuki_core::{
     config::{MonitorConfig, MonitorKind},
     ids::MonitorName,
-    monitor::{LookAnswer, LookError, order, together},
+    monitor::{ProbeError, ProbeOutput, order, together},
 };
 use tokio::{sync::mpsc, time::timeout};
 
 use super::mirror;
-use crate::{context::Context, follow::Follow, ohas::mirrors::MirrorsHandle};
+use crate::{context::Context, follow::TaskGuard, ohas::mirrors::MirrorsHandle};
 
 /// Grace period beyond a probe's own timeout, in case the port hangs. Ports enforce timeouts themselves and
 /// name the slow step.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const PROBE_GRACE: Duration = Duration::from_secs(2);
 
 /// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum ProbeOutcome {
     /// Healthy, or the fault.
     Judged(Result<(), String>),
     /// Degraded, but expected to recover by itself.
@@ -29,22 +29,22 @@ pub enum Seen {
 
 /// Runs a monitor's probes on request in one long-lived task, because spawning a task costs as much as a
 /// probe. Dropping it cancels the probe in progress.
-pub(super) struct Looker {
+pub(super) struct ProbeRunner {
     tell: mpsc::UnboundedSender<u64>,
-    _looks: Follow,
+    _looks: TaskGuard,
 }
 
-impl Looker {
+impl ProbeRunner {
     /// `seen` receives each probe's number and result.
     pub(super) fn start(
         context: Arc<Context>,
         mirrors: MirrorsHandle,
         name: MonitorName,
         config: Arc<MonitorConfig>,
-        seen: impl Fn(u64, Seen) + Send + Sync + 'static,
+        seen: impl Fn(u64, ProbeOutcome) + Send + Sync + 'static,
     ) -> Self {
         let (tell, mut told) = mpsc::unbounded_channel();
-        let looks = Follow::task(async move {
+        let looks = TaskGuard::task(async move {
             while let Some(number) = told.recv().await {
                 seen(number, look(&context, &mirrors, &name, &config).await);
             }
@@ -63,7 +63,7 @@ async fn look(
     mirrors: &MirrorsHandle,
     name: &MonitorName,
     config: &MonitorConfig,
-) -> Seen {
+) -> ProbeOutcome {
     let order = {
         let registry = context.state();
         if let Some(found) = together(&registry, config, context.me()) {
@@ -72,8 +72,8 @@ async fn look(
         order(&registry, name, config, context.me())
     };
     if let Some(order) = order {
-        let limit = order.limit + PATIENCE;
-        let late = |_| Err(LookError::Late(format!("the probe did not finish within {limit:?}")));
+        let limit = order.limit + PROBE_GRACE;
+        let late = |_| Err(ProbeError::Late(format!("the probe did not finish within {limit:?}")));
         return read(timeout(limit, context.ports.prober.look(&order)).await.unwrap_or_else(late));
     }
     if config.kind.is_of_mirror()
@@ -84,19 +84,21 @@ async fn look(
     match &config.kind {
         MonitorKind::Mirror => mirror::copy(context, mirrors, config),
         MonitorKind::MirrorLink => mirror::link(context, mirrors, config),
-        _ => Seen::Judged(Ok(())), // process exits are reported, not polled
+        _ => ProbeOutcome::Judged(Ok(())), // process exits are reported, not polled
     }
 }
 
-fn read(answer: Result<LookAnswer, LookError>) -> Seen {
+fn read(answer: Result<ProbeOutput, ProbeError>) -> ProbeOutcome {
     match answer {
-        Ok(LookAnswer { code: 0, .. }) => Seen::Judged(Ok(())),
-        Ok(LookAnswer { code, first_line }) if first_line.is_empty() => {
-            Seen::Judged(Err(format!("exit code {code}")))
+        Ok(ProbeOutput { code: 0, .. }) => ProbeOutcome::Judged(Ok(())),
+        Ok(ProbeOutput { code, first_line }) if first_line.is_empty() => {
+            ProbeOutcome::Judged(Err(format!("exit code {code}")))
         }
-        Ok(LookAnswer { code, first_line }) => Seen::Judged(Err(format!("exit code {code}: {first_line}"))),
-        Err(LookError::Failed(why) | LookError::NotRun(why)) => Seen::Judged(Err(why)),
-        Err(LookError::Late(why)) => Seen::Late(why),
+        Ok(ProbeOutput { code, first_line }) => {
+            ProbeOutcome::Judged(Err(format!("exit code {code}: {first_line}")))
+        }
+        Err(ProbeError::Failed(why) | ProbeError::NotRun(why)) => ProbeOutcome::Judged(Err(why)),
+        Err(ProbeError::Late(why)) => ProbeOutcome::Late(why),
     }
 }
 
@@ -105,13 +107,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_could_look_at_is_no_finding() {
-        let answer = |code, line: &str| read(Ok(LookAnswer { code, first_line: line.into() }));
-        let bad = |why: &str| Seen::Judged(Err(why.into()));
-        assert_eq!(answer(0, "fine"), Seen::Judged(Ok(())));
+    fn a_probe_that_could_not_run_is_no_failure() {
+        let answer = |code, line: &str| read(Ok(ProbeOutput { code, first_line: line.into() }));
+        let bad = |why: &str| ProbeOutcome::Judged(Err(why.into()));
+        assert_eq!(answer(0, "fine"), ProbeOutcome::Judged(Ok(())));
         assert_eq!(answer(3, ""), bad("exit code 3"));
         assert_eq!(answer(3, "no answer"), bad("exit code 3: no answer"));
-        assert_eq!(read(Err(LookError::NotRun("no such program".into()))), bad("no such program"));
-        assert_eq!(read(Err(LookError::Late("busy".into()))), Seen::Late("busy".into()));
+        assert_eq!(read(Err(ProbeError::NotRun("no such program".into()))), bad("no such program"));
+        assert_eq!(read(Err(ProbeError::Late("busy".into()))), ProbeOutcome::Late("busy".into()));
     }
 }

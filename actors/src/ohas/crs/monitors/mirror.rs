@@ -9,7 +9,7 @@ use tasuki_core::{
 };
 use tokio::time::timeout;
 
-use super::look::Seen;
+use super::look::ProbeOutcome;
 use crate::{
     context::Context,
     ohas::mirrors::MirrorsHandle,
@@ -18,9 +18,9 @@ use crate::{
 
 /// Waits while the replica is being opened, as at node start. Its state is unknown until then, and a result
 /// would stand until the next probe.
-pub async fn settled(mirrors: &MirrorsHandle, config: &MonitorConfig) -> Result<(), Seen> {
+pub async fn settled(mirrors: &MirrorsHandle, config: &MonitorConfig) -> Result<(), ProbeOutcome> {
     let Some(name) = volume(config) else { return Ok(()) };
-    let opening = || Seen::Doubtful("the local replica is still being opened".to_owned());
+    let opening = || ProbeOutcome::Doubtful("the local replica is still being opened".to_owned());
     timeout(config.timeout, mirrors.settled(&name)).await.map_err(|_| opening())
 }
 
@@ -31,7 +31,7 @@ pub fn facts_of(registry: &State, config: &MonitorConfig) -> Option<Revision> {
 }
 
 /// Probes the local replica.
-pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) -> Seen {
+pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) -> ProbeOutcome {
     let Some(name) = volume(config) else { return well() };
     let registry = context.state();
     let facts = registry.volumes.get(&name).map(|item| &item.value);
@@ -39,7 +39,7 @@ pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
 }
 
 /// Probes the replication link from this side.
-pub fn link(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) -> Seen {
+pub fn link(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) -> ProbeOutcome {
     let Some(name) = volume(config) else { return well() };
     let registry = context.state();
     let facts = registry.volumes.get(&name).map(|item| &item.value);
@@ -55,21 +55,23 @@ fn volume(config: &MonitorConfig) -> Option<VolumeName> {
     config.target.as_ref().map(|resource| VolumeName::new(resource.as_str()))
 }
 
-fn well() -> Seen {
-    Seen::Judged(Ok(()))
+fn well() -> ProbeOutcome {
+    ProbeOutcome::Judged(Ok(()))
 }
 
-fn bad(why: impl Into<String>) -> Seen {
-    Seen::Judged(Err(why.into()))
+fn bad(why: impl Into<String>) -> ProbeOutcome {
+    ProbeOutcome::Judged(Err(why.into()))
 }
 
-fn judge_copy(facts: Option<&Volume>, view: Option<&VolumeView>, me: &ServerName) -> Seen {
-    let Some(facts) = facts else { return Seen::Doubtful("never opened yet: it has no data".to_owned()) };
+fn judge_copy(facts: Option<&Volume>, view: Option<&VolumeView>, me: &ServerName) -> ProbeOutcome {
+    let Some(facts) = facts else {
+        return ProbeOutcome::Doubtful("never opened yet: it has no data".to_owned());
+    };
     let Some(view) = view else { return bad("the local replica could not be opened") };
     let target = |one: &&PeerView| matches!(one.link, LinkState::SyncTarget | LinkState::Paused);
     if let Some(source) = view.peers.iter().find(target).filter(|_| view.role == Role::Secondary) {
         let paused = if source.link == LinkState::Paused { ", paused" } else { "" };
-        return Seen::Doubtful(format!("resyncing from {}{paused}", source.server));
+        return ProbeOutcome::Doubtful(format!("resyncing from {}{paused}", source.server));
     }
     match DiskState::of(view.disk, Some(facts.good.contains(me))) {
         DiskState::UpToDate => well(),
@@ -77,7 +79,7 @@ fn judge_copy(facts: Option<&Volume>, view: Option<&VolumeView>, me: &ServerName
     }
 }
 
-fn judge_link(owner: Option<&ServerName>, view: Option<&VolumeView>, me: &ServerName) -> Seen {
+fn judge_link(owner: Option<&ServerName>, view: Option<&VolumeView>, me: &ServerName) -> ProbeOutcome {
     // Only the primary connects to its peers, so without one there is no link to lose.
     let Some(owner) = owner else { return well() };
     let Some(view) = view else { return bad("the local replica could not be opened") };
@@ -136,27 +138,27 @@ mod tests {
     }
 
     #[test]
-    fn c12_the_copy_is_normal_caution_while_it_is_copied_and_error_when_old_or_failed() {
+    fn a_replica_is_normal_or_caution_in_resync_or_error_when_outdated_or_failed() {
         let lala = ServerName::new("lala");
         let both = facts(Some("kiki"), &["kiki", "lala"]);
         let one = facts(Some("kiki"), &["kiki"]);
         let fine = seen(Role::Secondary, DiskState::Consistent, Some(LinkState::Connected));
         assert_eq!(judge_copy(Some(&both), Some(&fine), &lala), well());
         let copied = seen(Role::Secondary, DiskState::Inconsistent, Some(LinkState::SyncTarget));
-        assert!(matches!(judge_copy(Some(&one), Some(&copied), &lala), Seen::Doubtful(_)));
+        assert!(matches!(judge_copy(Some(&one), Some(&copied), &lala), ProbeOutcome::Doubtful(_)));
         let old = seen(Role::Secondary, DiskState::Consistent, None);
         assert_eq!(judge_copy(Some(&one), Some(&old), &lala), bad("the local replica is Outdated"));
         let failed = seen(Role::Secondary, DiskState::Failed, None);
         assert_eq!(judge_copy(Some(&one), Some(&failed), &lala), bad("the local replica is Failed"));
-        assert!(matches!(judge_copy(None, Some(&old), &lala), Seen::Doubtful(_)));
+        assert!(matches!(judge_copy(None, Some(&old), &lala), ProbeOutcome::Doubtful(_)));
     }
 
     #[test]
-    fn c12_a_link_can_be_lost_only_while_somebody_has_the_volume_open() {
+    fn a_link_can_be_lost_only_while_the_volume_is_open() {
         let lala = ServerName::new("lala");
         let kiki = ServerName::new("kiki");
         let alone = seen(Role::Secondary, DiskState::Consistent, None);
-        assert!(matches!(judge_link(Some(&kiki), Some(&alone), &lala), Seen::Judged(Err(_))));
+        assert!(matches!(judge_link(Some(&kiki), Some(&alone), &lala), ProbeOutcome::Judged(Err(_))));
         assert_eq!(judge_link(None, Some(&alone), &lala), well());
         let linked = seen(Role::Secondary, DiskState::Consistent, Some(LinkState::Connected));
         assert_eq!(judge_link(Some(&kiki), Some(&linked), &lala), well());

@@ -13,7 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, Revision, ServerName},
-    monitor::{Action, Elsewhere, Event, Watch, asks, concerns, elsewhere, last_said, order},
+    monitor::{Action, CrossCheck, Event, Watch, asks, concerns, elsewhere, last_member_report, order},
     registry::{
         Author, Command, State as Registry,
         state::{ClusterMode, MonitorReport, MonitorState},
@@ -22,12 +22,12 @@ use tasuki_core::{
 };
 
 use super::{
-    look::{Looker, PATIENCE, Seen},
+    look::{PROBE_GRACE, ProbeOutcome, ProbeRunner},
     mirror,
 };
 use crate::{
     context::Context,
-    follow::{Alarm, Follow},
+    follow::{Alarm, TaskGuard},
     ohas::{
         crs::groups::{Groups, Live, group_actor::GroupMsg},
         mirrors::MirrorsHandle,
@@ -48,14 +48,14 @@ pub enum WatchMsg {
     /// The state machine's timer has fired.
     Tick,
     /// A probe's number and result.
-    Answer(u64, Seen),
+    Answer(u64, ProbeOutcome),
     Reported(Result<(), RegistryError>),
     /// Retries a failed report.
     Again,
 }
 
 /// Delay before a failed report is retried.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub struct MonitorActor;
 
@@ -85,22 +85,22 @@ pub struct State {
     better: BTreeSet<GroupName>,
     /// The number of the last probe.
     looks: u64,
-    looker: Option<Looker>,
+    looker: Option<ProbeRunner>,
     /// The last probe is still running.
     is_looking: bool,
     /// When the timer fires.
     wake: Option<Timestamp>,
     alarm: Alarm,
     reporting: Reporting,
-    _live: Follow,
+    _live: TaskGuard,
     /// Forwards the operating system's change notifications.
-    told: Option<Follow>,
+    told: Option<TaskGuard>,
 }
 
 /// Revision of the last change to the registry data that the monitor probes: a mirrored disk, or other
 /// monitors.
 fn facts_of(registry: &Registry, config: &MonitorConfig) -> Option<Revision> {
-    mirror::facts_of(registry, config).or_else(|| last_said(registry, config))
+    mirror::facts_of(registry, config).or_else(|| last_member_report(registry, config))
 }
 
 #[derive(Default)]
@@ -113,7 +113,7 @@ struct Reporting {
 
 impl Drop for State {
     fn drop(&mut self) {
-        self.stop_looking();
+        self.stop_probing();
         if !self.context.state().monitors.contains_key(&self.name) {
             self.take_back();
         }
@@ -133,7 +133,7 @@ impl Actor for MonitorActor {
         let registry = context.state();
         let entry = registry.monitors.get(&name).ok_or("the monitor is gone")?;
         let (config, modified) = (Arc::new(entry.config.value.clone()), entry.config.modified);
-        let live = Follow::changes(groups.live(), me.clone(), || WatchMsg::Live);
+        let live = TaskGuard::changes(groups.live(), me.clone(), || WatchMsg::Live);
         let alarm = Alarm::of(me.clone(), || WatchMsg::Tick);
         slot.set(me.clone());
         let mut state = State {
@@ -175,17 +175,17 @@ impl Actor for MonitorActor {
         match message {
             WatchMsg::Registry => state.registry(),
             WatchMsg::Live => state.live(),
-            WatchMsg::Told => state.on(Event::Changed),
+            WatchMsg::Told => state.on_event(Event::Changed),
             WatchMsg::Tick => {
                 state.wake = None;
-                state.on(Event::Tick);
+                state.on_event(Event::Tick);
             }
             WatchMsg::Answer(number, seen) if number == state.looks => {
                 state.is_looking = false;
-                state.on(match seen {
-                    Seen::Judged(answer) => Event::Answer(answer),
-                    Seen::Doubtful(detail) => Event::Doubtful(detail),
-                    Seen::Late(why) => Event::Late(why),
+                state.on_event(match seen {
+                    ProbeOutcome::Judged(answer) => Event::Answer(answer),
+                    ProbeOutcome::Doubtful(detail) => Event::Doubtful(detail),
+                    ProbeOutcome::Late(why) => Event::Late(why),
                 });
             }
             WatchMsg::Answer(..) => {} // from a cancelled probe
@@ -207,10 +207,10 @@ impl State {
         self.facts = facts_of(registry, &self.config);
         let order = order(registry, &self.name, &self.config, self.context.me());
         let told = order.and_then(|order| self.context.ports.prober.told(&order));
-        self.told = told.map(|told| Follow::changes(told, self.me.clone(), || WatchMsg::Told));
-        self.on(Event::Suspended(self.suspended));
+        self.told = told.map(|told| TaskGuard::changes(told, self.me.clone(), || WatchMsg::Told));
+        self.on_event(Event::Suspended(self.suspended));
         if self.set_aside {
-            self.on(Event::SetAside(true));
+            self.on_event(Event::SetAside(true));
         }
         self.live();
     }
@@ -219,7 +219,7 @@ impl State {
         let registry = self.context.state();
         let Some(entry) = registry.monitors.get(&self.name) else { return }; // the reconciler stops this actor
         if entry.config.modified != self.modified {
-            self.stop_looking();
+            self.stop_probing();
             self.take_back();
             (self.config, self.modified) = (Arc::new(entry.config.value.clone()), entry.config.modified);
             let (me, now) = (self.context.me(), self.context.ports.clock.now());
@@ -230,12 +230,12 @@ impl State {
         let suspended = registry.cluster_mode() == ClusterMode::Suspended;
         if suspended != self.suspended {
             self.suspended = suspended;
-            self.on(Event::Suspended(suspended));
+            self.on_event(Event::Suspended(suspended));
         }
         self.operator(&registry);
         let facts = facts_of(&registry, &self.config);
         if std::mem::replace(&mut self.facts, facts) != facts {
-            self.on(Event::Changed);
+            self.on_event(Event::Changed);
         }
         self.others(&registry);
         self.report_if_missing();
@@ -253,14 +253,14 @@ impl State {
         let Some(entry) = registry.monitors.get(&self.name) else { return };
         let set_aside = entry.suspended.is_some();
         if std::mem::replace(&mut self.set_aside, set_aside) != set_aside {
-            self.on(Event::SetAside(set_aside));
+            self.on_event(Event::SetAside(set_aside));
         }
         let failed = entry.failed.as_ref();
         let said = failed.map(|failed| failed.modified);
         if std::mem::replace(&mut self.said, said) != said
             && failed.is_some_and(|failed| failed.value == *self.context.me())
         {
-            self.on(Event::Said("failure injected by an operator to test recovery".to_owned()));
+            self.on_event(Event::Said("failure injected by an operator to test recovery".to_owned()));
         }
     }
 
@@ -272,21 +272,21 @@ impl State {
         let asked = asks(registry, &self.name, self.context.me());
         if asked != self.asked {
             self.asked = asked.clone();
-            self.on(Event::Asked(asked));
+            self.on_event(Event::Asked(asked));
         }
         if self.watch.state() == MonitorState::Error && !self.better_off(registry).is_subset(&self.better) {
-            self.on(Event::Changed);
+            self.on_event(Event::Changed);
         }
     }
 
     /// The affected local groups that have a better server.
     fn better_off(&self, registry: &Registry) -> BTreeSet<GroupName> {
         let (me, now) = (self.context.me(), self.context.ports.clock.now());
-        let limit = (self.config.timeout + PATIENCE) * (self.config.retries + 1);
+        let limit = (self.config.timeout + PROBE_GRACE) * (self.config.retries + 1);
         let over = self.bad_since.is_some_and(|since| now.since(since) > limit);
         let concerned = concerns(registry, &self.config, me).into_iter().map(|(group, _)| group);
         concerned
-            .filter(|group| elsewhere(registry, &self.name, group, me, over) == Elsewhere::Better)
+            .filter(|group| elsewhere(registry, &self.name, group, me, over) == CrossCheck::Better)
             .collect()
     }
 
@@ -298,10 +298,10 @@ impl State {
             live.iter().filter(|((_, resource), _)| *resource == target).map(|(_, live)| live).collect();
         let new = runs.iter().any(|live| !self.target.contains_key(&live.run));
         if !self.target.is_empty() && (new || runs.is_empty()) {
-            self.on(Event::TargetOnline(false));
+            self.on_event(Event::TargetOnline(false));
         }
         if new {
-            self.on(Event::TargetOnline(true));
+            self.on_event(Event::TargetOnline(true));
         }
         self.target.retain(|run, _| runs.iter().any(|live| live.run == *run));
         for live in runs {
@@ -309,12 +309,12 @@ impl State {
             if let Some(how) = &live.ended
                 && !std::mem::replace(told, true)
             {
-                self.on(Event::Ended(how.clone()));
+                self.on_event(Event::Ended(how.clone()));
             }
         }
     }
 
-    fn on(&mut self, event: Event) {
+    fn on_event(&mut self, event: Event) {
         let now = self.context.ports.clock.now();
         for action in self.watch.on(event, now) {
             self.perform(action);
@@ -342,7 +342,7 @@ impl State {
                 self.looker = Some(looker);
             }
             Action::Report(report) => {
-                self.tell(&report);
+                self.emit_report(&report);
                 self.reporting.due = Some(report);
                 self.report_if_due();
             }
@@ -353,7 +353,7 @@ impl State {
                     self.better = self.better_off(&self.context.state()); // no probe updated it
                 }
                 let stands = self.told.is_some();
-                self.tell_groups(
+                self.notify_groups(
                     |group| !outside || self.better.contains(group),
                     |resources, config, monitor| GroupMsg::Found {
                         monitor,
@@ -366,13 +366,13 @@ impl State {
             }
             Action::Mended => {
                 self.bad_since = None;
-                self.tell_groups(|_| true, |_, _, monitor| GroupMsg::Mended { monitor });
+                self.notify_groups(|_| true, |_, _, monitor| GroupMsg::Mended { monitor });
             }
         }
     }
 
     /// Sends a message to the local groups that are this monitor's recovery targets.
-    fn tell_groups(
+    fn notify_groups(
         &self,
         which: impl Fn(&GroupName) -> bool,
         make: impl Fn(Vec<ResourceName>, &MonitorConfig, MonitorName) -> GroupMsg,
@@ -388,7 +388,7 @@ impl State {
         }
     }
 
-    fn tell(&self, report: &MonitorReport) {
+    fn emit_report(&self, report: &MonitorReport) {
         let (kind, text) = match report.state {
             MonitorState::Normal => ("monitor-normal", "is healthy"),
             MonitorState::Caution | MonitorState::Error => ("monitor-error", "has detected a fault"),
@@ -450,19 +450,19 @@ impl State {
             Err(error) => {
                 tracing::debug!(monitor = %self.name, %error, "cannot commit a monitor's report; retrying");
                 self.reporting.due = self.reporting.due.take().or(report);
-                drop(self.me.send_after(AGAIN, || WatchMsg::Again));
+                drop(self.me.send_after(RETRY_DELAY, || WatchMsg::Again));
             }
         }
     }
 
-    fn stop_looking(&mut self) {
+    fn stop_probing(&mut self) {
         self.looks += 1; // invalidates a pending result
         (self.looker, self.is_looking) = (None, false);
     }
 
-    fn new_looker(&self) -> Looker {
+    fn new_looker(&self) -> ProbeRunner {
         let (context, mirrors, me) = (self.context.clone(), self.mirrors.clone(), self.me.clone());
-        Looker::start(context, mirrors, self.name.clone(), self.config.clone(), move |number, seen| {
+        ProbeRunner::start(context, mirrors, self.name.clone(), self.config.clone(), move |number, seen| {
             let _ = me.cast(WatchMsg::Answer(number, seen)); // it may have ended meanwhile
         })
     }

@@ -3,7 +3,7 @@
 use tasuki_core::{mirror::DiskState, registry::State as Registry};
 
 use super::{
-    super::{handle::MirrorError, orders::Order},
+    super::{handle::MirrorError, orders::PathRequest},
     Phase, State,
 };
 
@@ -21,12 +21,12 @@ impl State {
         let failed = self.desk.path().is_some_and(|path| path.view().disk == DiskState::Failed);
         if failed && out(&self.context.state()) {
             self.remembers = true;
-            self.order(Order::RememberFailure);
+            self.send_request(PathRequest::RememberFailure);
         }
     }
 
     /// Reopens the replica on a repaired disk with its content distrusted, then answers the waiting callers.
-    pub(super) fn mend(&mut self) {
+    pub(super) fn repair_replica(&mut self) {
         let failed = self.desk.path().is_some_and(|path| path.view().disk == DiskState::Failed);
         let open = {
             let mut inner = self.desk.inner();

@@ -14,19 +14,19 @@ use super::{
     super::{
         desk::Events,
         handle::MirrorError,
-        orders::Orders,
+        orders::PathQueue,
         watch,
-        wiring::{Configured, places_of},
+        wiring::{ReplicaConfig, listen_addresses},
     },
     MirrorMsg, Phase, State,
 };
 use crate::{
-    ports::volumes::{OpenedVolume, VolumeError, VolumeOrder, VolumePath},
+    ports::volumes::{OpenedVolume, VolumeError, VolumePath, VolumeSpec},
     propose::read,
 };
 
 /// Delay before a failed open is retried.
-const OPEN_AGAIN: Duration = Duration::from_secs(2);
+const OPEN_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Callers waiting for a repair get an error after this many failures.
 const TRIES: u32 = 3;
 
@@ -43,7 +43,7 @@ impl State {
                     self.perform(Action::Demoted);
                 }
                 self.reconcile();
-                self.mend();
+                self.repair_replica();
             }
             None => self.open(),
         }
@@ -64,7 +64,7 @@ impl State {
             !inner.mending.is_empty()
         };
         let mends = self.mends;
-        let at = places_of(&self.context.config(), &disk, self.context.me());
+        let at = listen_addresses(&self.context.config(), &disk, self.context.me());
         self.opened_at.clone_from(&at);
         self.opening = Some(tokio::spawn(async move {
             let registry = loop {
@@ -75,7 +75,7 @@ impl State {
             };
             let facts = registry.volumes.get(&volume);
             let may_be_new = facts.is_none_or(|item| !item.value.good.contains(context.me()));
-            let order = VolumeOrder {
+            let order = VolumeSpec {
                 volume,
                 config: disk,
                 server: context.me().clone(),
@@ -107,9 +107,9 @@ impl State {
                         });
                     }
                     self.begin(events);
-                    self.mend(); // asked for while it was being opened
+                    self.repair_replica(); // asked for while it was being opened
                 }
-                self.open_anew(); // the settings may have changed meanwhile
+                self.reopen_if_changed(); // the settings may have changed meanwhile
             }
             Err(error) => {
                 let why = error.to_string();
@@ -122,11 +122,14 @@ impl State {
                     });
                 }
                 if self.desk.refuse(&why) {
-                    self.tell("mirror-not-open", format!("TSK-1808: the local replica is not open: {why}"));
+                    self.emit_event(
+                        "mirror-not-open",
+                        format!("TSK-1808: the local replica is not open: {why}"),
+                    );
                 }
                 let me = self.me.clone();
                 self.opening = Some(tokio::spawn(async move {
-                    tokio::time::sleep(OPEN_AGAIN).await;
+                    tokio::time::sleep(OPEN_RETRY_DELAY).await;
                     let _gone = me.cast(MirrorMsg::OpenAgain);
                 }));
             }
@@ -141,7 +144,7 @@ impl State {
         if let Some(before) = self.watching.replace(watch::watch(path.clone(), self.me.clone())) {
             before.abort();
         }
-        self.orders = Some(Orders::to(path, self.me.clone()));
+        self.orders = Some(PathQueue::to(path, self.me.clone()));
         self.remembers = false;
         let me = self.me.clone();
         if let Some(before) = self.listening.take() {
@@ -160,20 +163,20 @@ impl State {
 
     /// Applies new settings to the state machine at once. Changed areas are opened once this server is not
     /// the primary.
-    pub(super) fn configure(&mut self, config: Configured) {
+    pub(super) fn configure(&mut self, config: ReplicaConfig) {
         if let Some(machine) = &mut self.machine {
             machine.rules = config.rules.clone();
         }
         self.config = Some(config);
-        self.open_anew();
+        self.reopen_if_changed();
     }
 
     /// Reopens the replica if its settings have changed and this server is not the primary.
-    pub(super) fn open_anew(&mut self) {
+    pub(super) fn reopen_if_changed(&mut self) {
         let Some(config) = self.config.clone().filter(|_| self.phase == Phase::Closed) else { return };
         let open = {
             let mut inner = self.desk.inner();
-            let at = places_of(&self.context.config(), &config.disk, self.context.me());
+            let at = listen_addresses(&self.context.config(), &config.disk, self.context.me());
             let as_before = inner.opened_as.as_ref() == Some(&config) && at == self.opened_at;
             if inner.open.is_none() || as_before {
                 return;
@@ -206,13 +209,13 @@ impl State {
         };
         let config = self.context.config();
         for (peer, (at, epoch)) in &mut self.called {
-            let now = places_of(&config, &disk, peer);
+            let now = listen_addresses(&config, &disk, peer);
             if now != *at {
                 tracing::info!(volume = %self.volume, %peer, at = ?now, "the peer's address has changed");
                 path.connect(peer, &now, *epoch);
                 *at = now;
             }
         }
-        self.open_anew();
+        self.reopen_if_changed();
     }
 }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use tasuki_core::{
     ids::Revision,
-    mirror::state::{Action, Event, NotPromoted, Outcome, Wake},
+    mirror::state::{Action, Event, Outcome, PromoteError, Wake},
     registry::{Author, Command, Key, mirror::VolumeCommand},
 };
 
 use super::{
-    super::{orders::Order, told, wiring::places_of},
+    super::{orders::PathRequest, told, wiring::listen_addresses},
     MirrorMsg, Phase, State,
 };
 use crate::{propose::propose, said::RegistryError};
@@ -20,12 +20,14 @@ impl State {
         match action {
             Action::StoreEpoch(epoch) => {
                 self.epoch = epoch;
-                self.order(Order::StoreEpoch(epoch));
+                self.send_request(PathRequest::StoreEpoch(epoch));
             }
-            Action::StoreStep { generation, by } => self.order(Order::StoreStep { generation, by }),
+            Action::StoreStep { generation, by } => {
+                self.send_request(PathRequest::StoreStep { generation, by })
+            }
             Action::Connect { peer, epoch } => {
                 if let (Some(path), Some(config)) = (self.desk.path(), &self.config) {
-                    let at = places_of(&self.context.config(), &config.disk, &peer);
+                    let at = listen_addresses(&self.context.config(), &config.disk, &peer);
                     path.connect(&peer, &at, epoch);
                     self.called.insert(peer, (at, epoch));
                 }
@@ -36,16 +38,16 @@ impl State {
                     path.disconnect(&peer);
                 }
             }
-            Action::SetPeer { peer, mode } => self.order(Order::SetPeer { peer, mode }),
+            Action::SetPeer { peer, mode } => self.send_request(PathRequest::SetPeer { peer, mode }),
             Action::Propose { command, read } => self.propose(command, read),
             Action::StartResync { peer, full, save } => {
-                self.order(Order::StartResync { peer, full, save });
+                self.send_request(PathRequest::StartResync { peer, full, save });
             }
-            Action::PauseResync { peer, rest } => self.order(Order::PauseResync { peer, rest }),
-            Action::StopResync { peer } => self.order(Order::StopResync { peer }),
-            Action::Attach => self.order(Order::Attach(self.epoch)),
-            Action::Detach => self.order(Order::Detach),
-            Action::GoDiskless { through } => self.order(Order::GoDiskless { through }),
+            Action::PauseResync { peer, rest } => self.send_request(PathRequest::PauseResync { peer, rest }),
+            Action::StopResync { peer } => self.send_request(PathRequest::StopResync { peer }),
+            Action::Attach => self.send_request(PathRequest::Attach(self.epoch)),
+            Action::Detach => self.send_request(PathRequest::Detach),
+            Action::GoDiskless { through } => self.send_request(PathRequest::GoDiskless { through }),
             Action::FailIo => {
                 if let Some(path) = self.desk.path() {
                     path.fail_io();
@@ -59,11 +61,11 @@ impl State {
                 self.me_again();
             }
             Action::Promoted(promoted) => self.promoted(promoted),
-            Action::Demoted => self.order(Order::LetGo),
+            Action::Demoted => self.send_request(PathRequest::LetGo),
             Action::Wake(wake) => self.wake(wake),
             Action::Tell(note) => {
                 let (kind, text) = told::words(&note);
-                self.tell(kind, text);
+                self.emit_event(kind, text);
             }
         }
     }
@@ -73,13 +75,13 @@ impl State {
         let _gone = self.me.cast(MirrorMsg::Wanted);
     }
 
-    pub(super) fn order(&self, order: Order) {
+    pub(super) fn send_request(&self, order: PathRequest) {
         if let Some(orders) = &self.orders {
             orders.give(order);
         }
     }
 
-    pub(super) fn promoted(&mut self, promoted: Result<(), NotPromoted>) {
+    pub(super) fn promoted(&mut self, promoted: Result<(), PromoteError>) {
         match promoted {
             Ok(()) => {
                 if let Phase::Opening(epoch) = self.phase {
@@ -97,7 +99,7 @@ impl State {
                 inner.end_use(&why.to_string());
                 drop(inner);
                 self.set_phase(Phase::Closing);
-                self.order(Order::LetGo);
+                self.send_request(PathRequest::LetGo);
             }
         }
     }
@@ -142,7 +144,7 @@ impl State {
         }
     }
 
-    pub(super) fn tell(&self, kind: &str, text: String) {
+    pub(super) fn emit_event(&self, kind: &str, text: String) {
         self.context.tell(kind, format!("volume/{}", self.volume), text);
     }
 }

@@ -2,23 +2,25 @@
 
 use tasuki_core::{
     ids::ServerName,
-    mirror::state::{Event, Wish},
+    mirror::state::{Event, ResyncRequest},
 };
 
 use super::{Phase, State};
 use crate::ports::volumes::{VolumeError, VolumeEvent};
 
 impl State {
-    pub(super) fn path_says(&mut self, event: VolumeEvent) {
+    pub(super) fn on_volume_event(&mut self, event: VolumeEvent) {
         match event {
-            VolumeEvent::PeerMet { welcome, differing } => self.on(Event::PeerMet { welcome, differing }),
-            VolumeEvent::PeerRefused { peer, why } => self.on(Event::PeerRefused { peer, why }),
-            VolumeEvent::PeerLost { peer, why } => self.on(Event::PeerLost { peer, why }),
-            VolumeEvent::PeerSlow { peer } => self.on(Event::PeerSlow { peer }),
+            VolumeEvent::PeerMet { welcome, differing } => {
+                self.on_event(Event::PeerMet { welcome, differing })
+            }
+            VolumeEvent::PeerRefused { peer, why } => self.on_event(Event::PeerRefused { peer, why }),
+            VolumeEvent::PeerLost { peer, why } => self.on_event(Event::PeerLost { peer, why }),
+            VolumeEvent::PeerSlow { peer } => self.on_event(Event::PeerSlow { peer }),
             VolumeEvent::PeerAwaited { peer, over } => self.awaited(&peer, over),
-            VolumeEvent::Synced { peer } => self.on(Event::Synced { peer }),
-            VolumeEvent::DiskFailed { why } => self.on(Event::DiskFailed { why }),
-            VolumeEvent::PeerDiskFailed { peer, why } => self.on(Event::PeerDiskFailed { peer, why }),
+            VolumeEvent::Synced { peer } => self.on_event(Event::Synced { peer }),
+            VolumeEvent::DiskFailed { why } => self.on_event(Event::DiskFailed { why }),
+            VolumeEvent::PeerDiskFailed { peer, why } => self.on_event(Event::PeerDiskFailed { peer, why }),
             VolumeEvent::Primary { server, epoch } => match server {
                 Some(server) => {
                     tracing::info!(volume = %self.volume, %server, %epoch, "accepted a primary")
@@ -34,26 +36,26 @@ impl State {
                     (None, 0) => format!("the replicas are identical: {} bytes compared", report.compared),
                     (None, spans) => format!("TSK-1809: the replicas differ in {spans} ranges"),
                 };
-                self.tell("mirror-verified", text);
+                self.emit_event("mirror-verified", text);
                 // A replica known to differ is not good: it is excluded until the differences are resynced.
                 let mend = report.peer.clone().filter(|_| report.repaired && !report.different.is_empty());
                 self.desk.inner().verified = Some(report);
                 if let Some(peer) = mend {
-                    self.on(Event::Wish(Wish::Rebuild { peer, full: true, discard: false }));
+                    self.on_event(Event::Wish(ResyncRequest::Rebuild { peer, full: true, discard: false }));
                 }
             }
             VolumeEvent::Saved(Ok(path)) => {
                 let text = format!("the local replica's divergent data was saved as {}", path.display());
-                self.tell("mirror-saved", text);
+                self.emit_event("mirror-saved", text);
             }
             VolumeEvent::Saved(Err(why)) => {
                 let text = format!(
                     "TSK-1860: cannot save the local replica's divergent data, so it is not overwritten: {why}"
                 );
-                self.tell("mirror-not-saved", text);
+                self.emit_event("mirror-not-saved", text);
             }
             VolumeEvent::DeviceLost(why) => {
-                self.tell("mirror-device-lost", format!("the device was lost: {why}"));
+                self.emit_event("mirror-device-lost", format!("the device was lost: {why}"));
                 self.desk.inner().end_use(&why);
             }
             VolumeEvent::Ended { why } => self.ended(&why),
@@ -66,7 +68,10 @@ impl State {
         if self.machine.is_none() {
             return; // it is being opened again
         }
-        self.tell("mirror-ended", format!("TSK-1870: the data path has failed and is being reopened: {why}"));
+        self.emit_event(
+            "mirror-ended",
+            format!("TSK-1870: the data path has failed and is being reopened: {why}"),
+        );
         let tasks = self.listening.take().into_iter().chain(self.watching.take());
         tasks.chain(std::mem::take(&mut self.wakes).into_values()).for_each(|task| task.abort());
         self.called.clear();
@@ -90,7 +95,7 @@ impl State {
         );
         self.desk.inner().problem = (!over).then(|| waits.clone());
         let text = if over { format!("writes no longer wait for the replica on {peer}") } else { waits };
-        self.tell("mirror-waits", text);
+        self.emit_event("mirror-waits", text);
     }
 
     pub(super) fn answers(&mut self, answers: bool) {
@@ -99,6 +104,6 @@ impl State {
         inner.problem = (!answers).then(|| silent.to_owned());
         drop(inner);
         let text = if answers { "the data path is responding again" } else { silent };
-        self.tell("mirror-silent", text.to_owned());
+        self.emit_event("mirror-silent", text.to_owned());
     }
 }

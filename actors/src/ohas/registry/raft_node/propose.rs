@@ -56,7 +56,7 @@ impl ToLeader {
     #[must_use]
     pub fn patience(&self) -> Duration {
         match self {
-            Self::Propose { proposal, .. } => patience(&proposal.command),
+            Self::Propose { proposal, .. } => proposal_timeout(&proposal.command),
             Self::ReadIndex => LIMIT,
         }
     }
@@ -74,7 +74,7 @@ fn config_of(command: &Command) -> Option<&ClusterConfig> {
     }
 }
 
-fn patience(command: &Command) -> Duration {
+fn proposal_timeout(command: &Command) -> Duration {
     let Some(config) = config_of(command) else { return LIMIT };
     let groups = config.groups.len() + config.resources.len();
     LIMIT + FOR_A_GROUP * u32::try_from(groups).unwrap_or(u32::MAX)
@@ -84,7 +84,7 @@ fn patience(command: &Command) -> Duration {
 type Answer = watch::Receiver<Option<FromLeader>>;
 
 /// Recent proposals by id.
-pub(super) type Remembered = HashMap<u128, Answer>;
+pub(super) type RecentProposals = HashMap<u128, Answer>;
 
 /// How long a proposal id is remembered: longer than any transport retries.
 const REMEMBERED: Duration = Duration::from_secs(30);
@@ -242,7 +242,7 @@ mod tests {
     use crate::mock::with_a_group;
 
     #[test]
-    fn what_another_leader_took_out_of_the_log_is_never_said_to_be_undone() {
+    fn an_entry_truncated_by_another_leader_is_never_reported_as_not_applied() {
         let to = || ForwardToLeader { leader_id: Some(2), ..ForwardToLeader::empty() };
         let discarded = not_written(&ClientWriteError::LogEntryDiscarded(to()));
         assert!(matches!(discarded, FromLeader::Discarded(Some(RaftId(2)))), "{discarded:?}");
@@ -254,10 +254,10 @@ mod tests {
     fn many_groups_take_their_time() {
         let mut config = with_a_group();
         let group = config.groups.pop_first().map(|(_, group)| group).unwrap_or_default();
-        assert_eq!(patience(&Command::SetConfig { config: config.clone() }), LIMIT);
+        assert_eq!(proposal_timeout(&Command::SetConfig { config: config.clone() }), LIMIT);
         for number in 0..5000 {
             config.groups.insert(format!("group{number}").as_str().into(), group.clone());
         }
-        assert_eq!(patience(&Command::SetConfig { config }), LIMIT + Duration::from_secs(50));
+        assert_eq!(proposal_timeout(&Command::SetConfig { config }), LIMIT + Duration::from_secs(50));
     }
 }

@@ -6,8 +6,8 @@ use openraft::async_runtime::WatchReceiver;
 use tasuki_core::{
     ids::{RaftId, ServerName},
     membership::{
-        gate::{self, Standing},
-        lease::roll::Call,
+        gate::{self, MembershipPosition},
+        lease::roll::QuorumCheck,
     },
     planted::{self, Planted},
 };
@@ -32,15 +32,15 @@ impl RaftNode {
 
     /// The Raft id with which to acknowledge a peer's quorum check, or `None` to ignore it.
     #[must_use]
-    pub fn answers(&self, call: Call, from: Standing) -> Option<RaftId> {
-        let admitted = self.is_told && self.door.admit(gate::Call::Append, from).is_ok();
+    pub fn answers(&self, call: QuorumCheck, from: MembershipPosition) -> Option<RaftId> {
+        let admitted = self.is_told && self.door.admit(gate::RaftCallKind::Append, from).is_ok();
         (admitted && (self.door.follows(call, from.me) || planted::is(Planted::AckAnyTerm)))
             .then_some(self.id)
     }
 
     /// Whether this server acknowledges its own quorum check.
     #[must_use]
-    pub fn answers_itself(&self, call: Call) -> bool {
+    pub fn answers_itself(&self, call: QuorumCheck) -> bool {
         self.seems_leader() && !self.on_hold() && self.door.follows(call, self.id)
     }
 }

@@ -30,7 +30,7 @@ fn state(context: &Context) -> Option<FencingState> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_leads_fences_once_whom_the_registry_names_and_says_that_it_is_off() {
+async fn the_leader_fences_the_named_server_once_and_reports_it_off() {
     let machine = Machine::new();
     let context = with_a_device(&machine).await;
     let (server, incarnation) = (ServerName::from("lala"), Incarnation(1));

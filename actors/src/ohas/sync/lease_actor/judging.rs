@@ -16,7 +16,7 @@ use crate::propose::propose;
 
 impl State {
     /// Sets a timer, so that a takeover does not wait for the next tick.
-    pub(super) fn judge_in_time(&self, me: &ActorRef<LeaseMsg>) {
+    pub(super) fn schedule_expiry_check(&self, me: &ActorRef<LeaseMsg>) {
         let left = self.grantor.next_judgement().map(|due| due.since(self.context.ports.clock.now()));
         if let Some(left) = left.filter(|left| *left < self.timing.beat) {
             me.send_after(left, || LeaseMsg::Due);
@@ -38,7 +38,7 @@ impl State {
         self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
     }
 
-    pub(super) fn judge(
+    pub(super) fn declare_dead(
         &self,
         me: &ActorRef<LeaseMsg>,
         server: ServerName,

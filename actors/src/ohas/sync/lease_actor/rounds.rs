@@ -7,10 +7,10 @@ use ractor::ActorRef;
 use tasuki_core::{
     ids::Term,
     membership::{
-        knob::Knob,
+        knob::DetectController,
         lease::{
             BEATS_A_ROUND, GrantorEvent,
-            roll::{RollAction, RollEvent},
+            roll::{QuorumCheckAction, QuorumCheckEvent},
         },
     },
     time::Timestamp,
@@ -50,27 +50,27 @@ impl State {
             if still { self.timing.silence() + self.timing.election_step() * 2 } else { Duration::ZERO };
         if self.context.ports.clock.now() >= self.last_round + pause {
             let roll_call = self.roll_call(&raft).filter(|_| !still);
-            self.roll(me, roll_call.unwrap_or(RollEvent::DueForRaft));
+            self.roll(me, roll_call.unwrap_or(QuorumCheckEvent::DueForRaft));
         }
     }
 
     /// The due round as a quorum check, if possible. Not with a voting witness, which uses Raft's timers and
     /// so needs Raft traffic.
-    fn roll_call(&self, raft: &RaftNode) -> Option<RollEvent> {
+    fn roll_call(&self, raft: &RaftNode) -> Option<QuorumCheckEvent> {
         let term = self.grantor.term().filter(|_| self.sparing)?;
         let (log, others) = raft.stands_still()?;
         let registry = self.context.registry.borrow();
         let is_server =
             |name| registry.servers.get(name).is_some_and(|it| it.config.value.role.runs_groups());
-        others.values().all(is_server).then_some(RollEvent::Due { term, log, others })
+        others.values().all(is_server).then_some(QuorumCheckEvent::Due { term, log, others })
     }
 
-    pub(super) fn roll(&mut self, me: &ActorRef<LeaseMsg>, event: RollEvent) {
+    pub(super) fn roll(&mut self, me: &ActorRef<LeaseMsg>, event: QuorumCheckEvent) {
         let Some(raft) = self.context.raft.borrow().clone() else { return };
         for action in self.rolls.on(event, self.context.ports.clock.now()) {
             match action {
-                RollAction::Raft => self.by_raft(me, raft.clone()),
-                RollAction::Ask(call, voters) => {
+                QuorumCheckAction::Raft => self.by_raft(me, raft.clone()),
+                QuorumCheckAction::Ask(call, voters) => {
                     self.last_round = call.sent;
                     self.roll_late.set(Some(self.timing.beat / 4));
                     let message = LinkMessage::Roll { call, standing: raft.standing() };
@@ -80,16 +80,16 @@ impl State {
                         }
                     }
                 }
-                RollAction::Again(call, voters) => {
+                QuorumCheckAction::Again(call, voters) => {
                     let message = LinkMessage::Roll { call, standing: raft.standing() };
                     voters.iter().for_each(|voter| self.links.send(&self.context, voter, &message));
                 }
-                RollAction::Quorum(call) => {
+                QuorumCheckAction::Quorum(call) => {
                     if self.grantor.term() == Some(call.term) && raft.answers_itself(call) {
                         self.confirmed(me, call.sent, call.term);
                     }
                 }
-                RollAction::Complete => self.roll_late.set(None),
+                QuorumCheckAction::Complete => self.roll_late.set(None),
             }
         }
     }
@@ -113,7 +113,7 @@ impl State {
         if self.grantor.term() != Some(term) {
             self.registry_changed(me); // R2: the table begins with the bounds that earlier leaders left
             self.lead(me, GrantorEvent::Elected(term));
-            self.knob = Knob::new(self.context.ports.clock.now());
+            self.knob = DetectController::new(self.context.ports.clock.now());
             self.ask_for_the_youngest(me, term);
             self.context.tell("leading", "cluster", format!("leads the cluster in term {term}"));
             // Start the next round at once: nothing is granted before it, and all leases are running out.

@@ -1,7 +1,7 @@
 //! Adapts the failure detection timeout on the leader, following the core's [`knob`].
 
 use tasuki_core::{
-    membership::knob::{self, Setting},
+    membership::knob::{self, DetectSetting},
     registry::{Author, Command, Level},
 };
 
@@ -10,7 +10,7 @@ use crate::propose::propose;
 
 impl State {
     /// Proposes a new `detect` if it is automatic and a change is due.
-    pub(super) fn set_knob(&mut self) {
+    pub(super) fn adjust_detect(&mut self) {
         let now = self.context.ports.clock.now();
         if let Some(late) = self.grantor.latest() {
             self.knob.late(late, now);
@@ -18,7 +18,7 @@ impl State {
         let registry = self.context.state();
         let configured = registry.settings.as_ref().filter(|settings| settings.value.timing.automatic);
         let Some(configured) = configured.filter(|_| registry.level() >= Level::KNOB) else { return };
-        let first = || Setting::first(configured.value.timing.detect);
+        let first = || DetectSetting::first(configured.value.timing.detect);
         let present = registry.knob.as_ref().map_or_else(first, |knob| knob.value.clone());
         let Some(setting) = self.knob.decide(&present, knob::least(&registry), now) else { return };
         let context = self.context.clone();

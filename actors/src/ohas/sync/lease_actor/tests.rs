@@ -1,6 +1,6 @@
 use tasuki_core::{
     ids::BootId,
-    registry::level::{KNOWN, Spoken},
+    registry::level::{KNOWN, SupportedVersion},
 };
 
 use super::*;
@@ -43,7 +43,7 @@ async fn r5_a_node_of_a_new_boot_is_refused_while_the_old_incarnation_renews_its
     let original = BootId::new("original");
     for command in [
         Command::ServerStarted { server: kiki.clone(), incarnation: old, boot: original.clone() },
-        Command::Announce { server: kiki.clone(), incarnation: old, speaks: Spoken::here("mock") },
+        Command::Announce { server: kiki.clone(), incarnation: old, speaks: SupportedVersion::here("mock") },
         Command::RaiseLevel { level: KNOWN },
     ] {
         mock::tell(&context, command).await.expect("the original is up at this level");

@@ -25,10 +25,10 @@ use crate::wall_now;
 /// The longest sleep, because the clock may be set or disk space freed.
 const AT_LEAST_EVERY: Duration = Duration::from_secs(10 * 60);
 /// The space that must remain free after a backup, for the registry's log.
-const ROOM: u64 = 64 << 20;
+const RESERVED_SPACE: u64 = 64 << 20;
 
 /// Makes backups for as long as the node runs.
-pub async fn keep_making(
+pub async fn run_backup_schedule(
     data: PathBuf,
     server: ServerName,
     mut registry: watch::Receiver<Arc<State>>,
@@ -41,8 +41,9 @@ pub async fn keep_making(
             return;
         };
         let (folder, server) = (data.clone(), server.clone());
-        let looked =
-            tokio::task::spawn_blocking(move || make_due(&folder, &server, &state, wall_now(), ROOM));
+        let looked = tokio::task::spawn_blocking(move || {
+            make_due(&folder, &server, &state, wall_now(), RESERVED_SPACE)
+        });
         let pause = match looked.await {
             Ok(Ok(next)) => {
                 if told.take().is_some() {

@@ -16,7 +16,7 @@ use serde::Serialize;
 use tasuki_core::time::WallTime;
 
 use super::{Backup, BackupError, Origin, origin_of};
-use crate::local::registry::{digits_of, write_by_way_of};
+use crate::local::registry::{digits_of, write_atomically_via};
 
 const ENDING: &str = "registry";
 
@@ -40,7 +40,7 @@ impl Kind {
 
 /// A backup in the directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Kept {
+pub struct StoredBackup {
     pub kind: Kind,
     pub path: PathBuf,
     /// Its size in bytes.
@@ -57,33 +57,33 @@ fn folder(data: &Path) -> PathBuf {
 ///
 /// # Errors
 /// When the directory cannot be read.
-pub fn kept(data: &Path) -> Result<Vec<Kept>, BackupError> {
+pub fn kept(data: &Path) -> Result<Vec<StoredBackup>, BackupError> {
     let folder = folder(data);
     let entries = match fs::read_dir(&folder) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(source) => return Err(BackupError::file(&folder, source)),
     };
-    let mut all: Vec<Kept> = entries.filter_map(|entry| one(entry.ok()?.path())).collect();
+    let mut all: Vec<StoredBackup> = entries.filter_map(|entry| one(entry.ok()?.path())).collect();
     all.sort_by(|a, b| (b.origin.at, &b.path).cmp(&(a.origin.at, &a.path)));
     Ok(all)
 }
 
-fn one(path: PathBuf) -> Option<Kept> {
+fn one(path: PathBuf) -> Option<StoredBackup> {
     if path.extension()? != ENDING {
         return None;
     }
     let name = path.file_name()?.to_str()?;
     let kind = [Kind::Auto, Kind::Manual].into_iter().find(|kind| name.starts_with(kind.word()))?;
     let (origin, size) = (origin_of(&path).ok()?, path.metadata().ok()?.len());
-    Some(Kept { kind, path, size, origin })
+    Some(StoredBackup { kind, path, size, origin })
 }
 
 /// Stores a backup in the directory.
 ///
 /// # Errors
 /// When it cannot be written.
-pub fn keep(data: &Path, kind: Kind, backup: &Backup, written: &[u8]) -> Result<Kept, BackupError> {
+pub fn keep(data: &Path, kind: Kind, backup: &Backup, written: &[u8]) -> Result<StoredBackup, BackupError> {
     let folder = folder(data);
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
     made.map_err(|source| BackupError::file(&folder, source))?;
@@ -98,7 +98,7 @@ pub fn keep(data: &Path, kind: Kind, backup: &Backup, written: &[u8]) -> Result<
         second += 1;
     };
     write_to(&path, written)?;
-    Ok(Kept { kind, path, size: written.len() as u64, origin: backup.origin.clone() })
+    Ok(StoredBackup { kind, path, size: written.len() as u64, origin: backup.origin.clone() })
 }
 
 /// Writes a backup to a given path. Overwrites only an older backup or an empty file.
@@ -118,5 +118,5 @@ pub fn write_to(place: &Path, written: &[u8]) -> Result<(), BackupError> {
     let mut draft = OsString::from(".");
     draft.push(path.file_name().ok_or_else(|| failed(io::ErrorKind::IsADirectory.into()))?);
     draft.push(".new");
-    write_by_way_of(&path.with_file_name(draft), &path, written).map_err(failed)
+    write_atomically_via(&path.with_file_name(draft), &path, written).map_err(failed)
 }

@@ -29,9 +29,9 @@ use tasuki_core::{
 };
 
 pub use self::{
-    by_itself::keep_making,
+    by_itself::run_backup_schedule,
     error::BackupError,
-    folder::{Kept, Kind, keep, kept, write_to},
+    folder::{Kind, StoredBackup, keep, kept, write_to},
 };
 use crate::local::registry::checksum;
 
@@ -170,6 +170,10 @@ fn origin_of(file: &Path) -> Result<Origin, String> {
     sum_in(first.trim_ascii_end()).ok_or(NO_BACKUP)?;
     origin_in(&line()?)
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{StoredBackup as Kept, run_backup_schedule as keep_making};
 
 #[cfg(test)]
 mod tests;

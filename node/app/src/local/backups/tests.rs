@@ -39,7 +39,7 @@ fn backup() -> Backup {
 }
 
 #[test]
-fn it_says_what_it_is_and_comes_back_as_it_was() {
+fn a_backup_describes_itself_and_round_trips() {
     let backup = backup();
     let written = backup.written().unwrap();
     assert_eq!(Backup::read(&written).unwrap(), backup);
@@ -50,7 +50,7 @@ fn it_says_what_it_is_and_comes_back_as_it_was() {
 }
 
 #[test]
-fn what_was_kept_first_opens() {
+fn the_oldest_backup_format_opens() {
     let first = Backup::open(Path::new(FIRST)).unwrap();
     let Origin { cluster, revision, level, .. } = &first.origin;
     assert_eq!((cluster.as_str(), *revision, *level), ("released", Revision(116), Level(2)));
@@ -64,7 +64,7 @@ fn what_was_kept_first_opens() {
 }
 
 #[test]
-fn what_is_damaged_cut_off_newer_or_something_else_is_told_apart() {
+fn damaged_truncated_newer_and_foreign_files_are_distinguished() {
     let written = backup().written().unwrap();
     for at in (0..written.len()).step_by(97).chain(0..300) {
         let mut torn = written.clone();
@@ -106,7 +106,7 @@ fn it_is_for_its_owner_only_and_replaces_nothing_but_a_backup() {
 }
 
 #[test]
-fn a_server_keeps_its_own_and_nobody_deletes_those_of_people() {
+fn a_server_keeps_its_own_backups_and_never_deletes_manual_ones() {
     let folder = tempfile::tempdir().unwrap();
     let (data, state, me) = (folder.path(), state(), ServerName::from("kiki"));
     let written = backup().written().unwrap();

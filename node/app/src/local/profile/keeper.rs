@@ -6,7 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki_actors::ports::ProfileKeeper;
+use tasuki_actors::ports::ProfileStore;
 use tasuki_core::config::profile::Profile;
 use tasuki_identity::Identity;
 
@@ -14,11 +14,11 @@ use super::{ProfileError, SignedProfile};
 use crate::local::registry::LocalRegistry;
 
 /// Writes the profile file and the local registry.
-pub struct FileKeeper {
-    shelf: Arc<Shelf>,
+pub struct ProfileFileStore {
+    shelf: Arc<ProfileCopies>,
 }
 
-struct Shelf {
+struct ProfileCopies {
     data: PathBuf,
     identity: Identity,
     local: Mutex<LocalRegistry>,
@@ -26,7 +26,7 @@ struct Shelf {
     adopted: Option<Arc<Profile>>,
 }
 
-impl FileKeeper {
+impl ProfileFileStore {
     /// `adopted` is the profile that was chosen at start-up.
     #[must_use]
     pub fn new(
@@ -36,7 +36,7 @@ impl FileKeeper {
         adopted: Option<SignedProfile>,
     ) -> Self {
         let of_start = adopted.as_ref().map(|signed| Arc::new(signed.profile().clone()));
-        let shelf = Shelf {
+        let shelf = ProfileCopies {
             data,
             identity,
             local: Mutex::new(local),
@@ -47,7 +47,7 @@ impl FileKeeper {
     }
 }
 
-impl Shelf {
+impl ProfileCopies {
     fn keep(&self, profile: Profile) -> Result<(), ProfileError> {
         let signed = SignedProfile::sign(&self.identity, profile)?;
         signed.save(&self.data)?;
@@ -58,7 +58,7 @@ impl Shelf {
 }
 
 #[async_trait]
-impl ProfileKeeper for FileKeeper {
+impl ProfileStore for ProfileFileStore {
     fn adopted(&self) -> Option<Arc<Profile>> {
         self.shelf.adopted.clone()
     }

@@ -15,11 +15,11 @@ use serde_json::Value;
 use tasuki_core::{config::profile::Profile, format::Format};
 use tasuki_identity::{Identity, IdentityError};
 
-pub use self::{adopt::adopt, keeper::FileKeeper, peers::who_answers};
+pub use self::{adopt::adopt, keeper::ProfileFileStore, peers::responding_servers};
 use crate::{
     AppError,
     error::Exit,
-    local::registry::{LocalError, write_whole},
+    local::registry::{LocalError, write_atomically},
 };
 
 /// The code with which a recovered cluster refuses a server that was left out of the recovery.
@@ -201,7 +201,8 @@ impl SignedProfile {
     /// When it cannot be written.
     pub fn save(&self, data: &Path) -> Result<(), ProfileError> {
         let place = profile_file(data);
-        write_whole(&place, self.text().as_bytes()).map_err(|source| ProfileError::Files { place, source })
+        write_atomically(&place, self.text().as_bytes())
+            .map_err(|source| ProfileError::Files { place, source })
     }
 }
 
@@ -210,6 +211,10 @@ impl SignedProfile {
 pub fn profile_file(data: &Path) -> PathBuf {
     data.join("profile.json")
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{ProfileFileStore as FileKeeper, responding_servers as who_answers};
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use super::{GIVEN_UP, ProfileError, SignedProfile};
 use crate::AppError;
 
 /// Bounds the delay at start-up. A guard that has restarted its node relies on this.
-const PATIENCE: Duration = Duration::from_millis(500);
+const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait for the other servers after the first reply.
 const AFTER_THE_FIRST: Duration = Duration::from_millis(100);
 
@@ -19,7 +19,10 @@ const AFTER_THE_FIRST: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// When one of them reports that the cluster was recovered without this server.
-pub async fn who_answers(identity: &Identity, config: &ClusterConfig) -> Result<Vec<String>, ProfileError> {
+pub async fn responding_servers(
+    identity: &Identity,
+    config: &ClusterConfig,
+) -> Result<Vec<String>, ProfileError> {
     Ok(ask(identity, config).await?.into_iter().map(|(_, from)| from).collect())
 }
 
@@ -41,7 +44,7 @@ pub(super) async fn ask(
         }
     }
     let mut answers = Vec::new();
-    let mut until = tokio::time::Instant::now() + PATIENCE;
+    let mut until = tokio::time::Instant::now() + FETCH_TIMEOUT;
     while let Ok(Some((from, answer))) = tokio::time::timeout_at(until, questions.next()).await {
         match answer {
             Ok(Some(text)) => match SignedProfile::check(identity, &text, &from) {
@@ -67,7 +70,7 @@ async fn ask_one(
     address: SocketAddr,
 ) -> (String, Result<Option<String>, AppError>) {
     let call = async {
-        let endpoint = identity.way_to(server, address, PATIENCE)?;
+        let endpoint = identity.way_to(server, address, FETCH_TIMEOUT)?;
         let channel = endpoint.connect().await.map_err(|error| AppError::Unreachable(error.to_string()))?;
         let answer = ProfileClient::new(channel).show(ShowProfileRequest {}).await;
         let text = answer?.into_inner().signed_json;

@@ -21,7 +21,7 @@ fn profile(identity: &Identity, sequence: u64) -> Profile {
 }
 
 #[test]
-fn what_the_cluster_signed_is_read_again() {
+fn a_profile_signed_by_the_cluster_is_read_back() {
     let (data, identity) = cluster();
     assert_eq!(SignedProfile::load(&identity, data.path()).unwrap(), None);
     let signed = SignedProfile::sign(&identity, profile(&identity, 7)).unwrap();
@@ -40,7 +40,7 @@ fn what_the_cluster_signed_is_read_again() {
 }
 
 #[test]
-fn what_anybody_else_changed_is_not_trusted() {
+fn a_tampered_profile_is_not_trusted() {
     let (data, identity) = cluster();
     let signed = SignedProfile::sign(&identity, profile(&identity, 7)).unwrap();
     let refused = |text: &str| SignedProfile::check(&identity, text, "there").unwrap_err().to_string();

@@ -11,7 +11,7 @@ use tasuki_core::{
     config::ResourceKind,
     ids::{Generation, Lineage, ResourceName, ServerName, VolumeName},
     mirror::DiskState,
-    registry::{State, anew::Left},
+    registry::{State, anew::SurvivingReplica},
 };
 use tasuki_storage::volume::{AreaError, FileArea, Management, Owner};
 
@@ -26,7 +26,7 @@ pub struct Disk {
 }
 
 /// The metadata areas of a server's replicas.
-pub fn places(state: &State, me: &ServerName) -> BTreeMap<VolumeName, PathBuf> {
+pub fn metadata_areas(state: &State, me: &ServerName) -> BTreeMap<VolumeName, PathBuf> {
     let configs = state.groups.values().filter_map(|group| Some(&group.config.as_ref()?.value));
     let groups: Vec<_> = configs.filter(|group| group.servers.contains(me)).collect();
     let place = |volume: &VolumeName| {
@@ -40,11 +40,16 @@ pub fn places(state: &State, me: &ServerName) -> BTreeMap<VolumeName, PathBuf> {
 }
 
 /// Reads a replica's state from its metadata area.
-pub fn look(volume: &VolumeName, metadata: &Path, lineage: &Lineage, me: &ServerName) -> Left {
+pub fn read_replica_state(
+    volume: &VolumeName,
+    metadata: &Path,
+    lineage: &Lineage,
+    me: &ServerName,
+) -> SurvivingReplica {
     let owner = Owner { lineage: lineage.clone(), volume: volume.clone(), server: me.clone() };
     match open(metadata, &owner) {
-        Ok(management) => Left::Copy(management.copy()),
-        Err(error) => Left::Unusable(error),
+        Ok(management) => SurvivingReplica::Copy(management.copy()),
+        Err(error) => SurvivingReplica::Unusable(error),
     }
 }
 
@@ -61,7 +66,7 @@ fn open(metadata: &Path, owner: &Owner) -> Result<Management, String> {
 ///
 /// # Errors
 /// When its metadata area cannot be read or written.
-pub fn take_along(disk: &Disk, me: &ServerName, from: &Lineage, to: &Lineage) -> Result<(), AreaError> {
+pub fn migrate_replica(disk: &Disk, me: &ServerName, from: &Lineage, to: &Lineage) -> Result<(), AreaError> {
     let area = Arc::new(FileArea::management(&disk.metadata)?);
     if Management::owner_of(&*area)?.is_some_and(|owner| owner.lineage == *to) {
         return Ok(());

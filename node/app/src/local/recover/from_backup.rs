@@ -6,11 +6,11 @@ use std::{fs, net::SocketAddr, path::Path, time::Duration};
 use futures::future::join_all;
 use tasuki_core::{config::ClusterConfig, ids::ServerName};
 use tasuki_identity::{Identity, IdentityError, create_cluster};
-use tasuki_storage::registry::LeftOver;
+use tasuki_storage::registry::SurvivingRegistry;
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{
-    Found,
+    SurvivingState,
     place::{file, stage},
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The connection timeout for each server.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Uses a backup as the surviving state, and checks whether any server still responds. A server without an
 /// identity must be named in `server`. It gets a new certificate authority, which rejects all members of the
@@ -28,7 +28,11 @@ const PATIENCE: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// When the backup is not for this server, or a file cannot be written.
-pub async fn look_into(data: &Path, backup: Backup, server: Option<ServerName>) -> Result<Found, AppError> {
+pub async fn inspect_backup(
+    data: &Path,
+    backup: Backup,
+    server: Option<ServerName>,
+) -> Result<SurvivingState, AppError> {
     let Backup { origin, state } = backup;
     let config = state.config();
     let config = config.ok_or_else(|| AppError::Invalid("the backup has no configuration".to_owned()))?;
@@ -45,8 +49,11 @@ pub async fn look_into(data: &Path, backup: Backup, server: Option<ServerName>) 
     }
     let answers = who_listens(&config).await;
     let last = state.last_raft_id.max(identity.raft_id());
-    let registry = LeftOver { state: state.long_after(last), last: origin.at };
-    Ok(Found { by_backup: true, ..Found::with(data, identity, origin.lineage, registry, answers) })
+    let registry = SurvivingRegistry { state: state.long_after(last), last: origin.at };
+    Ok(SurvivingState {
+        by_backup: true,
+        ..SurvivingState::with(data, identity, origin.lineage, registry, answers)
+    })
 }
 
 /// Requires the same cluster ID: epochs from another history do not bound those that this server has seen.
@@ -92,7 +99,7 @@ async fn who_listens(config: &ClusterConfig) -> Vec<String> {
         server.addresses.values().map(move |address| (name, SocketAddr::new(*address, port)))
     });
     let asked = places.map(|(name, place)| async move {
-        let answers = timeout(PATIENCE, TcpStream::connect(place)).await;
+        let answers = timeout(CONNECT_TIMEOUT, TcpStream::connect(place)).await;
         matches!(answers, Ok(Ok(_))).then(|| format!("{name} at {place}"))
     });
     join_all(asked).await.into_iter().flatten().collect()

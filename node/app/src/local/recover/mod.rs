@@ -1,14 +1,14 @@
 //! Forced recovery: the last surviving server continues alone with the state that it has (R24, R35).
 //!
-//! 1. [`look`] reads the surviving state without changing it, and [`Found::plan`] shows the outcome.
-//! 2. [`Found::prepare`] creates a new identity and registry in the staging directory `recovery`. The old
+//! 1. [`inspect_survivor`] reads the surviving state without changing it, and [`SurvivingState::plan`] shows the outcome.
+//! 2. [`SurvivingState::prepare`] creates a new identity and registry in the staging directory `recovery`. The old
 //!    ones stay in force until its last write.
 //! 3. [`finish`] moves them into place. It can be interrupted and repeated; no node starts meanwhile.
 //!
 //! Tasuki cannot prove that the other servers are powered off. The operator confirms it by naming them.
 //!
 //! A server that has no data left, or an unreadable registry, recovers from a registry backup
-//! ([`look_into`]).
+//! ([`inspect_backup`]).
 
 mod disks;
 mod error;
@@ -28,7 +28,7 @@ use tasuki_core::{
     ids::{Epoch, Incarnation, Lineage, ServerName, VolumeName},
     registry::{
         Author,
-        anew::{Anew, Left, Standing, Survivor, begin_anew, floor},
+        anew::{RecoveredRegistry, ReplicaFitness, SurvivingReplica, Survivor, floor, force_recovery},
     },
     time::WallTime,
 };
@@ -36,14 +36,14 @@ use tasuki_identity::{Identity, IdentityError, next_incarnation};
 use tasuki_storage::{
     OpenOptions as StoreOptions, StoreError,
     raft_types::Member,
-    registry::{self, Expected, LeftOver},
+    registry::{self, ExpectedIdentity, SurvivingRegistry},
 };
 
 use self::{disks::Disk, place::file};
 pub use self::{
     error::RecoverError,
-    from_backup::look_into,
-    place::{Order, Recovered, finish, is_unfinished, unfinished},
+    from_backup::inspect_backup,
+    place::{RecoveryManifest, RecoveryResult, finish, is_unfinished, unfinished},
     plan::{DiskPlan, GroupPlan, Outcome, Plan},
 };
 use crate::{
@@ -51,7 +51,7 @@ use crate::{
     bootstrap::Bootstrap,
     error::Exit,
     joins::addresses_of,
-    local::profile::{SignedProfile, who_answers},
+    local::profile::{SignedProfile, responding_servers},
     wall_now,
 };
 
@@ -74,16 +74,16 @@ impl Lock {
 }
 
 /// The state that survives on a server.
-pub struct Found {
+pub struct SurvivingState {
     data: PathBuf,
     identity: Identity,
     /// The old cluster ID.
     from: Lineage,
     /// The registry comes from a backup.
     by_backup: bool,
-    registry: LeftOver,
+    registry: SurvivingRegistry,
     places: BTreeMap<VolumeName, PathBuf>,
-    disks: BTreeMap<VolumeName, Left>,
+    disks: BTreeMap<VolumeName, SurvivingReplica>,
     answers: Vec<String>,
     /// The operator has named an upper bound of all epochs, so the clock need not be right.
     has_bound: bool,
@@ -93,33 +93,38 @@ pub struct Found {
 ///
 /// # Errors
 /// When there is no usable state.
-pub async fn look(data: &Path) -> Result<Found, AppError> {
+pub async fn inspect_survivor(data: &Path) -> Result<SurvivingState, AppError> {
     let identity = Identity::load(data)?;
     let (me, lineage) = (identity.server(), identity.lineage());
-    let expected =
-        Expected { server: me.clone(), lineage: Some(lineage.clone()), raft_id: Some(identity.raft_id()) };
+    let expected = ExpectedIdentity {
+        server: me.clone(),
+        lineage: Some(lineage.clone()),
+        raft_id: Some(identity.raft_id()),
+    };
     let options = StoreOptions { expected: Some(expected), must_exist: true, ..StoreOptions::default() };
     let registry = registry::left_over(&data.join("registry"), &options).map_err(|error| store(&error))?;
     let config = registry.state.config().filter(|config| config.servers.contains_key(me));
     let config = config.ok_or_else(|| {
         AppError::Failed("this server's registry has no configuration that includes it".to_owned())
     })?;
-    let answers = who_answers(&identity, &config).await?;
+    let answers = responding_servers(&identity, &config).await?;
     let from = lineage.clone();
-    Ok(Found::with(data, identity, from, registry, answers))
+    Ok(SurvivingState::with(data, identity, from, registry, answers))
 }
 
-impl Found {
+impl SurvivingState {
     fn with(
         data: &Path,
         identity: Identity,
         from: Lineage,
-        registry: LeftOver,
+        registry: SurvivingRegistry,
         answers: Vec<String>,
     ) -> Self {
         let me = identity.server();
-        let places = disks::places(&registry.state, me);
-        let disks = places.iter().map(|(volume, at)| (volume.clone(), disks::look(volume, at, &from, me)));
+        let places = disks::metadata_areas(&registry.state, me);
+        let disks = places
+            .iter()
+            .map(|(volume, at)| (volume.clone(), disks::read_replica_state(volume, at, &from, me)));
         let disks = disks.collect();
         let (data, by_backup, has_bound) = (data.to_owned(), false, false);
         Self { data, identity, from, by_backup, registry, places, disks, answers, has_bound }
@@ -170,7 +175,7 @@ impl Found {
         off: &BTreeSet<ServerName>,
         by_word: BTreeSet<VolumeName>,
         author: Author,
-    ) -> Result<Order, AppError> {
+    ) -> Result<RecoveryManifest, AppError> {
         let (me, old) = (self.identity.server().clone(), &self.registry.state);
         self.may_go_on(off, &by_word)?;
         let at = wall_now();
@@ -184,7 +189,7 @@ impl Found {
             disks: self.disks.clone(),
             by_word,
         };
-        let Anew { state, raft_id, generations } = begin_anew(old, &survivor)?;
+        let RecoveredRegistry { state, raft_id, generations } = force_recovery(old, &survivor)?;
 
         let stage = place::stage(&self.data);
         if stage.exists() {
@@ -221,7 +226,7 @@ impl Found {
             let generation = generations.get(&volume).copied();
             Disk { volume, metadata, generation }
         });
-        let order = Order {
+        let order = RecoveryManifest {
             cluster: identity.cluster().to_owned(),
             server: me,
             from: self.from,
@@ -248,7 +253,7 @@ impl Found {
             return Err(RecoverError::Answers(self.answers.join(" and ")).into());
         }
         for (disk, standing) in self.registry.state.standings(me, &self.disks) {
-            if let (Standing::Unusable { why }, false) = (standing, by_word.contains(&disk)) {
+            if let (ReplicaFitness::Unusable { why }, false) = (standing, by_word.contains(&disk)) {
                 return Err(RecoverError::Disk { disk, why }.into());
             }
         }
@@ -272,6 +277,13 @@ fn store(error: &StoreError) -> AppError {
         exit: Exit::Failed,
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    RecoveryManifest as Order, RecoveryResult as Recovered, SurvivingState as Found,
+    inspect_backup as look_into, inspect_survivor as look,
+};
 
 #[cfg(test)]
 mod tests;

@@ -9,12 +9,12 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use tasuki_core::ids::{Lineage, ServerName};
-use tasuki_storage::votes::{Examined, Overwrite, Owner, create, examine, retire};
+use tasuki_storage::votes::{FileInspection, Overwrite, Owner, create, examine, retire};
 
-use super::disks::{Disk, take_along};
+use super::disks::{Disk, migrate_replica};
 use crate::{
     AppError,
-    local::registry::{LocalRegistry, write_whole},
+    local::registry::{LocalRegistry, write_atomically},
     wall_now,
 };
 
@@ -27,7 +27,7 @@ const PARTS: [&str; 5] = ["registry", "registry.made", "profile.json", "bootstra
 
 /// The remaining work of a staged recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Order {
+pub struct RecoveryManifest {
     pub cluster: String,
     /// The surviving server.
     pub server: ServerName,
@@ -43,7 +43,7 @@ pub struct Order {
 
 /// The result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Recovered {
+pub struct RecoveryResult {
     pub cluster: String,
     /// The only member.
     pub server: ServerName,
@@ -71,7 +71,7 @@ pub fn is_unfinished(data: &Path) -> bool {
 ///
 /// # Errors
 /// When that cannot be read.
-pub fn unfinished(data: &Path) -> Result<Option<Order>, AppError> {
+pub fn unfinished(data: &Path) -> Result<Option<RecoveryManifest>, AppError> {
     let place = stage(data).join(ORDER);
     match fs::read(&place) {
         Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| file(&place, error.into())),
@@ -84,19 +84,19 @@ pub fn unfinished(data: &Path) -> Result<Option<Order>, AppError> {
 ///
 /// # Errors
 /// When that cannot be written.
-pub fn ready(data: &Path, order: &Order) -> Result<(), AppError> {
+pub fn ready(data: &Path, order: &RecoveryManifest) -> Result<(), AppError> {
     let place = stage(data).join(ORDER);
     let json = serde_json::to_vec_pretty(order).map_err(|error| file(&place, error.into()))?;
-    write_whole(&place, &json).map_err(|error| file(&place, error))
+    write_atomically(&place, &json).map_err(|error| file(&place, error))
 }
 
 /// Moves the staged files into place.
 ///
 /// # Errors
 /// When a file or a disk cannot be written. Calling it again resumes the work.
-pub fn finish(data: &Path, order: &Order) -> Result<Recovered, AppError> {
+pub fn finish(data: &Path, order: &RecoveryManifest) -> Result<RecoveryResult, AppError> {
     for disk in &order.disks {
-        take_along(disk, &order.server, &order.from, &order.to)
+        migrate_replica(disk, &order.server, &order.from, &order.to)
             .map_err(|error| AppError::File(format!("disk {}: {error}", disk.volume)))?;
     }
     let votes = order.votes.iter().filter_map(|path| vote(path, order).err());
@@ -125,7 +125,7 @@ pub fn finish(data: &Path, order: &Order) -> Result<Recovered, AppError> {
     let order_file = stage(data).join(ORDER);
     fs::remove_file(&order_file).map_err(|error| file(&order_file, error))?;
     fs::remove_dir_all(stage(data)).map_err(|error| file(&stage(data), error))?;
-    Ok(Recovered {
+    Ok(RecoveryResult {
         cluster: order.cluster.clone(),
         server: order.server.clone(),
         lineage: order.to.clone(),
@@ -135,11 +135,11 @@ pub fn finish(data: &Path, order: &Order) -> Result<Recovered, AppError> {
 }
 
 /// Recreates a voting file. The old one is retired first, so that a server that still has it open notices.
-fn vote(path: &Path, order: &Order) -> Result<(), String> {
+fn vote(path: &Path, order: &RecoveryManifest) -> Result<(), String> {
     let said = |error: tasuki_storage::votes::VoteError| error.to_string();
     match examine(path).map_err(said)? {
-        Examined::Voting(header) if header.lineage == order.to => return Ok(()),
-        Examined::Voting(header) if header.lineage == order.from && !header.retired => {
+        FileInspection::Voting(header) if header.lineage == order.to => return Ok(()),
+        FileInspection::Voting(header) if header.lineage == order.from && !header.retired => {
             retire(path, &order.from).map_err(said)?;
         }
         _ => {}

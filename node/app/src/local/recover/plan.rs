@@ -6,14 +6,14 @@ use serde::Serialize;
 use tasuki_core::{
     ids::{GroupName, Revision, ServerName, VolumeName},
     registry::{
-        anew::Standing,
+        anew::ReplicaFitness,
         mirror::volumes_of,
         state::{GroupEntry, Target},
     },
     time::WallTime,
 };
 use tasuki_identity::Identity;
-use tasuki_storage::registry::LeftOver;
+use tasuki_storage::registry::SurvivingRegistry;
 
 /// The outcome that a recovery would have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -68,7 +68,7 @@ pub struct DiskPlan {
     pub disk: VolumeName,
     /// The state of the local replica.
     #[serde(flatten)]
-    pub standing: Standing,
+    pub standing: ReplicaFitness,
     /// The disk continues from this replica.
     pub goes_on: bool,
     /// It does so only because the operator accepts data loss.
@@ -76,9 +76,9 @@ pub struct DiskPlan {
 }
 
 pub(super) fn of(
-    found: &LeftOver,
+    found: &SurvivingRegistry,
     identity: &Identity,
-    standings: BTreeMap<VolumeName, Standing>,
+    standings: BTreeMap<VolumeName, ReplicaFitness>,
     by_word: &BTreeSet<VolumeName>,
     answer: Vec<String>,
 ) -> Plan {
@@ -86,9 +86,9 @@ pub(super) fn of(
     let disks: Vec<DiskPlan> = standings
         .into_iter()
         .map(|(disk, standing)| {
-            let is_good = standing == Standing::Good;
+            let is_good = standing == ReplicaFitness::Good;
             let accepted = !is_good && by_word.contains(&disk);
-            let is_here = !matches!(standing, Standing::Elsewhere { .. });
+            let is_here = !matches!(standing, ReplicaFitness::Elsewhere { .. });
             DiskPlan { disk, standing, goes_on: is_good || accepted && is_here, accepted }
         })
         .collect();

@@ -142,7 +142,7 @@ fn author() -> Author {
 /// What the server would start with.
 fn begun(data: &Path) -> (Lineage, State) {
     let identity = Identity::load(data).unwrap();
-    let expected = Expected {
+    let expected = ExpectedIdentity {
         server: "kiki".into(),
         lineage: Some(identity.lineage().clone()),
         raft_id: Some(identity.raft_id()),
@@ -165,12 +165,12 @@ async fn one_server_goes_on_with_configuration_text_and_disk() {
     let folder = left("kiki");
     let data = folder.path();
     let before = begun(data);
-    let plan = look(data).await.unwrap().plan(&BTreeSet::new()).unwrap();
+    let plan = inspect_survivor(data).await.unwrap().plan(&BTreeSet::new()).unwrap();
     assert_eq!(plan.given_up, lost().into_iter().collect::<Vec<_>>());
     assert_eq!(plan.groups[0].outcome, Outcome::Starts);
     assert!(plan.disks[0].goes_on && plan.last_entry == WallTime(1000));
 
-    let order = look(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
+    let order = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
     assert_eq!(begun(data), before, "the old one is in force until it is all there");
     assert!(is_unfinished(data));
     let recovered = finish(data, &order).unwrap();
@@ -186,19 +186,20 @@ async fn one_server_goes_on_with_configuration_text_and_disk() {
     assert!(disk_of(data, &before.0).is_err(), "R24");
 
     // And once more: from one recovery to the next.
-    let alone = look(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap_err();
+    let alone =
+        inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap_err();
     assert_eq!(alone.code(), "TSK-1213");
 }
 
 #[tokio::test]
-async fn an_interrupted_recovery_leaves_the_old_folder_or_goes_on() {
+async fn an_interrupted_recovery_leaves_the_old_directory_or_continues() {
     let folder = left("kiki");
     let data = folder.path();
     let before = begun(data);
     // Half prepared: the next one begins anew.
     fs::create_dir_all(data.join("recovery/registry")).unwrap();
     assert!(!is_unfinished(data));
-    let order = look(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
+    let order = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
     // Interrupted between any two steps of the last part.
     let kept = data.join("before-recovery").join(order.from.as_str());
     fs::create_dir_all(&kept).unwrap();
@@ -220,7 +221,8 @@ async fn nothing_is_done_before_exactly_the_lost_servers_are_named() {
     let before = begun(data);
     for off in [&[][..], &["lala"], &["lala", "mimi", "momo"], &["kiki"]] {
         let off = off.iter().map(|name| ServerName::from(*name)).collect();
-        let refused = look(data).await.unwrap().prepare(&off, BTreeSet::new(), author()).unwrap_err();
+        let refused =
+            inspect_survivor(data).await.unwrap().prepare(&off, BTreeSet::new(), author()).unwrap_err();
         assert_eq!(refused.code(), "TSK-1210");
         assert!(refused.remedy().contains("--lost-are-off lala,mimi"), "{}", refused.remedy());
     }
@@ -231,10 +233,10 @@ async fn nothing_is_done_before_exactly_the_lost_servers_are_named() {
 }
 
 #[tokio::test]
-async fn an_old_copy_waits_until_its_disk_is_named() {
+async fn an_old_replica_waits_until_its_disk_is_named() {
     let folder = left("lala");
     let data = folder.path();
-    let found = look(data).await.unwrap();
+    let found = inspect_survivor(data).await.unwrap();
     let plan = found.plan(&BTreeSet::new()).unwrap();
     assert_eq!(plan.groups[0].outcome, Outcome::WaitsForDisk { disk: "disk".into() });
     let other = BTreeSet::from(["dsik".into()]);
@@ -253,20 +255,21 @@ async fn a_disk_that_is_not_there_is_asked_for() {
     let folder = left("kiki");
     let data = folder.path();
     fs::rename(data.join("meta"), data.join("elsewhere")).unwrap();
-    let refused = look(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap_err();
+    let refused =
+        inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap_err();
     assert_eq!(refused.code(), "TSK-1211");
     let by_word = BTreeSet::from(["disk".into()]);
-    let order = look(data).await.unwrap().prepare(&lost(), by_word, author()).unwrap();
+    let order = inspect_survivor(data).await.unwrap().prepare(&lost(), by_word, author()).unwrap();
     finish(data, &order).unwrap();
     assert!(begun(data).1.volumes.is_empty(), "it is formed anew");
 }
 
 #[tokio::test]
-async fn r24_who_was_given_up_is_told_so_and_others_can_be_let_in() {
+async fn r24_an_abandoned_server_is_notified_and_others_can_be_admitted() {
     let folder = left("kiki");
     let data = folder.path();
     let old = Identity::load(data).unwrap();
-    let order = look(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
+    let order = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
     finish(data, &order).unwrap();
     let new = Identity::load(data).unwrap();
     assert!(!new.link_keys().have_signed(b"beat", old.link_keys().sign(b"beat").as_ref()));
@@ -296,7 +299,7 @@ async fn a_server_that_has_nothing_left_begins_with_a_backup() {
     let old = Identity::load(disk).unwrap();
     let new = tempfile::tempdir().unwrap();
     let data = new.path();
-    let look = |server: Option<&str>| look_into(data, backup.clone(), server.map(ServerName::from));
+    let look = |server: Option<&str>| inspect_backup(data, backup.clone(), server.map(ServerName::from));
     let unnamed = look(None).await.err().unwrap().to_string();
     assert!(unnamed.contains("--server") && unnamed.contains("kiki, lala, mimi"), "{unnamed}");
     assert!(matches!(look(Some("nana")).await.err().unwrap(), AppError::NotFound { .. }));
@@ -305,7 +308,7 @@ async fn a_server_that_has_nothing_left_begins_with_a_backup() {
     let plan = look(Some("kiki")).await.unwrap().plan(&BTreeSet::new()).unwrap();
     assert!(plan.by_backup && plan.last_entry == WallTime(2000));
     assert_eq!(plan.groups[0].outcome, Outcome::WaitsForDisk { disk: "disk".into() });
-    assert_eq!(plan.disks[0].standing, Standing::Outdated { good: BTreeSet::new() });
+    assert_eq!(plan.disks[0].standing, ReplicaFitness::Outdated { good: BTreeSet::new() });
     let refused = look(Some("kiki")).await.unwrap().prepare(&BTreeSet::new(), BTreeSet::new(), author());
     assert_eq!(refused.unwrap_err().code(), "TSK-1210");
     assert!(Identity::load(data).is_err(), "nothing is made before that");
@@ -327,15 +330,15 @@ async fn a_server_whose_registry_is_damaged_goes_on_with_a_backup_of_its_own_his
     let folder = left("kiki");
     let (data, backup) = (folder.path(), backup_of(folder.path()));
     fs::remove_dir_all(data.join("registry")).unwrap();
-    assert!(look(data).await.is_err());
+    assert!(inspect_survivor(data).await.is_err());
     let mut other = backup.clone();
     other.origin.lineage = Lineage::new("another");
-    let refused = look_into(data, other, None).await.err().unwrap().to_string();
+    let refused = inspect_backup(data, other, None).await.err().unwrap().to_string();
     assert!(refused.contains("of another cluster"), "{refused}");
-    assert!(look_into(data, backup.clone(), Some("lala".into())).await.is_err(), "it knows who it is");
+    assert!(inspect_backup(data, backup.clone(), Some("lala".into())).await.is_err(), "it knows who it is");
 
     let old = Identity::load(data).unwrap();
-    let found = look_into(data, backup.clone(), None).await.unwrap();
+    let found = inspect_backup(data, backup.clone(), None).await.unwrap();
     let order = found.prepare(&lost(), BTreeSet::from(["disk".into()]), author()).unwrap();
     finish(data, &order).unwrap();
     let new = Identity::load(data).unwrap();
@@ -350,7 +353,7 @@ async fn r35_a_backup_from_the_future_needs_the_operators_bound() {
     let ahead = floor::at(WallTime::of_date(2199, 1, 1)).unwrap();
     backup.state.retired_epoch = ahead;
     let new = tempfile::tempdir().unwrap();
-    let look = || look_into(new.path(), backup.clone(), Some("kiki".into()));
+    let look = || inspect_backup(new.path(), backup.clone(), Some("kiki".into()));
     let by_word = || BTreeSet::from(["disk".into()]);
     assert_eq!(look().await.unwrap().plan(&by_word()).unwrap_err().code(), "TSK-1215");
     let refused = look().await.unwrap().prepare(&lost(), by_word(), author()).unwrap_err();

@@ -9,7 +9,7 @@ use std::{
 use serde::Serialize;
 use tasuki_core::{ids::ServerName, time::WallTime};
 
-use super::{LocalError, default_place, place_of, read, write_whole};
+use super::{LocalError, default_place, place_of, read, write_atomically};
 
 /// One backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -48,7 +48,7 @@ pub(super) fn make(
         }
         second += 1;
     };
-    write_whole(&path, content).map_err(|source| LocalError::Files { place: path.clone(), source })?;
+    write_atomically(&path, content).map_err(|source| LocalError::Files { place: path.clone(), source })?;
     let at = time_of(&path).unwrap_or_default();
     Ok(Backup { host: server.clone(), at, path })
 }
@@ -124,6 +124,6 @@ pub fn restore(
     if let Some(folder) = place.parent() {
         fs::create_dir_all(folder).map_err(io)?;
     }
-    write_whole(&place, &bytes).map_err(io)?;
+    write_atomically(&place, &bytes).map_err(io)?;
     Ok((place, kept))
 }

@@ -77,7 +77,7 @@ impl LocalRegistry {
         made.save()?;
         let location = location_file(data);
         let lines = format!("olrconfig_loc={}\ntasuki_home={}\n", place.display(), data.display());
-        write_whole(&location, lines.as_bytes())
+        write_atomically(&location, lines.as_bytes())
             .map_err(|source| LocalError::Files { place: location, source })?;
         made.backup(data, now)?;
         Ok(made)
@@ -137,7 +137,7 @@ impl LocalRegistry {
     }
 
     fn save(&self) -> Result<(), LocalError> {
-        write_whole(&self.place, &written(&self.content))
+        write_atomically(&self.place, &written(&self.content))
             .map_err(|source| LocalError::Files { place: self.place.clone(), source })
     }
 }
@@ -204,12 +204,12 @@ fn place_of(data: &Path, server: &ServerName) -> Result<Option<PathBuf>, LocalEr
 }
 
 /// Replaces a file atomically and durably.
-pub(crate) fn write_whole(place: &Path, content: &[u8]) -> io::Result<()> {
-    write_by_way_of(&place.with_extension("new"), place, content)
+pub(crate) fn write_atomically(place: &Path, content: &[u8]) -> io::Result<()> {
+    write_atomically_via(&place.with_extension("new"), place, content)
 }
 
-/// Like [`write_whole`], with a given temporary file.
-pub(crate) fn write_by_way_of(draft: &Path, place: &Path, content: &[u8]) -> io::Result<()> {
+/// Like [`write_atomically`], with a given temporary file.
+pub(crate) fn write_atomically_via(draft: &Path, place: &Path, content: &[u8]) -> io::Result<()> {
     match fs::remove_file(draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

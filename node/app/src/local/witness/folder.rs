@@ -30,11 +30,11 @@ use super::WitnessError;
 use crate::bootstrap::Bootstrap;
 
 /// The default directory.
-pub const DEFAULT_FOLDER: &str = "/var/lib/tasuki-witness";
+pub const DEFAULT_DIRECTORY: &str = "/var/lib/tasuki-witness";
 
 /// A witness's directory.
 #[derive(Clone, Debug)]
-pub struct WitnessFolder(PathBuf);
+pub struct WitnessDirectory(PathBuf);
 
 /// The witness's membership in one cluster.
 #[derive(Clone, Debug)]
@@ -84,7 +84,7 @@ impl Membership {
     }
 }
 
-impl WitnessFolder {
+impl WitnessDirectory {
     /// The directory need not exist yet.
     ///
     /// # Errors
@@ -166,7 +166,7 @@ impl WitnessFolder {
         // Another cluster may have the same name.
         let place = if short.exists() { self.0.join(format!("{cluster}-{lineage}")) } else { short };
         let done = fs::metadata(&self.0)
-            .and_then(|owner| give(begun, owner.uid(), owner.gid()))
+            .and_then(|owner| chown_recursively(begun, owner.uid(), owner.gid()))
             .and_then(|()| fs::rename(begun, &place))
             .and_then(|()| File::open(&self.0)?.sync_all());
         done.map_err(WitnessError::files(&place))?;
@@ -222,11 +222,11 @@ impl WitnessFolder {
 }
 
 /// Changes ownership recursively, skipping files that already have it.
-fn give(place: &Path, uid: u32, gid: u32) -> io::Result<()> {
+fn chown_recursively(place: &Path, uid: u32, gid: u32) -> io::Result<()> {
     let now = fs::symlink_metadata(place)?;
     if now.is_dir() {
         for entry in fs::read_dir(place)? {
-            give(&entry?.path(), uid, gid)?;
+            chown_recursively(&entry?.path(), uid, gid)?;
         }
     }
     if (now.uid(), now.gid()) == (uid, gid) { Ok(()) } else { lchown(place, Some(uid), Some(gid)) }
@@ -240,13 +240,13 @@ mod tests {
     const NOBODY: u32 = 65_534;
 
     #[test]
-    fn what_root_has_joined_belongs_to_whom_the_witness_runs_as() {
+    fn files_joined_by_root_belong_to_the_witness_user() {
         let folder = tempfile::tempdir().unwrap();
         if lchown(folder.path(), Some(NOBODY), Some(NOBODY)).is_err() {
             println!("skipped, because only root can give a folder away");
             return;
         }
-        let witness = WitnessFolder::new(folder.path()).unwrap();
+        let witness = WitnessDirectory::new(folder.path()).unwrap();
         let begun = folder.path().join(".joining-t");
         fs::create_dir_all(begun.join("identity")).unwrap();
         fs::write(begun.join("identity/server.key"), "secret").unwrap();

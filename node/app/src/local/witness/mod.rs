@@ -6,6 +6,10 @@ mod record;
 
 pub use self::{
     error::WitnessError,
-    folder::{DEFAULT_FOLDER, Membership, WitnessFolder},
+    folder::{DEFAULT_DIRECTORY, Membership, WitnessDirectory},
     record::RecordFile,
 };
+
+// Former names.
+#[doc(hidden)]
+pub use self::{DEFAULT_DIRECTORY as DEFAULT_FOLDER, WitnessDirectory as WitnessFolder};

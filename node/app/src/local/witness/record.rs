@@ -41,7 +41,7 @@ impl RecordFile {
     /// # Errors
     /// When it is corrupt, unreadable, or belongs to another cluster ID.
     pub fn read(&self) -> Result<Option<Record>, WitnessError> {
-        self.load(&mut self.known())
+        self.load(&mut self.lock_cache())
     }
 
     /// Compare-and-swap: replaces `from` with `to`. Blocking I/O.
@@ -49,7 +49,7 @@ impl RecordFile {
     /// # Errors
     /// As for [`Self::read`]. After a write error the outcome is unknown: read again.
     pub fn swap(&self, from: Option<&Record>, to: &Record) -> Result<Swap, WitnessError> {
-        let mut known = self.known();
+        let mut known = self.lock_cache();
         let now = self.load(&mut known)?;
         if now.as_ref() != from {
             return Ok(Swap::Other(now));
@@ -64,7 +64,7 @@ impl RecordFile {
         Ok(Swap::Done)
     }
 
-    fn known(&self) -> MutexGuard<'_, Option<Option<Record>>> {
+    fn lock_cache(&self) -> MutexGuard<'_, Option<Option<Record>>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -84,7 +84,7 @@ impl RecordFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(files(&self.place)(error)),
         };
-        self.sync_folder().map_err(files(&self.place))?;
+        self.sync_directory().map_err(files(&self.place))?;
         *known = Some(record.clone());
         Ok(record)
     }
@@ -131,10 +131,10 @@ impl RecordFile {
         file.write_all(format!("{head}{json}{sum}\n").as_bytes())?;
         file.sync_all()?;
         fs::rename(&draft, &self.place)?;
-        self.sync_folder()
+        self.sync_directory()
     }
 
-    fn sync_folder(&self) -> io::Result<()> {
+    fn sync_directory(&self) -> io::Result<()> {
         let folder = self.place.parent().unwrap_or(Path::new("."));
         File::open(folder)?.sync_all()
     }
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_crash_left_behind_is_no_record() {
+    fn crash_leftovers_are_no_record() {
         let folder = TempDir::new().unwrap();
         fs::write(folder.path().join("tie_break.new"), b"half a rec").unwrap();
         let file = open(&folder);

@@ -21,16 +21,16 @@ use tokio::time::sleep;
 
 use super::{
     service, succeeded,
-    words::{Given, Known},
+    words::{CommandSpec, ParsedArgs},
 };
 use crate::{
     Context,
-    args::Waiting,
-    leaving::{Before, Who},
-    wait::{interrupted, patiently},
+    args::WaitOptions,
+    leaving::{ShutdownTarget, ShutdownWatch},
+    wait::{interrupted, wait_interruptibly},
 };
 
-const CONTROL: Known = Known {
+const CONTROL: CommandSpec = CommandSpec {
     command: "clpcl",
     flags: &[
         "-s",
@@ -49,12 +49,12 @@ const CONTROL: Known = Known {
 };
 const NODE: &str =
     "it is part of the node: `systemctl restart tasuki` restarts it, and moves this server's groups";
-const POWER: Known = Known {
+const POWER: CommandSpec = CommandSpec {
     command: "clpdown",
     flags: &["-r", "-h="],
     instead: &[("-d", "`tasuki server shutdown SERVER` leaves the machine as it is")],
 };
-const POWER_ALL: Known = Known {
+const POWER_ALL: CommandSpec = CommandSpec {
     command: "clpstdn",
     flags: &["-r"],
     instead: &[
@@ -64,17 +64,17 @@ const POWER_ALL: Known = Known {
 };
 
 /// Polling interval.
-const BEAT: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The servers that a command applies to.
-enum Whom {
+enum ServerScope {
     Here,
     Server(ServerName),
     All,
 }
 
-impl Whom {
-    fn of(given: &Given) -> Self {
+impl ServerScope {
+    fn of(given: &ParsedArgs) -> Self {
         match given.value("-h") {
             _ if given.has("-a") => Self::All,
             Some(server) => Self::Server(ServerName::new(server)),
@@ -96,7 +96,7 @@ impl Whom {
 
 pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
     let given = CONTROL.read(words)?;
-    let whom = Whom::of(&given);
+    let whom = ServerScope::of(&given);
     let limit = match given.value("-w").map(str::parse::<u64>) {
         None => None,
         Some(Ok(seconds)) => Some(Duration::from_secs(seconds)),
@@ -115,7 +115,7 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitC
             if !given.has("--nowait") || again == "-r" {
                 let late = "not everything has stopped";
                 let hint = "`clpstat` shows it";
-                let stopped = patiently(context, limit, late, hint, until_empty(context, &servers));
+                let stopped = wait_interruptibly(context, limit, late, hint, until_empty(context, &servers));
                 if stopped.await?.is_none() {
                     return Ok(interrupted());
                 }
@@ -129,7 +129,7 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
-async fn start(context: &Context, whom: &Whom) -> Result<(), AppError> {
+async fn start(context: &Context, whom: &ServerScope) -> Result<(), AppError> {
     let (client, _) = service::begin(context).await?;
     let status = client.cluster_status().await?;
     let servers = whom.among(&status)?;
@@ -151,7 +151,7 @@ async fn start(context: &Context, whom: &Whom) -> Result<(), AppError> {
 }
 
 /// Puts servers on standby, stopping everything on them; returns their names.
-async fn stop(context: &Context, whom: &Whom) -> Result<Vec<ServerName>, AppError> {
+async fn stop(context: &Context, whom: &ServerScope) -> Result<Vec<ServerName>, AppError> {
     let client = context.connect().await?;
     let status = client.cluster_status().await?;
     let up = whom.among(&status)?.into_iter().filter(|server| server.state == ServerState::Up);
@@ -191,7 +191,7 @@ async fn until_empty(context: &Context, servers: &[ServerName]) -> Result<(), Ap
         if let Some(group) = left.into_iter().find(stuck) {
             return Err(AppError::Failed(format!("group {} does not stop", group.name)));
         }
-        sleep(BEAT).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -202,20 +202,20 @@ pub(super) async fn down(context: &Context, words: &[String]) -> Result<ExitCode
         Some(server) => ServerName::new(server),
         None => client.cluster_status().await?.seen_from,
     };
-    let before = Before::look(context, Who::Server(server.clone())).await?;
+    let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
     let accepted = client.server_shutdown(server, after(&given)).await?;
     before.until_left(context, accepted, WAITS).await
 }
 
 pub(super) async fn down_all(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
     let given = POWER_ALL.read(words)?;
-    let before = Before::look(context, Who::Cluster).await?;
+    let before = ShutdownWatch::capture(context, ShutdownTarget::Cluster).await?;
     let accepted = context.connect().await?.cluster_shutdown(after(&given), true).await?;
     before.until_left(context, accepted, WAITS).await
 }
 
-const WAITS: Waiting = Waiting { no_wait: false, wait: false, timeout: None };
+const WAITS: WaitOptions = WaitOptions { no_wait: false, wait: false, timeout: None };
 
-fn after(given: &Given) -> AfterStop {
+fn after(given: &ParsedArgs) -> AfterStop {
     if given.has("-r") { AfterStop::Reboot } else { AfterStop::PowerOff }
 }

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use tasuki_app::{AppError, collected::Wanted};
+use tasuki_app::{AppError, collected::CollectRequest};
 use tasuki_core::{ids::ServerName, time::WallTime};
 
-use super::{succeeded, words::Known};
+use super::{succeeded, words::CommandSpec};
 use crate::{Context, collect::collect};
 
-const COLLECT: Known = Known {
+const COLLECT: CommandSpec = CommandSpec {
     command: "clplogcc",
     // The type (`-t type1`) and the number of old system logs (`-r 2`) are accepted and ignored: everything
     // is collected.
@@ -23,7 +23,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), A
     }
     let servers = given.values("-n").map(ServerName::new).collect();
     // Like CLUSTERPRO, collect everything that is kept.
-    let wanted = Wanted { since: WallTime(0), servers, here: given.has("-l") };
+    let wanted = CollectRequest { since: WallTime(0), servers, here: given.has("-l") };
     collect(context, given.value("-o").map(PathBuf::from), wanted).await?;
     succeeded(context)
 }

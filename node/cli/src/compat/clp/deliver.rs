@@ -13,10 +13,10 @@ use tasuki_app::{
 };
 use tasuki_core::config::{ClusterConfig, HeartbeatPath, ServerConfig};
 
-use super::{instead, words::Known};
+use super::{instead, words::CommandSpec};
 use crate::{Context, config};
 
-const DELIVER: Known = Known {
+const DELIVER: CommandSpec = CommandSpec {
     command: "clpcfctrl",
     flags: &["--push", "--pull", "-l", "-w", "-x=", "--force"],
     instead: &[

@@ -5,10 +5,10 @@ use std::{env, os::unix::net::UnixDatagram, path::Path};
 use tasuki_app::AppError;
 use tasuki_system::{confinement::MARK, printed::harmless};
 
-use super::words::Known;
+use super::words::CommandSpec;
 use crate::Context;
 
-const WRITE: Known = Known {
+const WRITE: CommandSpec = CommandSpec {
     command: "clplogcmd",
     flags: &["-m=", "-l=", "-i=", "--syslog", "--alert", "--mail", "--trap"],
     instead: &[],

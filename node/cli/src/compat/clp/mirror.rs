@@ -8,14 +8,14 @@ use tasuki_app::{
 };
 use tasuki_core::{ids::VolumeName, mirror::Colour};
 
-use super::words::{Given, Known};
+use super::words::{CommandSpec, ParsedArgs};
 use crate::{
     Context,
-    args::Waiting,
+    args::WaitOptions,
     mirror::{self, MirrorVerb},
 };
 
-const STATUS: Known = Known {
+const STATUS: CommandSpec = CommandSpec {
     command: "clpmdstat",
     flags: &["-l|--list", "-m|--mirror=", "-d|--detail="],
     instead: &[
@@ -27,7 +27,7 @@ const STATUS: Known = Known {
         ("--perf", "`tasuki mirror detail DISK` shows all available statistics"),
     ],
 };
-const CONTROL: Known = Known {
+const CONTROL: CommandSpec = CommandSpec {
     command: "clpmdctrl",
     flags: &[
         "-r|--recovery=",
@@ -112,7 +112,7 @@ fn word(volume: &VolumeStatus) -> &'static str {
 }
 
 /// The positional arguments: the disk comes last, optionally after the source server or a size.
-struct Meant {
+struct DiskArgs {
     volume: String,
     before: Option<String>,
 }
@@ -122,7 +122,7 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitC
     let verb = given.one_of("clpmdctrl", &["-r", "-f", "-b", "--resize", "--rwait"])?;
     let mut names = given.value(verb).into_iter().chain(given.rest.iter().map(String::as_str));
     let volume = names.next_back().unwrap_or_default().to_owned();
-    let meant = Meant { volume, before: names.next_back().map(str::to_owned) };
+    let meant = DiskArgs { volume, before: names.next_back().map(str::to_owned) };
     let verb = match verb {
         "-r" => return mirror::begin_rebuild(context, meant.volume, false).await,
         "-f" => {
@@ -138,7 +138,7 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitC
 }
 
 /// Refuses a source server whose replica is not up to date.
-async fn is_good(context: &Context, Meant { volume, before }: &Meant) -> Result<(), AppError> {
+async fn is_good(context: &Context, DiskArgs { volume, before }: &DiskArgs) -> Result<(), AppError> {
     let Some(source) = before else { return Ok(()) };
     let name = VolumeName::new(volume.as_str());
     let found = context.connect().await?.mirror_status(Some(name)).await?;
@@ -154,11 +154,12 @@ async fn is_good(context: &Context, Meant { volume, before }: &Meant) -> Result<
 }
 
 /// Waits without starting a resync. With `-rcancel`, the resync is stopped after `-timeout` seconds.
-async fn wait(context: &Context, given: &Given, volume: String) -> Result<ExitCode, AppError> {
+async fn wait(context: &Context, given: &ParsedArgs, volume: String) -> Result<ExitCode, AppError> {
     let seconds = given.value("-timeout").map(str::parse).transpose();
     let seconds = seconds.map_err(|_| AppError::Invalid("clpmdctrl -timeout takes seconds".to_owned()))?;
     let timeout = seconds.map(Duration::from_secs);
-    let waited = mirror::until_good(context, &volume, Waiting { no_wait: false, wait: true, timeout }).await;
+    let waited =
+        mirror::until_good(context, &volume, WaitOptions { no_wait: false, wait: true, timeout }).await;
     if matches!(waited, Err(AppError::TookTooLong(_))) && given.has("-rcancel") {
         mirror::perform(context, MirrorVerb::Stop { volume }).await?;
     }

@@ -3,10 +3,10 @@
 use tasuki_app::AppError;
 use tasuki_core::ids::MonitorName;
 
-use super::{succeeded, words::Known};
+use super::{succeeded, words::CommandSpec};
 use crate::Context;
 
-const CONTROL: Known = Known {
+const CONTROL: CommandSpec = CommandSpec {
     command: "clpmonctrl",
     flags: &["-s", "-r", "-e", "-m=", "-w="],
     instead: &[

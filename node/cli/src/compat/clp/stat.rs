@@ -15,10 +15,10 @@ use tasuki_core::{
     registry::state::{GroupState, ResourceState},
 };
 
-use super::words::Known;
+use super::words::CommandSpec;
 use crate::Context;
 
-const STAT: Known = Known {
+const STAT: CommandSpec = CommandSpec {
     command: "clpstat",
     flags: &["-s", "-g", "-m", "-n", "-i", "--local", "--long", "--json"],
     instead: &[
@@ -59,16 +59,17 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), A
     // Without a quorum, states are available but comments are not.
     let config = client.config_show().await.ok();
     let config = config.and_then(|shown| serde_json::from_str::<ClusterConfig>(&shown.config_json).ok());
-    let picture = Picture { status, config, column: if given.has("--long") { LONG_COLUMN } else { COLUMN } };
+    let picture =
+        StatusSnapshot { status, config, column: if given.has("--long") { LONG_COLUMN } else { COLUMN } };
     let mut out = context.out;
     out.json |= given.has("--json");
     out.show(&picture.status, |_| {
         let parts: [(&str, Part); 5] = [
-            ("-s", Picture::whole),
-            ("-g", Picture::groups),
-            ("-m", Picture::monitors),
-            ("-n", Picture::heartbeats),
-            ("-i", Picture::information),
+            ("-s", StatusSnapshot::whole),
+            ("-g", StatusSnapshot::groups),
+            ("-m", StatusSnapshot::monitors),
+            ("-n", StatusSnapshot::heartbeats),
+            ("-i", StatusSnapshot::information),
         ];
         let asked: Vec<String> =
             parts.iter().filter(|(flag, _)| given.has(flag)).map(|(_, part)| part(&picture)).collect();
@@ -77,9 +78,9 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), A
 }
 
 /// Prints a part of the status.
-type Part = fn(&Picture) -> String;
+type Part = fn(&StatusSnapshot) -> String;
 
-struct Picture {
+struct StatusSnapshot {
     status: ClusterStatus,
     config: Option<ClusterConfig>,
     column: usize,
@@ -92,7 +93,7 @@ struct Heartbeat {
     path: NetworkName,
 }
 
-impl Picture {
+impl StatusSnapshot {
     /// `clpstat -s`
     fn whole(&self) -> String {
         let mut lines = vec![title("CLUSTER STATUS"), format!("  Cluster : {}", self.status.cluster)];
@@ -109,7 +110,7 @@ impl Picture {
                 comment,
             ));
             for heartbeat in &heartbeats {
-                let state = self.heard(server, &heartbeat.path);
+                let state = self.heartbeat_state(server, &heartbeat.path);
                 lines.push(self.row("      ", &heartbeat.name, &state.to_string(), heartbeat.about));
             }
         }
@@ -279,7 +280,7 @@ impl Picture {
 
     /// The state of a server's heartbeat. For the responding server, it is combined over all peers that are
     /// up.
-    fn heard(&self, server: &ServerStatus, path: &NetworkName) -> PathState {
+    fn heartbeat_state(&self, server: &ServerStatus, path: &NetworkName) -> PathState {
         if server.name != self.status.seen_from {
             return state_of(server, path);
         }

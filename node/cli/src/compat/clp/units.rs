@@ -2,26 +2,29 @@
 
 use std::process::ExitCode;
 
-use tasuki_app::{AppError, resources::Acted};
+use tasuki_app::{AppError, resources::AffectedInstance};
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
     registry::state::{GroupState, Target},
 };
 use tasuki_rpc::client::Goal;
 
-use super::{succeeded, words::Known};
+use super::{succeeded, words::CommandSpec};
 use crate::{
     Context,
     wait::{each, interrupted},
 };
 
-const GROUP: Known = Known {
+const GROUP: CommandSpec = CommandSpec {
     command: "clpgrp",
     flags: &["-s?", "-t?", "-m?", "-n?", "-h=", "-a?", "-f", "--apito="],
     instead: &[("-l", "`tasuki group status` lists the groups")],
 };
-const RESOURCE: Known =
-    Known { command: "clprsc", flags: &["-s=", "-t=", "-n=", "-v=", "-h=", "-f", "--apito="], instead: &[] };
+const RESOURCE: CommandSpec = CommandSpec {
+    command: "clprsc",
+    flags: &["-s=", "-t=", "-n=", "-v=", "-h=", "-f", "--apito="],
+    instead: &[],
+};
 
 pub(super) async fn group(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
     let given = GROUP.read(words)?;
@@ -109,7 +112,7 @@ pub(super) async fn resource(context: &Context, words: &[String]) -> Result<Exit
         true => client.resource_start(name, on.clone()).await?,
         false => client.resource_stop(name, on.clone(), given.has("-f")).await?,
     };
-    let goal = |acted: &Acted| match goal {
+    let goal = |acted: &AffectedInstance| match goal {
         true => (acted.unit.clone(), Goal::Online { on: on.clone(), not_on: None }),
         false => (acted.unit.clone(), Goal::Offline),
     };

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, process::ExitCode};
 
 use tasuki_app::{
     AppError,
-    resources::{Acted, view::ResourceView},
+    resources::{AffectedInstance, view::ResourceView},
     status::GroupStatus,
 };
 use tasuki_core::{
@@ -15,20 +15,20 @@ use tasuki_render::resources;
 use tasuki_rpc::client::Client;
 
 use super::{
-    Does,
+    InstanceAction,
     filter::Filter,
     follow, instead, stack,
-    words::{Given, Known},
+    words::{CommandSpec, ParsedArgs},
 };
 use crate::{
     Context,
     config::show_push,
-    plan::{self, PlaceArg, PlanArgs},
+    plan::{self, PlacementArg, PlanArgs},
     pool::{self, PoolVerb},
     type_::{self, TypeVerb},
 };
 
-const STATUS: Known = Known {
+const STATUS: CommandSpec = CommandSpec {
     command: "crsctl status resource",
     flags: &["-t", "-v", "-f", "-w=", "-n=", "-init"],
     instead: &[
@@ -38,7 +38,7 @@ const STATUS: Known = Known {
         ("-k", "`tasuki resource status NAME --format full` shows each instance"),
     ],
 };
-const ACT: Known = Known {
+const ACT: CommandSpec = CommandSpec {
     command: "crsctl start|stop|relocate resource",
     flags: &["-all", "-w=", "-n=", "-s=", "-f", "-i", "-init"],
     instead: &[
@@ -46,12 +46,12 @@ const ACT: Known = Known {
         ("-k", "name the server of the instance with -n, or -s for relocate"),
     ],
 };
-const EDIT: Known = Known {
+const EDIT: CommandSpec = CommandSpec {
     command: "crsctl add|modify|delete resource",
     flags: &["-type=", "-attr=", "-file=", "-f", "-i", "-init"],
     instead: &[("-delete", "an empty value resets an attribute to its type's default: -attr \"NAME=\"")],
 };
-const EVAL: Known = Known { command: "crsctl eval", flags: &["-n=", "-s=", "-f"], instead: &[] };
+const EVAL: CommandSpec = CommandSpec { command: "crsctl eval", flags: &["-n=", "-s=", "-f"], instead: &[] };
 /// The supported verbs of `crsctl`.
 const VERBS: &str =
     "status, start, stop, relocate, add, modify, delete, enable, disable, check, query, get, eval";
@@ -68,9 +68,9 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
             pool::perform(context, PoolVerb::Status { name: rest.first().cloned() }).await?;
         }
         ("status" | "stat", "server") => stack::servers(context).await?,
-        ("start", "resource" | "res") => return act(context, Does::Start, rest).await,
-        ("stop", "resource" | "res") => return act(context, Does::Stop, rest).await,
-        ("relocate", "resource" | "res") => return act(context, Does::Relocate, rest).await,
+        ("start", "resource" | "res") => return act(context, InstanceAction::Start, rest).await,
+        ("stop", "resource" | "res") => return act(context, InstanceAction::Stop, rest).await,
+        ("relocate", "resource" | "res") => return act(context, InstanceAction::Relocate, rest).await,
         ("add", "resource" | "res") => add(context, rest).await?,
         ("modify", "resource" | "res") => modify(context, rest).await?,
         ("delete", "resource" | "res") => delete(context, rest).await?,
@@ -144,7 +144,7 @@ async fn status(context: &Context, words: &[String]) -> Result<(), AppError> {
 }
 
 /// The resources that are named, or selected with `-w`.
-async fn chosen(client: &Client, given: &Given) -> Result<Vec<ResourceName>, AppError> {
+async fn chosen(client: &Client, given: &ParsedArgs) -> Result<Vec<ResourceName>, AppError> {
     let Some(filter) = given.value("-w").map(Filter::read).transpose()? else {
         return match given.rest.is_empty() {
             true => Err(AppError::Invalid("name a resource, or use -all".to_owned())),
@@ -155,28 +155,28 @@ async fn chosen(client: &Client, given: &Given) -> Result<Vec<ResourceName>, App
     Ok(views.into_iter().filter(|view| filter.takes(view)).map(|view| view.name).collect())
 }
 
-async fn act(context: &Context, does: Does, words: &[String]) -> Result<ExitCode, AppError> {
+async fn act(context: &Context, does: InstanceAction, words: &[String]) -> Result<ExitCode, AppError> {
     let given = ACT.read(words)?;
     if given.has("-init") {
         return Err(instead("-init", PARTS));
     }
     let client = context.connect().await?;
     let (on, force) = (given.value("-n"), given.has("-f"));
-    if given.has("-all") && does != Does::Relocate {
+    if given.has("-all") && does != InstanceAction::Relocate {
         let acted = all(&client, does, on).await?;
         return follow(context, &client, does, None, acted, on).await;
     }
     let to = on.map(ServerName::new);
     for name in chosen(&client, &given).await? {
         let acted = match does {
-            Does::Start => client.resource_start(name.clone(), to.clone()).await?,
-            Does::Stop => client.resource_stop(name.clone(), to.clone(), force).await?,
-            Does::Relocate => {
+            InstanceAction::Start => client.resource_start(name.clone(), to.clone()).await?,
+            InstanceAction::Stop => client.resource_stop(name.clone(), to.clone(), force).await?,
+            InstanceAction::Relocate => {
                 let from = given.value("-s").map(ServerName::new);
                 client.resource_relocate(name.clone(), from, to.clone(), force).await?
             }
         };
-        let on = on.filter(|_| does != Does::Stop);
+        let on = on.filter(|_| does != InstanceAction::Stop);
         let done = follow(context, &client, does, Some(name.as_str()), acted, on).await?;
         if done != ExitCode::SUCCESS {
             return Ok(done);
@@ -186,11 +186,15 @@ async fn act(context: &Context, does: Does, words: &[String]) -> Result<ExitCode
 }
 
 /// Starts or stops everything, including groups.
-async fn all(client: &Client, does: Does, on: Option<&str>) -> Result<Vec<Acted>, AppError> {
+async fn all(
+    client: &Client,
+    does: InstanceAction,
+    on: Option<&str>,
+) -> Result<Vec<AffectedInstance>, AppError> {
     let on = on.map(ServerName::new);
     let mut acted = Vec::new();
     let is_meant = |group: &GroupStatus| match does {
-        Does::Start => group.server.is_none() || group.state == GroupState::Error,
+        InstanceAction::Start => group.server.is_none() || group.state == GroupState::Error,
         _ => group.target == Target::Online && (on.is_none() || group.server == on),
     };
     let groups: Vec<GroupName> =
@@ -198,12 +202,17 @@ async fn all(client: &Client, does: Does, on: Option<&str>) -> Result<Vec<Acted>
     for unit in groups {
         let from = client.group_status(unit.clone()).await?;
         let accepted = match does {
-            Does::Start => client.group_start(unit.clone(), on.clone(), String::new()).await?,
+            InstanceAction::Start => client.group_start(unit.clone(), on.clone(), String::new()).await?,
             // Dependents have already stopped with their dependencies.
             _ if from.target == Target::Offline => continue,
             _ => client.group_stop(unit.clone(), true, String::new()).await?,
         };
-        acted.push(Acted { unit, revision: accepted.revision, from: from.server, waits_for: None });
+        acted.push(AffectedInstance {
+            unit,
+            revision: accepted.revision,
+            from: from.server,
+            waits_for: None,
+        });
     }
     Ok(acted)
 }
@@ -266,7 +275,7 @@ async fn enable(context: &Context, enabled: bool, words: &[String]) -> Result<()
 }
 
 /// Collects attributes from `-attr "A=1,B=2"` and from `-file`, which has one per line.
-fn attributes(given: &Given) -> Result<Vec<(String, String)>, AppError> {
+fn attributes(given: &ParsedArgs) -> Result<Vec<(String, String)>, AppError> {
     let mut texts = Vec::new();
     if let Some(file) = given.value("-file") {
         let text = fs::read_to_string(file).map_err(|error| AppError::File(format!("{file}: {error}")))?;
@@ -356,7 +365,7 @@ async fn eval(context: &Context, verb: &str, words: &[String]) -> Result<(), App
             let units: BTreeSet<&GroupName> =
                 views.iter().flat_map(|view| &view.instances).map(|one| &one.unit).collect();
             let server = given.value("-n").map(str::to_owned);
-            let place = |unit: &&GroupName| PlaceArg { group: unit.to_string(), server: server.clone() };
+            let place = |unit: &&GroupName| PlacementArg { group: unit.to_string(), server: server.clone() };
             match verb {
                 "start" => supposed.start = units.iter().map(place).collect(),
                 "stop" => supposed.stop = units.iter().map(ToString::to_string).collect(),

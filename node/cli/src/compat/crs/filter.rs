@@ -12,12 +12,12 @@ use tasuki_render::resources;
 pub(super) enum Filter {
     And(Box<Self>, Box<Self>),
     Or(Box<Self>, Box<Self>),
-    Is { attribute: String, by: By, value: String },
+    Is { attribute: String, by: Comparison, value: String },
 }
 
 /// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum Comparison {
     Equal,
     Different,
     More,
@@ -59,7 +59,7 @@ impl Filter {
                 let mut found =
                     of.filter(|(name, _)| name.eq_ignore_ascii_case(attribute)).map(|(_, found)| found);
                 match by {
-                    By::Different | By::Lacks => found.all(|found| by.holds(found, value)),
+                    Comparison::Different | Comparison::Lacks => found.all(|found| by.holds(found, value)),
                     _ => found.any(|found| by.holds(found, value)),
                 }
             }
@@ -67,7 +67,7 @@ impl Filter {
     }
 }
 
-impl By {
+impl Comparison {
     fn of(word: &str) -> Option<Self> {
         Some(match word {
             "=" | "==" => Self::Equal,
@@ -128,7 +128,8 @@ fn one(words: &mut Vec<&str>) -> Result<Filter, String> {
         };
     }
     let (by, value) = (next()?, next()?);
-    let by = By::of(by).ok_or_else(|| format!("operator {by} is not one of =, !=, >, <, co, nc, st, en"))?;
+    let by = Comparison::of(by)
+        .ok_or_else(|| format!("operator {by} is not one of =, !=, >, <, co, nc, st, en"))?;
     Ok(Filter::Is { attribute: attribute.to_owned(), by, value: value.trim_matches(['\'', '"']).to_owned() })
 }
 
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_filter_is_said_to_be_none() {
+    fn an_invalid_filter_is_reported() {
         for (filter, said) in [
             ("", "it ends too early"),
             ("NAME =", "it ends too early"),

@@ -9,7 +9,7 @@ mod stack;
 
 use std::process::ExitCode;
 
-use tasuki_app::{AppError, resources::Acted};
+use tasuki_app::{AppError, resources::AffectedInstance};
 use tasuki_rpc::client::{Client, Goal};
 
 use super::{instead, service, words};
@@ -30,7 +30,7 @@ pub(super) async fn perform(context: &Context, name: &str, words: &[String]) -> 
 
 /// An action on an instance.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Does {
+enum InstanceAction {
     Start,
     Stop,
     Relocate,
@@ -40,22 +40,22 @@ enum Does {
 async fn follow(
     context: &Context,
     client: &Client,
-    does: Does,
+    does: InstanceAction,
     resource: Option<&str>,
-    acted: Vec<Acted>,
+    acted: Vec<AffectedInstance>,
     to: Option<&str>,
 ) -> Result<ExitCode, AppError> {
-    let goal = |one: &Acted| match does {
-        Does::Start => Goal::Online { on: to.map(Into::into), not_on: None },
-        Does::Stop => Goal::Offline,
-        Does::Relocate => Goal::Online { on: to.map(Into::into), not_on: one.from.clone() },
+    let goal = |one: &AffectedInstance| match does {
+        InstanceAction::Start => Goal::Online { on: to.map(Into::into), not_on: None },
+        InstanceAction::Stop => Goal::Offline,
+        InstanceAction::Relocate => Goal::Online { on: to.map(Into::into), not_on: one.from.clone() },
     };
     for later in &acted {
         if let Some(server) = &later.waits_for {
             context.out.say(&format!("{} starts when {server} is up", later.unit));
         }
     }
-    let now: Vec<&Acted> = acted.iter().filter(|one| one.waits_for.is_none()).collect();
+    let now: Vec<&AffectedInstance> = acted.iter().filter(|one| one.waits_for.is_none()).collect();
     let goals: Vec<_> = now.iter().map(|one| (one.unit.clone(), goal(one))).collect();
     if wait::each(context, &goals, None, "`crsctl status resource -t` shows it").await?.is_none() {
         return Ok(wait::interrupted());
@@ -63,12 +63,12 @@ async fn follow(
     let mut lines = Vec::new();
     for one in now {
         let resource = resource.unwrap_or(one.unit.as_str());
-        if let Some(from) = one.from.as_ref().filter(|_| does != Does::Start) {
+        if let Some(from) = one.from.as_ref().filter(|_| does != InstanceAction::Start) {
             lines.push(format!("CRS-2673: Attempting to stop '{resource}' on '{from}'"));
             lines.push(format!("CRS-2677: Stop of '{resource}' on '{from}' succeeded"));
         }
         let at = client.group_status(one.unit.clone()).await?.server;
-        if let Some(at) = at.filter(|_| does != Does::Stop) {
+        if let Some(at) = at.filter(|_| does != InstanceAction::Stop) {
             lines.push(format!("CRS-2672: Attempting to start '{resource}' on '{at}'"));
             lines.push(format!("CRS-2676: Start of '{resource}' on '{at}' succeeded"));
         }

@@ -12,10 +12,10 @@ use tasuki_core::{
 };
 use tasuki_rpc::client::Client;
 
-use super::{instead, words::Known};
+use super::{instead, words::CommandSpec};
 use crate::Context;
 
-const SERVERS: Known = Known {
+const SERVERS: CommandSpec = CommandSpec {
     command: "olsnodes",
     flags: &["-n", "-i", "-s", "-t", "-p", "-l", "-c"],
     instead: &[

@@ -12,14 +12,14 @@ use tasuki_app::{
     },
 };
 
-use super::words::{Given, Known};
+use super::words::{CommandSpec, ParsedArgs};
 use crate::{
     Context, backup,
     local::{self, LocalVerb},
     registry::one,
 };
 
-const CONFIG: Known = Known {
+const CONFIG: CommandSpec = CommandSpec {
     command: "ocrconfig",
     flags: &[
         "-local",
@@ -42,13 +42,13 @@ const CONFIG: Known = Known {
     ],
 };
 
-const CHECK: Known = Known {
+const CHECK: CommandSpec = CommandSpec {
     command: "ocrcheck",
     flags: &["-local"],
     instead: &[("-config", "`tasuki registry local show` shows the local registry's location")],
 };
 
-const DUMP: Known = Known {
+const DUMP: CommandSpec = CommandSpec {
     command: "ocrdump",
     flags: &["-local", "-stdout", "-keyname=", "-backupfile="],
     instead: &[("-xml", "`tasuki registry list --json` gives machine-readable output")],
@@ -84,7 +84,7 @@ pub(super) async fn config(context: &Context, words: &[String]) -> Result<ExitCo
 }
 
 /// Lists this server's backups, newest first.
-fn show(context: &Context, given: &Given) -> Result<(), AppError> {
+fn show(context: &Context, given: &ParsedArgs) -> Result<(), AppError> {
     let only = given.value("-showbackup");
     let kind = match only {
         None => None,

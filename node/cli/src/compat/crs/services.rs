@@ -15,7 +15,7 @@ use tasuki_rpc::client::{Client, Goal};
 
 use super::{
     instead, nodes,
-    words::{Given, Known},
+    words::{CommandSpec, ParsedArgs},
 };
 use crate::{
     Context,
@@ -24,7 +24,7 @@ use crate::{
     wait,
 };
 
-const KNOWN: Known = Known {
+const KNOWN: CommandSpec = CommandSpec {
     command: "srvctl",
     flags: &[
         "-n|-node|-server=",
@@ -129,7 +129,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
 
 impl Object {
     /// The selected resources, or all of this kind.
-    async fn meant(&self, client: &Client, given: &Given) -> Result<Vec<ResourceView>, AppError> {
+    async fn meant(&self, client: &Client, given: &ParsedArgs) -> Result<Vec<ResourceView>, AppError> {
         if self.of.is_none() {
             // A service is any resource, and has to be named.
             let Some(name) = given.value(self.by) else {
@@ -212,7 +212,7 @@ async fn act(
     client: &Client,
     verb: &str,
     meant: &[ResourceView],
-    given: &Given,
+    given: &ParsedArgs,
 ) -> Result<ExitCode, AppError> {
     let (on, force) = (given.value("-n").map(ServerName::new), given.has("-f"));
     let mut goals: Vec<(GroupName, Goal)> = Vec::new();

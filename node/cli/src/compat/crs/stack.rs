@@ -18,14 +18,14 @@ use tasuki_core::{
     },
 };
 
-use super::{instead, service, words::Known};
+use super::{instead, service, words::CommandSpec};
 use crate::{
     Context,
-    args::Waiting,
-    leaving::{Before, Who},
+    args::WaitOptions,
+    leaving::{ShutdownTarget, ShutdownWatch},
 };
 
-const WHERE: Known = Known {
+const WHERE: CommandSpec = CommandSpec {
     command: "crsctl start|stop|check cluster",
     flags: &["-all", "-n=", "-f"],
     instead: &[(
@@ -35,23 +35,27 @@ const WHERE: Known = Known {
 };
 
 /// An Oracle service: the code of its "online" line, its name, and the line when it is offline.
-struct Part(&'static str, &'static str, &'static str);
+struct OracleService(&'static str, &'static str, &'static str);
 
-const HAS: Part = Part(
+const HAS: OracleService = OracleService(
     "CRS-4638",
     "Oracle High Availability Services",
     "CRS-4639: Could not contact Oracle High Availability Services",
 );
-const CRS: Part =
-    Part("CRS-4537", "Cluster Ready Services", "CRS-4535: Cannot communicate with Cluster Ready Services");
-const CSS: Part = Part(
+const CRS: OracleService = OracleService(
+    "CRS-4537",
+    "Cluster Ready Services",
+    "CRS-4535: Cannot communicate with Cluster Ready Services",
+);
+const CSS: OracleService = OracleService(
     "CRS-4529",
     "Cluster Synchronization Services",
     "CRS-4530: Communications failure contacting Cluster Synchronization Services daemon",
 );
-const EVM: Part = Part("CRS-4533", "Event Manager", "CRS-4534: Cannot communicate with Event Manager");
+const EVM: OracleService =
+    OracleService("CRS-4533", "Event Manager", "CRS-4534: Cannot communicate with Event Manager");
 
-impl Part {
+impl OracleService {
     fn line(&self, online: bool) -> String {
         let Self(number, name, otherwise) = self;
         if online { format!("{number}: {name} is online") } else { (*otherwise).to_owned() }
@@ -268,9 +272,9 @@ pub(super) async fn start(context: &Context, words: &[String]) -> Result<ExitCod
 pub(super) async fn stop(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
     let given = WHERE.read(words)?;
     let client = context.connect().await?;
-    let waits = Waiting { no_wait: false, wait: false, timeout: None };
+    let waits = WaitOptions { no_wait: false, wait: false, timeout: None };
     if given.has("-all") {
-        let before = Before::look(context, Who::Cluster).await?;
+        let before = ShutdownWatch::capture(context, ShutdownTarget::Cluster).await?;
         let accepted = client.cluster_shutdown(AfterStop::Nothing, true).await?;
         return before.until_left(context, accepted, waits).await;
     }
@@ -278,7 +282,7 @@ pub(super) async fn stop(context: &Context, words: &[String]) -> Result<ExitCode
         Some(server) => ServerName::new(server),
         None => client.cluster_status().await?.seen_from,
     };
-    let before = Before::look(context, Who::Server(server.clone())).await?;
+    let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
     let accepted = client.server_shutdown(server, AfterStop::Nothing).await?;
     before.until_left(context, accepted, waits).await
 }

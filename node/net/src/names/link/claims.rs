@@ -6,19 +6,19 @@ use std::{
     time::Duration,
 };
 
-use super::message::{Heard, Name, Question, Record, answer, ask_for, tell};
+use super::message::{MdnsMessage, Name, Question, Record, answer, encode_announcements, encode_probe};
 
 /// The TTL in seconds.
-const LIVES: u32 = 120;
+const TTL_SECONDS: u32 = 120;
 /// The TTL for legacy unicast queries.
-const LIVES_SHORTLY: u32 = 10;
+const LEGACY_TTL_SECONDS: u32 = 10;
 /// The number of probes for a name, and their interval.
-const QUESTIONS: u8 = 3;
-const EACH: Duration = Duration::from_millis(250);
+const PROBES: u8 = 3;
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval between the two announcements, and between multicasts of the same record.
-const BETWEEN: Duration = Duration::from_secs(1);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before probing again after a conflict.
-const LATER: Duration = Duration::from_secs(60);
+const CONFLICT_DELAY: Duration = Duration::from_secs(60);
 
 /// The ownership of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ enum Claim {
 }
 
 #[derive(Clone, Debug)]
-struct Known {
+struct NameEntry {
     records: BTreeSet<Record>,
     claim: Claim,
     /// The time of its next action. All times are relative to the state machine's start.
@@ -43,7 +43,7 @@ struct Known {
 
 /// An output of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Say {
+pub enum MdnsAction {
     /// Multicast on the link.
     All(Vec<u8>),
     /// Unicast to the querier.
@@ -54,11 +54,11 @@ pub enum Say {
 
 /// All names on one link.
 #[derive(Clone, Debug, Default)]
-pub struct Claims(BTreeMap<Name, Known>);
+pub struct Claims(BTreeMap<Name, NameEntry>);
 
 impl Claims {
     /// Replaces the published records.
-    pub fn set(&mut self, records: BTreeSet<Record>, now: Duration) -> Vec<Say> {
+    pub fn set(&mut self, records: BTreeSet<Record>, now: Duration) -> Vec<MdnsAction> {
         let mut names: BTreeMap<Name, BTreeSet<Record>> = BTreeMap::new();
         for record in records {
             names.entry(record.name.clone()).or_default().insert(record);
@@ -86,11 +86,11 @@ impl Claims {
                     // Shared records, such as a service type's, need no probing.
                     let is_whole = records.iter().any(|record| record.whole);
                     let claim = if is_whole { Claim::Asked(0) } else { Claim::Ours(0) };
-                    self.0.insert(name, Known { records, claim, due: Some(now), told: None });
+                    self.0.insert(name, NameEntry { records, claim, due: Some(now), told: None });
                 }
             }
         }
-        tell(&gone, 0).into_iter().map(Say::All).collect()
+        encode_announcements(&gone, 0).into_iter().map(MdnsAction::All).collect()
     }
 
     /// When something is due next.
@@ -100,20 +100,21 @@ impl Claims {
     }
 
     /// Sends the probes and announcements that are due.
-    pub fn on_time(&mut self, now: Duration) -> Vec<Say> {
+    pub fn on_time(&mut self, now: Duration) -> Vec<MdnsAction> {
         let (mut ask, mut told) = (Vec::new(), Vec::new());
         for (name, known) in &mut self.0 {
             if known.due.is_none_or(|due| due > now) {
                 continue;
             }
             match known.claim {
-                Claim::Asked(times) if times < QUESTIONS => {
-                    (known.claim, known.due) = (Claim::Asked(times + 1), Some(now + EACH));
+                Claim::Asked(times) if times < PROBES => {
+                    (known.claim, known.due) = (Claim::Asked(times + 1), Some(now + PROBE_INTERVAL));
                     ask.push(name.clone());
                 }
                 Claim::Taken => (known.claim, known.due) = (Claim::Asked(0), Some(now)),
                 Claim::Asked(_) | Claim::Ours(0) => {
-                    (known.claim, known.due, known.told) = (Claim::Ours(1), Some(now + BETWEEN), Some(now));
+                    (known.claim, known.due, known.told) =
+                        (Claim::Ours(1), Some(now + ANNOUNCE_INTERVAL), Some(now));
                     told.extend(known.records.iter().cloned());
                 }
                 Claim::Ours(_) => {
@@ -124,15 +125,19 @@ impl Claims {
         }
         let questions = ask.chunks(8).map(|names| {
             let records = names.iter().filter_map(|name| self.0.get(name)).flat_map(|known| &known.records);
-            Say::All(ask_for(&names.iter().collect::<Vec<_>>(), &records.collect::<Vec<_>>(), LIVES))
+            MdnsAction::All(encode_probe(
+                &names.iter().collect::<Vec<_>>(),
+                &records.collect::<Vec<_>>(),
+                TTL_SECONDS,
+            ))
         });
-        questions.chain(tell(&told, LIVES).into_iter().map(Say::All)).collect()
+        questions.chain(encode_announcements(&told, TTL_SECONDS).into_iter().map(MdnsAction::All)).collect()
     }
 
     /// Handles a received message. `plainly` marks a legacy unicast query, from a port other than 5353.
-    pub fn on_heard(&mut self, heard: &Heard, plainly: bool, now: Duration) -> Vec<Say> {
+    pub fn on_heard(&mut self, heard: &MdnsMessage, plainly: bool, now: Duration) -> Vec<MdnsAction> {
         if heard.tells {
-            return self.on_told(heard, now);
+            return self.on_response(heard, now);
         }
         let mut found = BTreeSet::new();
         for question in &heard.questions {
@@ -142,7 +147,7 @@ impl Claims {
             let records: Vec<Record> = found.into_iter().collect();
             let silent = records.is_empty();
             return (!silent)
-                .then(|| Say::Back(answer(heard, &records, LIVES_SHORTLY)))
+                .then(|| MdnsAction::Back(answer(heard, &records, LEGACY_TTL_SECONDS)))
                 .into_iter()
                 .collect();
         }
@@ -151,23 +156,26 @@ impl Claims {
             !heard.known.iter().any(|(known, lives)| {
                 (&known.kind, &known.data) == (&record.kind, &record.data)
                     && known.name.eq_ignore_ascii_case(&record.name)
-                    && *lives >= LIVES / 2
+                    && *lives >= TTL_SECONDS / 2
             })
         });
         // Rate-limit multicasts, except to defend a name against a probe.
-        let is_fresh = |known: &Known| known.told.is_some_and(|told| now < told + BETWEEN);
+        let is_fresh = |known: &NameEntry| known.told.is_some_and(|told| now < told + ANNOUNCE_INTERVAL);
         found.retain(|record| heard.claims || !self.0.get(&record.name).is_some_and(is_fresh));
         for record in &found {
             if let Some(known) = self.0.get_mut(&record.name) {
                 known.told = Some(now);
             }
         }
-        tell(&found.into_iter().collect::<Vec<_>>(), LIVES).into_iter().map(Say::All).collect()
+        encode_announcements(&found.into_iter().collect::<Vec<_>>(), TTL_SECONDS)
+            .into_iter()
+            .map(MdnsAction::All)
+            .collect()
     }
 
     /// Detects conflicts during probing. Identical records are no conflict: they come from a server of this
     /// cluster that still has the address.
-    fn on_told(&mut self, heard: &Heard, now: Duration) -> Vec<Say> {
+    fn on_response(&mut self, heard: &MdnsMessage, now: Duration) -> Vec<MdnsAction> {
         let mut taken = Vec::new();
         for (name, known) in &mut self.0 {
             let is_other = |(told, lives): &(Record, u32)| {
@@ -178,8 +186,8 @@ impl Claims {
                     && !known.records.iter().any(has_it)
             };
             if matches!(known.claim, Claim::Asked(1..)) && heard.known.iter().any(is_other) {
-                (known.claim, known.due) = (Claim::Taken, Some(now + LATER));
-                taken.push(Say::Taken(name.clone()));
+                (known.claim, known.due) = (Claim::Taken, Some(now + CONFLICT_DELAY));
+                taken.push(MdnsAction::Taken(name.clone()));
             }
         }
         taken
@@ -222,10 +230,10 @@ mod tests {
         BTreeSet::from([Record::address(&host(), [10, 0, 0, last].into())])
     }
 
-    fn heard(say: &[Say]) -> Vec<Heard> {
-        let message = |say: &Say| match say {
-            Say::All(message) | Say::Back(message) => read(message).unwrap(),
-            Say::Taken(_) => panic!("it is taken"),
+    fn heard(say: &[MdnsAction]) -> Vec<MdnsMessage> {
+        let message = |say: &MdnsAction| match say {
+            MdnsAction::All(message) | MdnsAction::Back(message) => read(message).unwrap(),
+            MdnsAction::Taken(_) => panic!("it is taken"),
         };
         say.iter().map(message).collect()
     }
@@ -235,7 +243,7 @@ mod tests {
     }
 
     /// Runs the timers until `end`, and returns what was sent.
-    fn until(claims: &mut Claims, end: Duration) -> Vec<(Duration, Heard)> {
+    fn until(claims: &mut Claims, end: Duration) -> Vec<(Duration, MdnsMessage)> {
         let mut said = Vec::new();
         while let Some(due) = claims.due().filter(|due| *due <= end) {
             said.extend(heard(&claims.on_time(due)).into_iter().map(|heard| (due, heard)));
@@ -243,8 +251,8 @@ mod tests {
         said
     }
 
-    fn question(kind: u16) -> Heard {
-        Heard { questions: vec![Question { name: host(), kind }], ..Heard::default() }
+    fn question(kind: u16) -> MdnsMessage {
+        MdnsMessage { questions: vec![Question { name: host(), kind }], ..MdnsMessage::default() }
     }
 
     fn ready() -> Claims {
@@ -255,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_asked_for_three_times_and_told_twice() {
+    fn a_name_is_probed_three_times_and_announced_twice() {
         let mut claims = Claims::default();
         claims.set(records(1), ms(0));
         let said = until(&mut claims, ms(60_000));
@@ -265,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_answered_before_the_name_is_ours() {
+    fn no_query_is_answered_before_the_name_is_ours() {
         let mut claims = Claims::default();
         claims.set(records(1), ms(0));
         claims.on_time(ms(0));
@@ -273,27 +281,27 @@ mod tests {
     }
 
     #[test]
-    fn a_name_of_somebody_else_is_left_to_him_and_tried_again() {
+    fn a_name_owned_by_another_host_is_yielded_and_retried() {
         let mut claims = Claims::default();
         claims.set(records(1), ms(0));
         claims.on_time(ms(0));
         let told = |last| {
             let all: Vec<Record> = records(last).into_iter().collect();
-            read(&tell(&all, 120)[0]).unwrap()
+            read(&encode_announcements(&all, 120)[0]).unwrap()
         };
         assert_eq!(claims.on_heard(&told(1), false, ms(5)), [], "a server of the same cluster says the same");
-        assert_eq!(claims.on_heard(&told(2), false, ms(5)), [Say::Taken(host())]);
+        assert_eq!(claims.on_heard(&told(2), false, ms(5)), [MdnsAction::Taken(host())]);
         assert_eq!(claims.on_heard(&question(A), false, ms(10)), []);
         assert!(until(&mut claims, ms(60_000)).is_empty());
         assert_eq!(until(&mut claims, ms(70_000)).len(), 5);
     }
 
     #[test]
-    fn an_answer_says_what_is_not_known_yet() {
+    fn an_answer_omits_known_records() {
         let mut claims = ready();
         let now = ms(5000);
         let told = heard(&claims.on_heard(&question(A), false, now));
-        assert_eq!(told[0].known, [(records(1).pop_first().unwrap(), LIVES)]);
+        assert_eq!(told[0].known, [(records(1).pop_first().unwrap(), TTL_SECONDS)]);
         assert_eq!(claims.on_heard(&question(A), false, now + ms(10)), [], "all have just heard it");
         let mut knows = question(A);
         knows.known.push((records(1).pop_first().unwrap(), 100));
@@ -302,29 +310,33 @@ mod tests {
         assert_eq!(claims.on_heard(&knows, false, now * 2).len(), 1, "he forgets it soon");
         let nothing = heard(&claims.on_heard(&question(AAAA), false, now * 3));
         assert_eq!(nothing[0].known[0].0, Record::nothing_else(&host(), [A].into_iter()));
-        assert!(matches!(claims.on_heard(&question(A), true, now * 3)[..], [Say::Back(_)]));
+        assert!(matches!(claims.on_heard(&question(A), true, now * 3)[..], [MdnsAction::Back(_)]));
     }
 
     #[test]
-    fn a_move_is_told_and_what_is_gone_taken_back() {
+    fn a_move_is_announced_and_removed_records_are_withdrawn() {
         let mut claims = ready();
         assert_eq!(claims.set(records(2), ms(3000)), [], "what is new replaces what is known");
         let said = until(&mut claims, ms(9000));
         assert_eq!(said.len(), 2);
-        assert_eq!(said[0], (ms(3000), read(&tell(&[records(2).pop_first().unwrap()], 120)[0]).unwrap()));
+        assert_eq!(
+            said[0],
+            (ms(3000), read(&encode_announcements(&[records(2).pop_first().unwrap()], 120)[0]).unwrap())
+        );
         let back = heard(&claims.set(BTreeSet::new(), ms(10_000)));
         assert_eq!(back[0].known, [(records(2).pop_first().unwrap(), 0)]);
         assert_eq!(claims.due(), None);
     }
 
     #[test]
-    fn of_a_kind_of_service_others_may_tell_too() {
+    fn other_hosts_may_announce_the_same_service_type() {
         let kind = name(&["_domain", "_udp", "local"]).unwrap();
         let own = Record { name: kind.clone(), kind: PTR, data: host(), whole: false };
         let mut claims = Claims::default();
         claims.set(BTreeSet::from([own]), ms(0));
         assert!(heard(&claims.on_time(ms(0)))[0].tells);
-        let other = Heard { questions: vec![Question { name: kind, kind: A }], ..Heard::default() };
+        let other =
+            MdnsMessage { questions: vec![Question { name: kind, kind: A }], ..MdnsMessage::default() };
         assert_eq!(claims.on_heard(&other, false, ms(5000)), []);
     }
 }

@@ -102,7 +102,7 @@ impl Question {
 
 /// A received message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Heard {
+pub struct MdnsMessage {
     /// The ID, which a response to a legacy unicast query repeats.
     pub id: [u8; 2],
     /// It is a response, not a query.
@@ -116,7 +116,7 @@ pub struct Heard {
 
 /// Parses a message; `None` if it is invalid or unsupported.
 #[must_use]
-pub fn read(message: &[u8]) -> Option<Heard> {
+pub fn read(message: &[u8]) -> Option<MdnsMessage> {
     let mut reader = Reader { message, at: 0 };
     let id = reader.take(2)?.try_into().ok()?;
     let flags = reader.number()?;
@@ -124,8 +124,12 @@ pub fn read(message: &[u8]) -> Option<Heard> {
     if flags & 0x780f != 0 {
         return None;
     }
-    let mut heard =
-        Heard { id, tells: flags & TOP != 0, claims: flags & TOP == 0 && counts[2] > 0, ..Heard::default() };
+    let mut heard = MdnsMessage {
+        id,
+        tells: flags & TOP != 0,
+        claims: flags & TOP == 0 && counts[2] > 0,
+        ..MdnsMessage::default()
+    };
     for _ in 0..counts[0] {
         let (name, kind, _class) = (reader.name()?, reader.number()?, reader.number()?);
         heard.questions.push(Question { name, kind });
@@ -199,7 +203,7 @@ impl<'a> Reader<'a> {
 
 /// Encodes multicast responses, split as needed. `lives` is the TTL in seconds; 0 is a goodbye.
 #[must_use]
-pub fn tell(records: &[Record], lives: u32) -> Vec<Vec<u8>> {
+pub fn encode_announcements(records: &[Record], lives: u32) -> Vec<Vec<u8>> {
     let mut messages = Vec::new();
     let (mut body, mut count) = (Vec::new(), 0);
     for record in records {
@@ -219,7 +223,7 @@ pub fn tell(records: &[Record], lives: u32) -> Vec<Vec<u8>> {
 
 /// Encodes a probe for these names, with the proposed records.
 #[must_use]
-pub fn ask_for(names: &[&Name], records: &[&Record], lives: u32) -> Vec<u8> {
+pub fn encode_probe(names: &[&Name], records: &[&Record], lives: u32) -> Vec<u8> {
     let mut body = Vec::new();
     for name in names {
         body.extend(*name);
@@ -231,7 +235,7 @@ pub fn ask_for(names: &[&Name], records: &[&Record], lives: u32) -> Vec<u8> {
 
 /// Encodes a response to a legacy unicast query, which repeats the questions.
 #[must_use]
-pub fn answer(heard: &Heard, records: &[Record], lives: u32) -> Vec<u8> {
+pub fn answer(heard: &MdnsMessage, records: &[Record], lives: u32) -> Vec<u8> {
     let mut body = Vec::new();
     for Question { name, kind } in &heard.questions {
         body.extend(name);
@@ -257,11 +261,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_is_read_again() {
+    fn an_announcement_round_trips() {
         let host = name(&["orders-kiki", "local"]).unwrap();
         let records: Vec<Record> =
             (0..100).map(|n| Record::address(&host, IpAddr::from([10, 0, 0, n]))).collect();
-        let told = tell(&records, 120);
+        let told = encode_announcements(&records, 120);
         assert!(told.len() > 1 && told.iter().all(|message| message.len() < 1472));
         let read: Vec<Record> = told
             .iter()
@@ -296,7 +300,7 @@ mod tests {
         ) {
             let host = name(&["orders", "local"]).unwrap();
             let record = Record::own(&host, SRV, [&[0; 6][..], &host].concat());
-            let mut message = ask_for(&[&host], &[&record], 120);
+            let mut message = encode_probe(&[&host], &[&record], 120);
             message.extend(record.write(120, true));
             message[7] = 1;
             let at = at % message.len();

@@ -29,17 +29,17 @@ use tokio::{
 };
 
 use self::{
-    claims::{Claims, Say},
+    claims::{Claims, MdnsAction},
     message::{PTR, Record, SRV, TXT, name, read},
 };
-use super::{AGAIN, settings::NameSettings, zone::Zone};
+use super::{RETRY_DELAY, settings::NameSettings, zone::Zone};
 
 /// The mDNS multicast group.
-const EVERYBODY: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
-const EVERYBODY_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
+const MDNS_GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
+const MDNS_GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 const PORT: u16 = 5353;
 /// The interval for polling this server's addresses.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The service type of name servers.
 const KIND: [&str; 3] = ["_domain", "_udp", "local"];
 
@@ -51,8 +51,8 @@ struct Link {
 }
 
 /// Publishes the names on each link where this server has the service's address, until dropped.
-pub async fn tell(settings: &NameSettings, registry: watch::Receiver<Arc<State>>) {
-    let mut looks = interval(LOOK);
+pub async fn publish(settings: &NameSettings, registry: watch::Receiver<Arc<State>>) {
+    let mut looks = interval(POLL_INTERVAL);
     let mut told = BTreeMap::new();
     // Dropping the set aborts its tasks.
     let mut tasks = JoinSet::new();
@@ -69,7 +69,7 @@ pub async fn tell(settings: &NameSettings, registry: watch::Receiver<Arc<State>>
         while tasks.try_join_next().is_some() {}
         for link in links {
             told.entry(link.clone())
-                .or_insert_with(|| tasks.spawn(tell_on(link, settings.clone(), registry.clone())));
+                .or_insert_with(|| tasks.spawn(publish_on(link, settings.clone(), registry.clone())));
         }
     }
 }
@@ -100,7 +100,7 @@ fn links(at: &[IpAddr]) -> BTreeSet<Link> {
         .collect()
 }
 
-async fn tell_on(link: Link, settings: NameSettings, registry: watch::Receiver<Arc<State>>) {
+async fn publish_on(link: Link, settings: NameSettings, registry: watch::Receiver<Arc<State>>) {
     let Link { interface, is_v6 } = &link;
     let over = if *is_v6 { "IPv6" } else { "IPv4" };
     let mut said = false;
@@ -110,7 +110,7 @@ async fn tell_on(link: Link, settings: NameSettings, registry: watch::Receiver<A
                 tracing::info!(
                     "publishing the cluster's names with mDNS on {interface} over {over}, at port {PORT}"
                 );
-                talk(&socket, all, &settings, registry.clone()).await
+                respond(&socket, all, &settings, registry.clone()).await
             }
             Err(error) => error,
         };
@@ -120,7 +120,7 @@ async fn tell_on(link: Link, settings: NameSettings, registry: watch::Receiver<A
             );
             said = true;
         }
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -128,8 +128,8 @@ async fn tell_on(link: Link, settings: NameSettings, registry: watch::Receiver<A
 fn open(link: &Link) -> io::Result<(UdpSocket, SocketAddr)> {
     let index = if_nametoindex(link.interface.as_str())?;
     let all = match link.is_v6 {
-        true => SocketAddrV6::new(EVERYBODY_V6, PORT, 0, index).into(),
-        false => SocketAddr::new(EVERYBODY.into(), PORT),
+        true => SocketAddrV6::new(MDNS_GROUP_V6, PORT, 0, index).into(),
+        false => SocketAddr::new(MDNS_GROUP.into(), PORT),
     };
     let socket = Socket::new(Domain::for_address(all), Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_reuse_address(true)?;
@@ -139,10 +139,10 @@ fn open(link: &Link) -> io::Result<(UdpSocket, SocketAddr)> {
         socket.set_only_v6(true)?;
         socket.set_multicast_if_v6(index)?;
         socket.set_multicast_hops_v6(255)?;
-        socket.join_multicast_v6(&EVERYBODY_V6, index)?;
+        socket.join_multicast_v6(&MDNS_GROUP_V6, index)?;
     } else {
         socket.set_multicast_ttl_v4(255)?;
-        socket.join_multicast_v4_n(&EVERYBODY, &InterfaceIndexOrAddress::Index(index))?;
+        socket.join_multicast_v4_n(&MDNS_GROUP, &InterfaceIndexOrAddress::Index(index))?;
     }
     socket.set_nonblocking(true)?;
     socket.bind(&all.into())?;
@@ -150,7 +150,7 @@ fn open(link: &Link) -> io::Result<(UdpSocket, SocketAddr)> {
 }
 
 /// Runs the responder until an error occurs.
-async fn talk(
+async fn respond(
     socket: &UdpSocket,
     all: SocketAddr,
     settings: &NameSettings,
@@ -186,10 +186,10 @@ async fn talk(
         };
         for say in say {
             let sent = match say {
-                Say::All(message) => socket.send_to(&message, all).await,
+                MdnsAction::All(message) => socket.send_to(&message, all).await,
                 // Ignore a failure: the querier retries.
-                Say::Back(message) => socket.send_to(&message, from).await.or(Ok(0)),
-                Say::Taken(name) => {
+                MdnsAction::Back(message) => socket.send_to(&message, from).await.or(Ok(0)),
+                MdnsAction::Taken(name) => {
                     let labels = String::from_utf8_lossy(&name[1..name.len() - 1]).into_owned();
                     let name = labels.replace(|letter: char| letter.is_control(), ".");
                     tracing::warn!("another host on this link uses {name}; retrying in a minute");

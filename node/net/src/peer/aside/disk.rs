@@ -27,7 +27,7 @@ use std::{
 use tasuki_core::ids::NetworkName;
 use tasuki_storage::votes::{direct::Direct, layout::BLOCK};
 
-use super::Aside;
+use super::OutOfBand;
 use crate::peer::link_socket::add;
 
 const LABEL: &[u8] = b"Tasuki heartbeats, format 1. One block of 4096 bytes for each server.\n";
@@ -38,17 +38,17 @@ const ENTRY: usize = 4 + 2;
 /// The label, and one block for each possible server.
 const BLOCKS: u32 = 1 + 64;
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The retry interval for opening the disk.
 const OPEN_AGAIN: Duration = Duration::from_secs(1);
 
 /// One heartbeat disk. When dropped, its thread exits as soon as pending I/O returns.
 pub(in crate::peer) struct DiskLink {
-    room: Arc<Room>,
+    room: Arc<DiskLinkState>,
 }
 
 #[derive(Default)]
-struct Room {
+struct DiskLinkState {
     /// The last datagram for each receiver, by number.
     outgoing: Mutex<BTreeMap<u32, Vec<u8>>>,
     ended: AtomicBool,
@@ -56,8 +56,12 @@ struct Room {
 }
 
 impl DiskLink {
-    pub(in crate::peer) fn start(device: PathBuf, path: NetworkName, aside: Arc<Aside>) -> io::Result<Self> {
-        let room = Arc::new(Room::default());
+    pub(in crate::peer) fn start(
+        device: PathBuf,
+        path: NetworkName,
+        aside: Arc<OutOfBand>,
+    ) -> io::Result<Self> {
+        let room = Arc::new(DiskLinkState::default());
         let its = room.clone();
         thread::Builder::new()
             .name("disk-heartbeat".into())
@@ -78,7 +82,7 @@ impl Drop for DiskLink {
     }
 }
 
-impl Room {
+impl DiskLinkState {
     /// Sleeps, and returns false if the link was dropped.
     fn pause(&self, pause: Duration) -> bool {
         let outgoing = self.outgoing.lock().unwrap_or_else(PoisonError::into_inner);
@@ -101,7 +105,7 @@ enum DiskError {
     Io(#[from] io::Error),
 }
 
-fn run(device: &Path, path: &NetworkName, aside: &Aside, room: &Room) {
+fn run(device: &Path, path: &NetworkName, aside: &OutOfBand, room: &DiskLinkState) {
     let mut told = false;
     loop {
         let error = match open(device) {
@@ -151,10 +155,10 @@ fn open(device: &Path) -> Result<Direct, DiskError> {
 }
 
 /// Exchanges heartbeats until the link is dropped or the disk fails.
-fn carry(disk: &Direct, path: &NetworkName, aside: &Aside, room: &Room) -> io::Result<()> {
+fn carry(disk: &Direct, path: &NetworkName, aside: &OutOfBand, room: &DiskLinkState) -> io::Result<()> {
     let mut written = BTreeMap::new();
     let mut writes = 0;
-    while room.pause(LOOK) {
+    while room.pause(POLL_INTERVAL) {
         let outgoing = room.outgoing.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(own) = aside.own_number().filter(|number| *number > 0 && *number < BLOCKS)
             && outgoing != written
@@ -171,7 +175,7 @@ fn carry(disk: &Direct, path: &NetworkName, aside: &Aside, room: &Room) -> io::R
                 Ok(datagrams) => {
                     let mine = datagrams.into_iter().filter(|(receiver, _)| *receiver == own);
                     for (_, datagram) in mine {
-                        aside.take(path, datagram);
+                        aside.receive_datagram(path, datagram);
                     }
                 }
                 Err(Empty::Unwritten) => {}
@@ -260,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read() {
+    fn a_written_block_is_read_back() {
         let outgoing = BTreeMap::from([(2, b"to lala".to_vec()), (3, b"to mimi".to_vec())]);
         let block = encode(1, 9, &outgoing);
         assert_eq!(block.len(), BLOCK);

@@ -44,7 +44,7 @@ pub(super) struct Frames {
 }
 
 /// The parse result at the start of the buffer.
-enum Begins<'a> {
+enum FrameStart<'a> {
     Frame(&'a [u8]),
     /// More bytes are needed.
     Part,
@@ -53,7 +53,7 @@ enum Begins<'a> {
 
 impl Frames {
     /// Consumes received bytes, and returns the completed datagrams.
-    pub(super) fn take(&mut self, arrived: &[u8]) -> Vec<Vec<u8>> {
+    pub(super) fn push_bytes(&mut self, arrived: &[u8]) -> Vec<Vec<u8>> {
         self.bytes.extend(arrived);
         let mut whole = Vec::new();
         let mut at = 0;
@@ -64,13 +64,13 @@ impl Frames {
                 break;
             }
             match begins(rest) {
-                Begins::Frame(datagram) => {
+                FrameStart::Frame(datagram) => {
                     at += HEAD + datagram.len() + SUM;
                     whole.push(datagram.to_vec());
                     in_garbage = false;
                 }
-                Begins::Part => break,
-                Begins::Garbage => {
+                FrameStart::Part => break,
+                FrameStart::Garbage => {
                     self.broken += u64::from(!in_garbage);
                     in_garbage = true;
                     at += 1;
@@ -82,22 +82,22 @@ impl Frames {
     }
 }
 
-fn begins(bytes: &[u8]) -> Begins<'_> {
+fn begins(bytes: &[u8]) -> FrameStart<'_> {
     let known = bytes.len().min(BEGIN.len());
     if bytes.get(..known) != BEGIN.get(..known) {
-        return Begins::Garbage;
+        return FrameStart::Garbage;
     }
-    let [_, _, a, b, c, d, rest @ ..] = bytes else { return Begins::Part };
+    let [_, _, a, b, c, d, rest @ ..] = bytes else { return FrameStart::Part };
     let (length, inverted) = (u16::from_be_bytes([*a, *b]), u16::from_be_bytes([*c, *d]));
     let wanted = usize::from(length);
     if length != !inverted || wanted == 0 || wanted > LIMIT {
-        return Begins::Garbage;
+        return FrameStart::Garbage;
     }
-    let Some((datagram, rest)) = rest.split_at_checked(wanted) else { return Begins::Part };
+    let Some((datagram, rest)) = rest.split_at_checked(wanted) else { return FrameStart::Part };
     match rest.first_chunk::<SUM>() {
-        None => Begins::Part,
-        Some(said) if u32::from_be_bytes(*said) == sum(length, datagram) => Begins::Frame(datagram),
-        Some(_) => Begins::Garbage,
+        None => FrameStart::Part,
+        Some(said) if u32::from_be_bytes(*said) == sum(length, datagram) => FrameStart::Frame(datagram),
+        Some(_) => FrameStart::Garbage,
     }
 }
 
@@ -113,7 +113,7 @@ mod tests {
         let line: Vec<u8> = [&b"one"[..], b"two", b"three"].iter().flat_map(|d| frame(d).unwrap()).collect();
         for step in 1..line.len() {
             let mut frames = Frames::default();
-            let out: Vec<_> = line.chunks(step).flat_map(|part| frames.take(part)).collect();
+            let out: Vec<_> = line.chunks(step).flat_map(|part| frames.push_bytes(part)).collect();
             assert_eq!(out, [&b"one"[..], b"two", b"three"], "in steps of {step}");
             assert_eq!(frames.broken, 0);
         }
@@ -124,15 +124,15 @@ mod tests {
         let (one, two) = (frame(b"one").unwrap(), frame(b"two").unwrap());
         for cut in 1..one.len() {
             let mut frames = Frames::default();
-            frames.take(&one[..cut]);
+            frames.push_bytes(&one[..cut]);
             // The next frame may be mistaken for the missing end, but the decoder soon recovers.
-            let out: Vec<_> = (0..4).flat_map(|_| frames.take(&two)).collect();
+            let out: Vec<_> = (0..4).flat_map(|_| frames.push_bytes(&two)).collect();
             assert!(out.len() >= 3 && out.iter().all(|d| d == b"two"), "cut after {cut}: {out:?}");
         }
     }
 
     #[test]
-    fn what_is_too_long_or_empty_is_not_sent() {
+    fn oversized_or_empty_datagrams_are_not_sent() {
         assert!(frame(&[]).is_none());
         assert!(frame(&[0; LIMIT]).is_some());
         assert!(frame(&[0; LIMIT + 1]).is_none());
@@ -144,14 +144,14 @@ mod tests {
             noise in proptest::collection::vec(any::<u8>(), 0..2000),
         ) {
             let mut frames = Frames::default();
-            let invented = frames.take(&noise);
+            let invented = frames.push_bytes(&noise);
             prop_assert!(invented.is_empty());
             // These complete the longest frame that the garbage could have started.
             let good = frame(&[7; 100]).unwrap();
             let rounds = (LIMIT + HEAD + SUM) / good.len() + 2;
             let mut out = Vec::new();
             for _ in 0..rounds {
-                out = frames.take(&good);
+                out = frames.push_bytes(&good);
             }
             prop_assert_eq!(out.last().map(Vec::as_slice), Some(&[7u8; 100][..]));
         }
@@ -161,7 +161,7 @@ mod tests {
             let mut line: Vec<u8> = (0..5u8).flat_map(|n| frame(&[n; 50]).unwrap()).collect();
             let before = line[at];
             line[at] = to;
-            let out = Frames::default().take(&line);
+            let out = Frames::default().push_bytes(&line);
             let rest: Vec<Vec<u8>> = (1..5u8).map(|n| vec![n; 50]).collect();
             if before == to {
                 prop_assert_eq!(out.len(), 5);

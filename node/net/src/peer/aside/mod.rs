@@ -25,7 +25,7 @@ use tokio::{sync::mpsc, time::Instant};
 pub(super) use self::{disk::DiskLink, serial::SerialLink};
 use super::{
     Cuts,
-    datagram::{ReplayWindow, Seal, Unread},
+    datagram::{DatagramAuth, DatagramError, ReplayWindow},
     link_socket::{Counters, LinkCounts, add},
 };
 
@@ -33,10 +33,10 @@ use super::{
 const COMPLAIN: Duration = Duration::from_secs(60);
 
 /// State shared by the out-of-band paths.
-pub(super) struct Aside {
+pub(super) struct OutOfBand {
     server: ServerName,
     incarnation: Incarnation,
-    seal: Seal,
+    seal: DatagramAuth,
     cuts: Arc<Cuts>,
     queue: mpsc::Sender<Datagram>,
     pub(super) counters: Counters,
@@ -56,7 +56,7 @@ struct Peer {
 
 /// The outcome of receiving a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum ReceiveOutcome {
     /// Handed to the actors.
     Fresh,
     /// A duplicate. Normal on a disk, where blocks persist.
@@ -65,11 +65,11 @@ pub(super) enum Taken {
     Refused,
 }
 
-impl Aside {
+impl OutOfBand {
     pub(super) fn new(
         server: ServerName,
         incarnation: Incarnation,
-        seal: Seal,
+        seal: DatagramAuth,
         cuts: Arc<Cuts>,
         queue: mpsc::Sender<Datagram>,
     ) -> Self {
@@ -125,16 +125,16 @@ impl Aside {
     }
 
     /// Verifies and delivers a datagram, or counts the reason for dropping it.
-    pub(super) fn take(&self, path: &NetworkName, datagram: &[u8]) -> Taken {
+    pub(super) fn receive_datagram(&self, path: &NetworkName, datagram: &[u8]) -> ReceiveOutcome {
         let refuse = |counter| {
             add(counter);
-            Taken::Refused
+            ReceiveOutcome::Refused
         };
         let opened = match self.seal.open(datagram, &self.server, path) {
             Ok(opened) => opened,
-            Err(Unread::Malformed) => return refuse(&self.counters.malformed),
-            Err(Unread::Forged) => return refuse(&self.counters.forged),
-            Err(Unread::OtherLineage) => {
+            Err(DatagramError::Malformed) => return refuse(&self.counters.malformed),
+            Err(DatagramError::Forged) => return refuse(&self.counters.forged),
+            Err(DatagramError::OtherLineage) => {
                 self.complain(path);
                 return refuse(&self.counters.other_lineage);
             }
@@ -143,7 +143,7 @@ impl Aside {
             return refuse(&self.counters.unknown_sender);
         }
         if self.cuts.is_cut(&opened.from, path) {
-            return Taken::Refused;
+            return ReceiveOutcome::Refused;
         }
         let fresh = {
             let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -151,7 +151,7 @@ impl Aside {
             peer.window.accept(opened.incarnation, opened.counter)
         };
         if !fresh {
-            return Taken::Repeated;
+            return ReceiveOutcome::Repeated;
         }
         let body = Bytes::copy_from_slice(opened.body);
         match self.queue.try_reserve() {
@@ -162,7 +162,7 @@ impl Aside {
             }
             Err(_) => add(&self.counters.overflow),
         }
-        Taken::Fresh
+        ReceiveOutcome::Fresh
     }
 
     /// Warns about a second cluster, or a server that kept an old registry.
@@ -176,20 +176,20 @@ impl Aside {
 }
 
 /// One path. Closed when dropped.
-pub(super) enum AsideLink {
+pub(super) enum OutOfBandLink {
     Serial(SerialLink),
     Disk(DiskLink),
 }
 
-impl AsideLink {
+impl OutOfBandLink {
     /// Starts receiving on a path; `None` for a network path.
-    pub(super) fn start(path: &HeartbeatPath, aside: &Arc<Aside>) -> Option<Self> {
+    pub(super) fn start(path: &HeartbeatPath, aside: &Arc<OutOfBand>) -> Option<Self> {
         Self::start_as(path, path.name(), aside)
     }
 
     /// Like `start`, with an explicit path name. The HMAC covers the name, so both ends must use the same
     /// one.
-    pub(super) fn start_as(path: &HeartbeatPath, name: NetworkName, aside: &Arc<Aside>) -> Option<Self> {
+    pub(super) fn start_as(path: &HeartbeatPath, name: NetworkName, aside: &Arc<OutOfBand>) -> Option<Self> {
         match path {
             HeartbeatPath::Lan { .. } => None,
             HeartbeatPath::Com { device } => {

@@ -24,7 +24,7 @@ use tasuki_system::readable;
 use tokio::{io::unix::AsyncFd, sync::mpsc, task::AbortHandle};
 
 use super::{
-    Aside,
+    OutOfBand,
     frames::{Frames, frame},
 };
 use crate::peer::link_socket::add;
@@ -41,7 +41,7 @@ pub(in crate::peer) struct SerialLink {
 }
 
 impl SerialLink {
-    pub(in crate::peer) fn start(device: PathBuf, path: NetworkName, aside: Arc<Aside>) -> Self {
+    pub(in crate::peer) fn start(device: PathBuf, path: NetworkName, aside: Arc<OutOfBand>) -> Self {
         let (outgoing, frames) = mpsc::channel(WAITING);
         let task = tokio::spawn(run(device, path, aside, frames)).abort_handle();
         Self { outgoing, task }
@@ -59,7 +59,12 @@ impl Drop for SerialLink {
     }
 }
 
-async fn run(device: PathBuf, path: NetworkName, aside: Arc<Aside>, mut outgoing: mpsc::Receiver<Vec<u8>>) {
+async fn run(
+    device: PathBuf,
+    path: NetworkName,
+    aside: Arc<OutOfBand>,
+    mut outgoing: mpsc::Receiver<Vec<u8>>,
+) {
     let mut told = false;
     loop {
         let error = match open(&device).and_then(readable::both_ways) {
@@ -102,7 +107,7 @@ fn open(device: &Path) -> io::Result<OwnedFd> {
 async fn carry(
     line: &AsyncFd<OwnedFd>,
     path: &NetworkName,
-    aside: &Aside,
+    aside: &OutOfBand,
     outgoing: &mut mpsc::Receiver<Vec<u8>>,
 ) -> io::Error {
     let mut frames = Frames::default();
@@ -117,8 +122,8 @@ async fn carry(
                         Ok(Ok(0)) => Err(io::ErrorKind::UnexpectedEof.into()),
                         Ok(Ok(length)) => {
                             let broken = frames.broken;
-                            for datagram in frames.take(buffer.get(..length).unwrap_or_default()) {
-                                aside.take(path, &datagram);
+                            for datagram in frames.push_bytes(buffer.get(..length).unwrap_or_default()) {
+                                aside.receive_datagram(path, &datagram);
                             }
                             (broken..frames.broken).for_each(|_| add(&aside.counters.malformed));
                             Ok(())

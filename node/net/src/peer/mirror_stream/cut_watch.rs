@@ -13,7 +13,7 @@ use super::StreamSettings;
 use crate::peer::Cuts;
 
 /// How often a stream checks for a simulated cut.
-const LOOK: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Tracks whether a stream's link is cut. A stream that was cut never works again, because lost frames are
 /// not resent.
@@ -47,7 +47,7 @@ impl CutWatch {
         if !self.cuts.may_cut() {
             return std::future::pending().await;
         }
-        let mut look = interval(LOOK);
+        let mut look = interval(CHECK_INTERVAL);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             look.tick().await;

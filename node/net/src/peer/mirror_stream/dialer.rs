@@ -15,10 +15,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tower::service_fn;
 
 use super::{
-    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_FRAME, QUEUE, StreamSettings, WINDOW, Way,
-    cut_watch::CutWatch, ended, said, socket::Socket,
+    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_FRAME, QUEUE, SinkChannel, StreamSettings, WINDOW,
+    cut_watch::CutWatch, ended, socket::Socket, status_text,
 };
-use crate::peer::{Cuts, path::words};
+use crate::peer::{Cuts, path::root_cause};
 
 /// The client for replication streams.
 #[derive(Clone)]
@@ -79,7 +79,8 @@ impl MirrorDialer {
             if watch.is_cut() {
                 std::future::pending::<()>().await;
             }
-            let other = |error: tonic::transport::Error| io::Error::other(format!("{at}: {}", words(&error)));
+            let other =
+                |error: tonic::transport::Error| io::Error::other(format!("{at}: {}", root_cause(&error)));
             let way = self.identity.way_to(peer, at, settings.connect);
             let channel = way
                 .map_err(io::Error::other)?
@@ -102,10 +103,11 @@ impl MirrorDialer {
             let first = MirrorFrame { lineage, volume: volume.to_string(), ..MirrorFrame::default() };
             queue.send(first).await.map_err(|_| ended())?;
             let answered = client.stream(ReceiverStream::new(frames)).await;
-            let frames =
-                answered.map_err(|status| io::Error::other(format!("{at}: {}", said(&status))))?.into_inner();
+            let frames = answered
+                .map_err(|status| io::Error::other(format!("{at}: {}", status_text(&status))))?
+                .into_inner();
             Ok((
-                FrameSink { way: Way::There(queue), watch: watch.clone() },
+                FrameSink { way: SinkChannel::There(queue), watch: watch.clone() },
                 FrameSource { frames, watch: watch.clone() },
             ))
         };

@@ -29,13 +29,13 @@ use tokio_stream::{StreamExt, once, pending, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 use super::{
-    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_FRAME, QUEUE, StreamSettings, WINDOW, Way,
+    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_FRAME, QUEUE, SinkChannel, StreamSettings, WINDOW,
     cut_watch::CutWatch, socket::Socket,
 };
 use crate::{
     listen::{ServeError, bind_tcp},
     peer::Cuts,
-    places::{Guest, Places, Room, Seat},
+    places::{ConnectionLimits, ConnectionSlots, LimitedConnection, SlotGuard},
     servers_only::{ServersOnly, refuse},
 };
 
@@ -43,14 +43,14 @@ use crate::{
 /// connections.
 const CONNECTIONS: usize = 256;
 /// The limit on unauthenticated connections, each of which has a thread.
-const STRANGERS: usize = 32;
+const MAX_UNAUTHENTICATED: usize = 32;
 /// A client must open its stream within this many connection timeouts.
-const PATIENCE: u32 = 3;
+const FIRST_CALL_FACTOR: u32 = 3;
 /// The pause after a failed accept.
-const REST: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A stream that a peer has opened. Its certificate and cluster ID have been verified.
-pub struct Arrived {
+pub struct IncomingStream {
     pub from: ServerName,
     pub volume: VolumeName,
     pub sink: FrameSink,
@@ -70,18 +70,18 @@ pub trait Acceptor: Send + Sync + 'static {
     }
     /// Takes over a stream. Called on the connection's thread, inside its runtime and local set. The thread
     /// ends when all local tasks spawned here have ended, even if the connection closes sooner.
-    fn accept(&self, stream: Arrived);
+    fn accept(&self, stream: IncomingStream);
 }
 
 /// The listener on the mirror port. Dropping it closes the port and all connections.
-pub struct MirrorDoor {
+pub struct MirrorListener {
     open: mpsc::UnboundedSender<TcpListener>,
     listening: Mutex<BTreeSet<SocketAddr>>,
     runtime: tokio::runtime::Handle,
     _closing: watch::Sender<()>,
 }
 
-impl MirrorDoor {
+impl MirrorListener {
     /// Starts the listener's thread, without binding any address.
     ///
     /// # Errors
@@ -96,18 +96,18 @@ impl MirrorDoor {
         let handle = runtime.handle().clone();
         let (open, mut listeners) = mpsc::unbounded_channel::<TcpListener>();
         let (closing, open_still) = watch::channel(());
-        let house = Arc::new(House {
+        let house = Arc::new(ListenerShared {
             lineage: identity.lineage().clone(),
             servers: ServersOnly::new(identity.lineage().clone()),
             cuts,
             settings,
             acceptor,
             tls: identity.server_tls().into(),
-            places: Places::new(Room {
-                strangers: STRANGERS,
-                people: STRANGERS,
-                first_call: settings.connect * PATIENCE,
-                ..Room::default()
+            places: ConnectionSlots::new(ConnectionLimits {
+                strangers: MAX_UNAUTHENTICATED,
+                people: MAX_UNAUTHENTICATED,
+                first_call: settings.connect * FIRST_CALL_FACTOR,
+                ..ConnectionLimits::default()
             }),
             of_servers: Arc::new(Semaphore::new(CONNECTIONS)),
             open_still,
@@ -140,36 +140,36 @@ impl MirrorDoor {
 }
 
 /// State shared by all connections.
-struct House {
+struct ListenerShared {
     lineage: Lineage,
     servers: ServersOnly,
     cuts: Arc<Cuts>,
     settings: StreamSettings,
     acceptor: Arc<dyn Acceptor>,
     tls: TlsAcceptor,
-    places: Places,
+    places: ConnectionSlots,
     of_servers: Arc<Semaphore>,
     /// Closes when the listener is dropped.
     open_still: watch::Receiver<()>,
 }
 
-impl House {
+impl ListenerShared {
     async fn listen(self: Arc<Self>, listener: TcpListener) {
         loop {
             let begun = listener.accept().await.and_then(|(stream, from)| {
-                let seat = self.places.take((from, stream.local_addr()?));
+                let seat = self.places.assign_slot((from, stream.local_addr()?));
                 self.begin(stream, seat)
             });
             if let Err(error) = begun {
                 // The connection was aborted before the accept, or descriptors or threads ran out.
                 tracing::warn!("a connection to the mirror port failed: {error}");
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 
     /// Starts a connection's thread.
-    fn begin(self: &Arc<Self>, stream: tokio::net::TcpStream, seat: Seat) -> io::Result<()> {
+    fn begin(self: &Arc<Self>, stream: tokio::net::TcpStream, seat: SlotGuard) -> io::Result<()> {
         let stream = stream.into_std()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let house = self.clone();
@@ -196,7 +196,7 @@ impl House {
     }
 
     /// Serves one connection until it closes.
-    async fn serve(self: &Arc<Self>, stream: TcpStream, seat: Seat) -> Result<(), ServeError> {
+    async fn serve(self: &Arc<Self>, stream: TcpStream, seat: SlotGuard) -> Result<(), ServeError> {
         let (arrivals, mut arrived) = mpsc::unbounded_channel();
         let service = Service { house: self.clone(), arrivals };
         let mirror = MirrorServer::new(service)
@@ -205,7 +205,7 @@ impl House {
         let gone = seat.free_again();
         let stream = tokio::net::TcpStream::from_std(stream).and_then(|stream| {
             stream.set_nodelay(true)?;
-            Ok(Socket::over(Guest::new(stream, seat)))
+            Ok(Socket::over(LimitedConnection::new(stream, seat)))
         });
         // Failed or idle handshakes are not logged.
         let Ok(stream) = stream else { return Ok(()) };
@@ -220,7 +220,7 @@ impl House {
             .max_frame_size(HTTP2_FRAME)
             .add_service(mirror)
             .serve_with_incoming(once(stream).chain(pending()));
-        let patience = self.settings.connect * PATIENCE;
+        let patience = self.settings.connect * FIRST_CALL_FACTOR;
         // The server future is dropped here, since it takes no other connection. This connection is still
         // served, until no more streams can arrive.
         let mut next = tokio::select! {
@@ -241,9 +241,9 @@ impl House {
 
 /// The gRPC service of one connection.
 struct Service {
-    house: Arc<House>,
+    house: Arc<ListenerShared>,
     /// Passes streams out of tonic's service, to the loop that calls the acceptor.
-    arrivals: mpsc::UnboundedSender<(Arrived, OwnedSemaphorePermit)>,
+    arrivals: mpsc::UnboundedSender<(IncomingStream, OwnedSemaphorePermit)>,
 }
 
 #[tonic::async_trait]
@@ -280,8 +280,8 @@ impl Mirror for Service {
             return Err(Status::not_found(format!("the replica of {volume} is not open there")));
         }
         let (queue, back) = mpsc::channel(QUEUE);
-        let sink = FrameSink { way: Way::Back(queue), watch: watch.clone() };
-        let arrived = Arrived { from, volume, sink, source: FrameSource { frames, watch } };
+        let sink = FrameSink { way: SinkChannel::Back(queue), watch: watch.clone() };
+        let arrived = IncomingStream { from, volume, sink, source: FrameSource { frames, watch } };
         self.arrivals.send((arrived, place)).map_err(|_| Status::unavailable("the node is stopping"))?;
         Ok(Response::new(ReceiverStream::new(back)))
     }

@@ -24,14 +24,14 @@ use tokio::{sync::mpsc, time::timeout};
 
 use super::*;
 use crate::peer::{
-    aside::{Aside, AsideLink},
-    datagram::Seal,
+    aside::{OutOfBand, OutOfBandLink},
+    datagram::DatagramAuth,
 };
 
 /// One server's end of a path.
 struct End {
-    aside: Arc<Aside>,
-    link: AsideLink,
+    aside: Arc<OutOfBand>,
+    link: OutOfBandLink,
     path: HeartbeatPath,
     incoming: mpsc::Receiver<Datagram>,
 }
@@ -39,11 +39,11 @@ struct End {
 impl End {
     fn new(identity: &Identity, path: HeartbeatPath) -> Self {
         let (queue, incoming) = mpsc::channel(64);
-        let seal = Seal::new(identity.link_keys(), identity.lineage());
+        let seal = DatagramAuth::new(identity.link_keys(), identity.lineage());
         let aside =
-            Arc::new(Aside::new(identity.server().clone(), Incarnation(5), seal, Cuts::none(), queue));
+            Arc::new(OutOfBand::new(identity.server().clone(), Incarnation(5), seal, Cuts::none(), queue));
         aside.set_numbers([("kiki".into(), 1), ("lala".into(), 2)].into());
-        let link = AsideLink::start(&path, &aside).unwrap();
+        let link = OutOfBandLink::start(&path, &aside).unwrap();
         Self { aside, link, path, incoming }
     }
 
@@ -157,8 +157,8 @@ fn joined(cluster: &Cluster, cable: &Cable) -> (End, End) {
     let mut lala = End::new(cluster.lala(), cable.path(1));
     // The link is opened by its own device, and spoken on under a common name.
     let name = HeartbeatPath::Com { device: "/dev/ttyS0".into() };
-    kiki.link = AsideLink::start_as(&kiki.path, name.name(), &kiki.aside).unwrap();
-    lala.link = AsideLink::start_as(&lala.path, name.name(), &lala.aside).unwrap();
+    kiki.link = OutOfBandLink::start_as(&kiki.path, name.name(), &kiki.aside).unwrap();
+    lala.link = OutOfBandLink::start_as(&lala.path, name.name(), &lala.aside).unwrap();
     (kiki.path, lala.path) = (name.clone(), name);
     (kiki, lala)
 }
@@ -207,7 +207,7 @@ async fn r24_another_cluster_on_the_line_is_not_heard() {
     drop(kiki);
     let name = HeartbeatPath::Com { device: "/dev/ttyS0".into() };
     let mut stranger = End::new(theirs.kiki(), cable.path(0));
-    stranger.link = AsideLink::start_as(&stranger.path, name.name(), &stranger.aside).unwrap();
+    stranger.link = OutOfBandLink::start_as(&stranger.path, name.name(), &stranger.aside).unwrap();
     stranger.path = name;
     until("the stranger is refused", || {
         stranger.send("lala", "me");
@@ -231,14 +231,14 @@ async fn a_line_that_comes_later_and_goes_and_comes_again_is_used() {
         let _ = fs::remove_file(&place);
         std::os::unix::fs::symlink(&cable.ends[0], &place).unwrap();
         let mut lala = End::new(cluster.lala(), cable.path(1));
-        lala.link = AsideLink::start_as(&lala.path, name.name(), &lala.aside).unwrap();
+        lala.link = OutOfBandLink::start_as(&lala.path, name.name(), &lala.aside).unwrap();
         lala.path = name.clone();
         kiki.until_heard(&mut lala, "lala", "here").await;
     }
 }
 
 #[tokio::test]
-async fn a_line_that_takes_nothing_loses_beats_and_holds_nobody_up() {
+async fn a_blocked_line_drops_heartbeats_and_blocks_no_sender() {
     let (cluster, cable) = (Cluster::new(), Cable::new());
     // Nobody reads: the kernel's buffer fills up.
     let flags = OFlag::from_bits_retain(fcntl(&cable.masters[0], FcntlArg::F_GETFL).unwrap());
@@ -260,7 +260,7 @@ fn disk(folder: &Path, content: &[u8]) -> PathBuf {
 }
 
 #[tokio::test]
-async fn beats_go_to_and_fro_on_a_disk_and_a_torn_block_costs_one_look() {
+async fn heartbeats_cross_a_disk_both_ways_and_a_torn_block_costs_one_poll() {
     let cluster = Cluster::new();
     let folder = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
     let place = disk(folder.path(), b"");

@@ -47,7 +47,7 @@ async fn raw_call(to: SocketAddr, tls: ClientTlsConfig, lineage: &str) -> Result
 }
 
 #[tokio::test]
-async fn everybody_else_is_told_why_not() {
+async fn other_callers_are_refused_with_a_reason() {
     let cluster = Cluster::new();
     let (kiki, lineage) = (cluster.kiki(), cluster.kiki().lineage().as_str());
     let running = Running::start(kiki, &["127.0.0.1"], Cuts::none()).await;
@@ -70,7 +70,7 @@ async fn everybody_else_is_told_why_not() {
 }
 
 #[tokio::test]
-async fn nothing_is_read_of_a_stranger_before_the_refusal() {
+async fn nothing_is_read_from_an_unauthenticated_peer_before_the_refusal() {
     let cluster = Cluster::new();
     let kiki = cluster.kiki();
     let running = Running::start(kiki, &["127.0.0.1"], Cuts::none()).await;
@@ -179,7 +179,7 @@ async fn r21_a_path_that_swallows_everything_costs_one_hedge_delay() {
 }
 
 #[tokio::test]
-async fn a_path_that_refuses_costs_nothing_and_no_path_is_said_so() {
+async fn a_refusing_path_costs_nothing_and_having_no_path_is_reported() {
     let cluster = Cluster::new();
     let addresses = ["127.0.0.2", "127.0.0.1"];
     let kiki = Running::start(cluster.kiki(), &["127.0.0.1"], Cuts::none()).await;
@@ -268,7 +268,7 @@ async fn a_cut_path_is_avoided_and_found_again_when_it_heals() {
 }
 
 #[tokio::test]
-async fn a_cable_cut_at_the_other_end_lets_nothing_in() {
+async fn a_link_cut_at_the_other_end_lets_nothing_in() {
     let cluster = Cluster::new();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("cuts");

@@ -6,7 +6,7 @@ use tasuki_actors::ports::{Datagram, LinkSocket};
 use tokio::{sync::mpsc, time::timeout};
 
 use super::*;
-use crate::peer::datagram::Seal;
+use crate::peer::datagram::DatagramAuth;
 
 const KIKI: &str = "127.0.0.1";
 const LALA: &str = "127.0.0.2";
@@ -61,7 +61,7 @@ async fn datagrams_go_to_and_fro() {
 }
 
 #[tokio::test]
-async fn what_is_not_a_peers_fresh_datagram_is_dropped_and_counted() {
+async fn foreign_or_stale_datagrams_are_dropped_and_counted() {
     let (cluster, other) = (Cluster::new(), Cluster::new());
     let port = free_port();
     let lala = links(cluster.lala(), LALA, port, Cuts::none()).await;
@@ -69,13 +69,13 @@ async fn what_is_not_a_peers_fresh_datagram_is_dropped_and_counted() {
     let mut incoming = lala.incoming().unwrap();
     let from_kiki = UdpSocket::bind((KIKI, 0)).unwrap();
     let from_elsewhere = UdpSocket::bind((ELSEWHERE, 0)).unwrap();
-    let seal = |identity: &Identity| Seal::new(identity.link_keys(), identity.lineage());
-    let close = |seal: &Seal, from: &str, incarnation, counter, to: &str| {
+    let seal = |identity: &Identity| DatagramAuth::new(identity.link_keys(), identity.lineage());
+    let close = |seal: &DatagramAuth, from: &str, incarnation, counter, to: &str| {
         let incarnation = Incarnation(incarnation);
         seal.close(&from.into(), incarnation, counter, &to.into(), &"public".into(), b"x").unwrap()
     };
     let (ours, theirs) = (seal(cluster.kiki()), seal(other.kiki()));
-    let forged_key = Seal::new(tasuki_identity::LinkKeys::fixed(&[0; 32]), cluster.kiki().lineage());
+    let forged_key = DatagramAuth::new(tasuki_identity::LinkKeys::fixed(&[0; 32]), cluster.kiki().lineage());
     let good = close(&ours, "kiki", 7, 100, "lala");
 
     let to = SocketAddr::new(LALA.parse().unwrap(), port);

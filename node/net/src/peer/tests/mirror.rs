@@ -19,14 +19,14 @@ const PATIENT: StreamSettings = StreamSettings {
 };
 
 /// Takes streams, and hands them to a test. A copy named `hangs` never lets its thread go on.
-struct Taker(mpsc::UnboundedSender<Arrived>);
+struct Taker(mpsc::UnboundedSender<IncomingStream>);
 
 impl Acceptor for Taker {
     fn has(&self, volume: &VolumeName) -> bool {
         matches!(volume.as_str(), "data" | "hangs")
     }
 
-    fn accept(&self, stream: Arrived) {
+    fn accept(&self, stream: IncomingStream) {
         if stream.volume.as_str() == "hangs" {
             let _to_whoever_waits = self.0.send(stream);
             loop {
@@ -45,9 +45,9 @@ fn free() -> SocketAddr {
 fn door(
     identity: &Identity,
     settings: StreamSettings,
-) -> (MirrorDoor, SocketAddr, mpsc::UnboundedReceiver<Arrived>) {
+) -> (MirrorListener, SocketAddr, mpsc::UnboundedReceiver<IncomingStream>) {
     let (send, arrived) = mpsc::unbounded_channel();
-    let door = MirrorDoor::start(identity, settings, Cuts::none(), Arc::new(Taker(send))).unwrap();
+    let door = MirrorListener::start(identity, settings, Cuts::none(), Arc::new(Taker(send))).unwrap();
     let at = free();
     door.listen(&[at]).unwrap();
     (door, at, arrived)
@@ -61,7 +61,7 @@ async fn frames_of_a_mebibyte_go_both_ways_in_order() {
     let (sink, mut source) = dialer.dial(&"kiki".into(), &[at], &"data".into()).await.unwrap();
     let there = arrived.recv().await.unwrap();
     assert_eq!((there.from.as_str(), there.volume.as_str()), ("lala", "data"));
-    let Arrived { sink: back, source: mut incoming, .. } = there;
+    let IncomingStream { sink: back, source: mut incoming, .. } = there;
     // More than all windows and queues hold: the reader has to be what lets the writer go on.
     const FRAMES: u8 = 100;
     let echo = tokio::spawn(async move {
@@ -104,7 +104,7 @@ async fn r24_only_a_server_of_the_cluster_opens_a_stream_and_only_to_a_volume_th
 }
 
 #[tokio::test]
-async fn strangers_take_no_place_of_a_copy() {
+async fn unauthenticated_peers_take_no_slot_of_a_replica() {
     let cluster = Cluster::new();
     let (_door, at, _arrived) = door(cluster.kiki(), PATIENT);
     let mut strangers = Vec::new();
@@ -118,7 +118,7 @@ async fn strangers_take_no_place_of_a_copy() {
 }
 
 #[tokio::test]
-async fn a_cut_cable_swallows_frames_and_is_noticed() {
+async fn a_cut_link_drops_frames_and_is_noticed() {
     let cluster = Cluster::new();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("cuts");
@@ -153,7 +153,7 @@ async fn a_cut_cable_swallows_frames_and_is_noticed() {
 }
 
 #[tokio::test]
-async fn r34_a_copy_whose_disk_hangs_holds_no_other() {
+async fn r34_a_replica_whose_disk_hangs_blocks_no_other() {
     let cluster = Cluster::new();
     let (_door, at, mut arrived) = door(cluster.kiki(), PATIENT);
     let dialer = MirrorDialer::new(cluster.lala().clone(), PATIENT, Cuts::none());
@@ -169,7 +169,7 @@ async fn r34_a_copy_whose_disk_hangs_holds_no_other() {
 }
 
 #[tokio::test]
-async fn who_connects_and_says_nothing_is_not_waited_for() {
+async fn a_silent_connection_is_not_waited_for() {
     let cluster = Cluster::new();
     let quick = StreamSettings { connect: Duration::from_millis(200), ..PATIENT };
     let (_door, at, _arrived) = door(cluster.kiki(), quick);
@@ -185,7 +185,7 @@ async fn the_way_of_a_small_frame_there_and_back() {
     let (_door, at, mut arrived) = door(cluster.kiki(), PATIENT);
     let dialer = MirrorDialer::new(cluster.lala().clone(), PATIENT, Cuts::none());
     let (sink, mut source) = dialer.dial(&"kiki".into(), &[at], &"data".into()).await.unwrap();
-    let Arrived { sink: back, source: mut incoming, .. } = arrived.recv().await.unwrap();
+    let IncomingStream { sink: back, source: mut incoming, .. } = arrived.recv().await.unwrap();
     tokio::spawn(async move {
         while let Ok(Some((header, _))) = incoming.next().await {
             back.send(header, Bytes::new()).await.unwrap();

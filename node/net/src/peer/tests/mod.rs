@@ -29,7 +29,7 @@ use tonic::service::Routes;
 use super::*;
 use crate::{
     listen::{serve_in, serve_tcp},
-    places::{Places, Room},
+    places::{ConnectionLimits, ConnectionSlots},
 };
 
 /// Servers of one cluster, `kiki` first.
@@ -95,7 +95,7 @@ impl PeerHandler for Echo {
 struct Running {
     address: SocketAddr,
     echo: Echo,
-    places: Places,
+    places: ConnectionSlots,
     _stop: Vec<oneshot::Sender<()>>,
 }
 
@@ -103,7 +103,7 @@ impl Running {
     async fn start(identity: &Identity, addresses: &[&str], cuts: Arc<Cuts>) -> Self {
         let listeners = listen(addresses).await;
         let address = listeners[0].local_addr().unwrap();
-        let (echo, places) = (Echo::default(), Places::new(Room::default()));
+        let (echo, places) = (Echo::default(), ConnectionSlots::new(ConnectionLimits::default()));
         let mut stops = Vec::new();
         for listener in listeners {
             let (stop, stopped) = oneshot::channel::<()>();

@@ -99,7 +99,7 @@ fn silence(from: &mpsc::Receiver<()>) {
 }
 
 #[test]
-fn heartbeats_survive_cut_cables_and_missing_addresses() {
+fn heartbeats_survive_cut_links_and_missing_addresses() {
     let Some(cable) = Cable::new() else {
         println!("skipped, because network namespaces cannot be made here (needs root and `ip`)");
         return;

@@ -59,7 +59,7 @@ async fn a_snapshot_may_take_long_to_install_but_not_for_ever() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_not_what_it_says_is_refused() {
+async fn a_snapshot_that_does_not_match_its_description_is_refused() {
     let cluster = Cluster::new();
     let kiki = Running::start(cluster.kiki(), &["127.0.0.1"], Cuts::none()).await;
     let lineage = cluster.kiki().lineage().to_string();

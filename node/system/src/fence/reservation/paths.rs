@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_disk_is_left_as_it_is() {
+    fn a_path_that_is_no_disk_is_left_unchanged() {
         assert_eq!(of(Path::new("/dev/null")), [Path::new("/dev/null")]);
         assert_eq!(of(Path::new("/nowhere")), [Path::new("/nowhere")]);
     }

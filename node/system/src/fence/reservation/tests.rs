@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::scsi::Held;
+use crate::scsi::DiskReservation;
 
 const KIKI: u64 = 0x11;
 const LALA: u64 = 0x22;
@@ -14,7 +14,7 @@ const MOMO: u64 = 0x33;
 struct Shared {
     /// By initiator.
     keys: Vec<(&'static str, u64)>,
-    held: Option<Held>,
+    held: Option<DiskReservation>,
     /// Answered once, instead of the next command.
     attention: bool,
     forgets_at_power_loss: bool,
@@ -92,11 +92,11 @@ impl Disk for Path<'_> {
             1 if self.0.held.is_some_and(|held| held.key != key || held.kind != kind) => {
                 return Err(ScsiError::Conflict);
             }
-            1 => self.0.held = Some(Held { key, kind }),
+            1 => self.0.held = Some(DiskReservation { key, kind }),
             5 => {
                 self.0.keys.retain(|(_, registered)| *registered != other);
                 if self.0.held.is_some_and(|held| held.key == other) {
-                    self.0.held = Some(Held { key, kind });
+                    self.0.held = Some(DiskReservation { key, kind });
                 }
             }
             other => panic!("{other}"),
@@ -139,9 +139,10 @@ fn ways<'a>(
     disk: &'a std::cell::RefCell<Shared>,
     up: &[&'static str],
     down: &[&'static str],
-) -> Vec<Way<Over<'a>>> {
-    let up = up.iter().map(|name| Way { name: (*name).into(), disk: Ok(Over(disk, name)) });
-    up.chain(down.iter().map(|name| Way { name: (*name).into(), disk: Err("it is away".into()) })).collect()
+) -> Vec<DiskPath<Over<'a>>> {
+    let up = up.iter().map(|name| DiskPath { name: (*name).into(), disk: Ok(Over(disk, name)) });
+    up.chain(down.iter().map(|name| DiskPath { name: (*name).into(), disk: Err("it is away".into()) }))
+        .collect()
 }
 
 #[test]
@@ -211,7 +212,7 @@ fn without_a_reservation_nothing_is_confirmed_before_there_is_one() {
 #[test]
 fn a_reservation_of_another_kind_is_no_protection() {
     let mut disk = both();
-    disk.held = Some(Held { key: MOMO, kind: 1 });
+    disk.held = Some(DiskReservation { key: MOMO, kind: 1 });
     let error = shut_out(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap_err();
     assert!(error.contains("type 0x1"), "{error}");
 }
@@ -224,7 +225,7 @@ fn a_disk_that_interrupts_or_forgets_is_served_all_the_same() {
 }
 
 #[test]
-fn a_disk_without_reservations_says_so() {
+fn a_disk_without_reservations_is_reported() {
     let mut disk = Shared { deaf: true, ..Shared::default() };
     let error = let_in(&mut Path(&mut disk, "kiki"), KIKI).unwrap_err();
     assert!(error.contains("it has no persistent reservations"), "{error}");
@@ -245,11 +246,11 @@ async fn a_path_that_is_no_disk_is_named() {
 }
 
 #[test]
-fn a_disk_that_hangs_is_not_looked_at_again_until_that_is_over() {
+fn a_hung_disk_is_not_probed_again_until_it_responds() {
     let disks = |names: &[&str]| names.iter().map(PathBuf::from).collect::<Vec<_>>();
-    let first = Turn::take(&disks(&["/test/a", "/test/b"])).unwrap();
-    assert!(Turn::take(&disks(&["/test/b", "/test/c"])).is_none());
-    assert!(Turn::take(&disks(&["/test/c"])).is_some());
+    let first = CheckInProgress::try_acquire(&disks(&["/test/a", "/test/b"])).unwrap();
+    assert!(CheckInProgress::try_acquire(&disks(&["/test/b", "/test/c"])).is_none());
+    assert!(CheckInProgress::try_acquire(&disks(&["/test/c"])).is_some());
     drop(first);
-    assert!(Turn::take(&disks(&["/test/b"])).is_some());
+    assert!(CheckInProgress::try_acquire(&disks(&["/test/b"])).is_some());
 }

@@ -70,7 +70,7 @@ status|monitor) [ \"$(cat power)\" = off ] && exit 2; exit 0 ;;
 esac";
 
 #[tokio::test]
-async fn an_agent_is_told_on_its_standard_input_and_read_back() {
+async fn an_agent_gets_its_parameters_on_stdin_and_is_read_back() {
     let device = Device::agent(OUTLET);
     device.as_agent().off(LIMIT).await.unwrap();
     let wanted = "ip=10.0.0.9\npasswd=hunter2\naction=off\nnodename=kiki\nplug=plug-3\nport=plug-3\n";
@@ -84,7 +84,7 @@ async fn an_agent_is_told_on_its_standard_input_and_read_back() {
 }
 
 #[tokio::test]
-async fn r19_an_agent_that_says_done_while_the_power_is_on_has_confirmed_nothing() {
+async fn r19_agent_success_while_the_power_is_on_confirms_nothing() {
     let device = Device::agent("[ $action = status ] && exit 0; exit 0");
     let error = device.as_agent().off(Duration::from_millis(700)).await.unwrap_err().to_string();
     assert!(error.contains("does not confirm that within 700ms: it is on"), "{error}");
@@ -110,7 +110,7 @@ async fn a_failure_shows_the_output_without_secrets() {
 }
 
 #[tokio::test]
-async fn what_takes_too_long_is_killed_with_all_that_it_started() {
+async fn a_timed_out_agent_is_killed_with_its_children() {
     let device = Device::agent("sleep 300 & echo $! > child; echo connecting; wait");
     let error = device.as_agent().off(Duration::from_millis(700)).await.unwrap_err().to_string();
     assert!(error.contains("took longer than 700ms and was killed; it printed: connecting"), "{error}");
@@ -126,7 +126,7 @@ async fn what_takes_too_long_is_killed_with_all_that_it_started() {
 }
 
 #[tokio::test]
-async fn what_an_agent_leaves_behind_does_not_hold_up_its_answer() {
+async fn leftover_processes_do_not_delay_the_agents_answer() {
     let device = Device::agent(&format!("sleep 30 & echo $! > child\n{OUTLET}"));
     let began = Instant::now();
     device.as_agent().off(LIMIT * 4).await.unwrap();

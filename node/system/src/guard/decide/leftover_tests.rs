@@ -102,7 +102,7 @@ fn any_event() -> impl Strategy<Value = Event> {
     prop_oneof![
         4 => prop::sample::select(plain),
         1 => (0..20_000_u64).prop_map(|end| Event::Renewed { end: at(end) }),
-        1 => (0..20_000_u64).prop_map(|time| Event::Alive { part: Watched::Sync, at: at(time) }),
+        1 => (0..20_000_u64).prop_map(|time| Event::Alive { part: WatchedComponent::Sync, at: at(time) }),
     ]
 }
 

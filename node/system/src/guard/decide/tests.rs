@@ -61,7 +61,7 @@ fn r38_a_clock_jump_ends_the_lease_at_once() {
 }
 
 #[test]
-fn r6_what_runs_goes_on_while_the_lease_of_the_guard_before_lasts() {
+fn r6_resources_keep_running_while_the_previous_guards_lease_lasts() {
     let mut guard = Decider::new(BUDGET, LEASE);
     let started = Event::Started { remembered: Some(at(500)), runs: true, old_node: false };
     assert_eq!(guard.on(started, at(100)), [Action::StartNode]);
@@ -70,7 +70,7 @@ fn r6_what_runs_goes_on_while_the_lease_of_the_guard_before_lasts() {
 }
 
 #[test]
-fn r10_what_runs_without_a_lease_is_stopped_before_a_node_starts() {
+fn r10_resources_without_a_lease_are_stopped_before_a_node_starts() {
     for remembered in [None, Some(at(50))] {
         let mut guard = Decider::new(BUDGET, LEASE);
         let started = Event::Started { remembered, runs: true, old_node: true };
@@ -112,7 +112,7 @@ fn r7_a_lease_that_ends_while_it_is_given_back_takes_the_node_with_it() {
 }
 
 #[test]
-fn r10_past_the_budget_it_is_said_once_and_tried_on() {
+fn r10_an_exceeded_budget_is_reported_once_and_cleanup_continues() {
     let mut guard = serving();
     guard.on(Event::Tick, at(800));
     assert_eq!(guard.on(Event::StillRunning, at(899)), []);
@@ -176,7 +176,7 @@ fn leaving_waits_for_the_node_then_stops_what_is_left() {
 }
 
 #[test]
-fn a_server_that_was_to_stop_ends_as_it_was_meant_to_though_its_node_did_not_live_to_say_so() {
+fn a_requested_stop_completes_though_the_node_died_before_reporting_it() {
     let after = AfterStop::PowerOff;
     let ends = |guard: &mut Decider| {
         assert_eq!(guard.on(Event::AllStopped, at(950)), [Action::Remember(None), Action::End { after }]);
@@ -292,7 +292,7 @@ fn r10_without_a_lease_it_is_petted_only_while_nothing_runs() {
     assert!(!rule.may_pet(at(1), None, true));
 }
 
-fn alive(part: Watched, millis: u64) -> Event {
+fn alive(part: WatchedComponent, millis: u64) -> Event {
     Event::Alive { part, at: at(millis) }
 }
 
@@ -300,7 +300,7 @@ fn alive(part: Watched, millis: u64) -> Event {
 fn watching() -> Decider {
     let mut guard = serving();
     guard.on(Event::Renewed { end: at(60_000) }, at(2));
-    for part in Watched::ALL {
+    for part in WatchedComponent::ALL {
         assert_eq!(guard.on(alive(part, 100), at(100)), []);
     }
     guard
@@ -316,10 +316,10 @@ fn hung(actions: &[Action]) -> Option<&str> {
 }
 
 #[test]
-fn o9_a_part_that_is_silent_for_misscount_ends_everything_whatever_the_lease() {
-    for part in Watched::ALL {
+fn a_part_silent_for_misscount_ends_everything_whatever_the_lease() {
+    for part in WatchedComponent::ALL {
         let mut guard = watching();
-        for other in Watched::ALL.into_iter().filter(|other| *other != part) {
+        for other in WatchedComponent::ALL.into_iter().filter(|other| *other != part) {
             guard.on(alive(other, 700), at(700));
         }
         assert_eq!(guard.next_tick(at(700)), Some(at(900)));
@@ -333,19 +333,19 @@ fn o9_a_part_that_is_silent_for_misscount_ends_everything_whatever_the_lease() {
 }
 
 #[test]
-fn o9_a_watcher_that_hung_is_noticed_at_the_latest_when_the_hang_ends() {
+fn a_watcher_that_hung_is_noticed_at_the_latest_when_the_hang_ends() {
     let mut guard = watching();
     // The guard itself did not run meanwhile, and reads what was said in order.
-    assert_eq!(guard.on(alive(Watched::Sync, 500), at(1500)), []);
-    assert_eq!(guard.on(alive(Watched::Sync, 1200), at(1500)), []);
-    assert!(hung(&guard.on(alive(Watched::Agent, 1400), at(1500))).is_some());
+    assert_eq!(guard.on(alive(WatchedComponent::Sync, 500), at(1500)), []);
+    assert_eq!(guard.on(alive(WatchedComponent::Sync, 1200), at(1500)), []);
+    assert!(hung(&guard.on(alive(WatchedComponent::Agent, 1400), at(1500))).is_some());
 }
 
 #[test]
-fn o9_a_guard_that_was_late_itself_blames_nobody() {
+fn a_guard_that_was_late_itself_blames_no_part() {
     let mut guard = watching();
     for millis in [600, 1100, 1600, 2100] {
-        for part in Watched::ALL {
+        for part in WatchedComponent::ALL {
             assert_eq!(guard.on(alive(part, millis), at(2200)), []);
         }
     }
@@ -353,7 +353,7 @@ fn o9_a_guard_that_was_late_itself_blames_nobody() {
 }
 
 #[test]
-fn o9_what_a_watcher_found_ends_everything_and_resets_the_machine_where_that_is_configured() {
+fn a_watcher_failure_ends_everything_and_resets_the_machine_if_configured() {
     let why = || "the lease actor does not move".to_owned();
     let mut guard = watching();
     assert_eq!(hung(&guard.on(Event::Hangs { why: why() }, at(200))), Some(&why()[..]));
@@ -366,11 +366,11 @@ fn o9_what_a_watcher_found_ends_everything_and_resets_the_machine_where_that_is_
 }
 
 #[test]
-fn o9_a_shorter_misscount_counts_once_the_node_can_beat_as_often() {
+fn a_shorter_misscount_applies_once_the_node_can_send_heartbeats_as_often() {
     let mut guard = watching(); // heard at 100 ms, with a misscount of 800
     guard.set_times(BUDGET, LEASE / 8, OnHang::Stop, at(150));
     assert_eq!(guard.on(Event::AllHeard, at(899)), [], "they beat by the old times still");
-    for part in Watched::ALL {
+    for part in WatchedComponent::ALL {
         assert_eq!(guard.on(alive(part, 899), at(899)), []);
         assert_eq!(guard.on(alive(part, 1690), at(1690)), []);
     }
@@ -379,12 +379,12 @@ fn o9_a_shorter_misscount_counts_once_the_node_can_beat_as_often() {
 }
 
 #[test]
-fn o9_a_node_that_ends_or_leaves_does_not_hang() {
+fn a_node_that_ends_or_leaves_does_not_hang() {
     let mut guard = watching();
     assert_eq!(guard.on(Event::NodeEnded, at(300)), [Action::StartNode]);
     assert_eq!(guard.on(Event::AllHeard, at(2000)), []);
     let mut guard = watching();
     assert_eq!(guard.on(Event::Left { after: AFTER }, at(300)), []);
     assert_eq!(guard.on(Event::AllHeard, at(1500)), []);
-    assert_eq!(guard.on(alive(Watched::Sync, 1500), at(1500)), []);
+    assert_eq!(guard.on(alive(WatchedComponent::Sync, 1500), at(1500)), []);
 }

@@ -25,7 +25,7 @@ pub(super) use mount::open_kernel;
 
 use self::server::{OneFile, Stage, serve};
 use super::loop_device::{self, LoopDevice};
-use crate::block::Door;
+use crate::block::VolumeHandle;
 
 /// How long the kernel may take to release an unused device.
 const LETTING_GO: Duration = Duration::from_secs(10);
@@ -43,7 +43,7 @@ pub(super) struct FileDevice {
 impl FileDevice {
     /// Creates both. `record` is called with the device node before it is claimed.
     pub(super) async fn attach(
-        door: Door,
+        door: VolumeHandle,
         name: &str,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {

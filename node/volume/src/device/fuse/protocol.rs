@@ -12,7 +12,7 @@ const UNDER_WAY: u16 = 128;
 
 /// A request from the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum FuseRequest {
     /// The kernel's version and capabilities.
     Init {
         major: u32,
@@ -54,7 +54,7 @@ pub(super) const ZERO_RANGE: u32 = 0x10;
 pub(super) const KEEP_SIZE: u32 = 0x01;
 
 /// Parses a request into its id and content. `None` if it is truncated.
-pub(super) fn read(bytes: &[u8]) -> Option<(u64, Asked)> {
+pub(super) fn read(bytes: &[u8]) -> Option<(u64, FuseRequest)> {
     let word = |at: usize| Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
     let long = |at: usize| Some(u64::from_ne_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
     if word(0)? as usize != bytes.len() {
@@ -62,24 +62,28 @@ pub(super) fn read(bytes: &[u8]) -> Option<(u64, Asked)> {
     }
     let body = IN_HEADER;
     let asked = match word(4)? {
-        2 | 36 | 42 => Asked::Nothing,
-        3 | 4 => Asked::Attributes,
-        14 => Asked::Open,
-        15 => Asked::Read { offset: long(body + 8)?, length: word(body + 16)? },
+        2 | 36 | 42 => FuseRequest::Nothing,
+        3 | 4 => FuseRequest::Attributes,
+        14 => FuseRequest::Open,
+        15 => FuseRequest::Read { offset: long(body + 8)?, length: word(body + 16)? },
         16 => {
             let length = word(body + 16)?;
             if bytes.len() != body + WRITE_HEADER + length as usize {
                 return None;
             }
-            Asked::Write { offset: long(body + 8)?, length }
+            FuseRequest::Write { offset: long(body + 8)?, length }
         }
-        17 => Asked::FileSystem,
-        18 => Asked::Release,
-        20 => Asked::Sync,
-        26 => Asked::Init { major: word(body)?, minor: word(body + 4)?, flags: word(body + 12)? },
-        38 => Asked::Destroy,
-        43 => Asked::Allocate { offset: long(body + 8)?, length: long(body + 16)?, mode: word(body + 24)? },
-        _ => Asked::Unknown,
+        17 => FuseRequest::FileSystem,
+        18 => FuseRequest::Release,
+        20 => FuseRequest::Sync,
+        26 => FuseRequest::Init { major: word(body)?, minor: word(body + 4)?, flags: word(body + 12)? },
+        38 => FuseRequest::Destroy,
+        43 => FuseRequest::Allocate {
+            offset: long(body + 8)?,
+            length: long(body + 16)?,
+            mode: word(body + 24)?,
+        },
+        _ => FuseRequest::Unknown,
     };
     Some((long(8)?, asked))
 }
@@ -179,7 +183,7 @@ mod tests {
         body[8..16].copy_from_slice(&8192_u64.to_ne_bytes());
         body[16..20].copy_from_slice(&3_u32.to_ne_bytes());
         body.extend_from_slice(b"abc");
-        assert_eq!(read(&request(16, &body)), Some((77, Asked::Write { offset: 8192, length: 3 })));
+        assert_eq!(read(&request(16, &body)), Some((77, FuseRequest::Write { offset: 8192, length: 3 })));
         body.pop();
         assert_eq!(read(&request(16, &body)), None, "data are missing");
     }

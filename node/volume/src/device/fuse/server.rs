@@ -16,11 +16,11 @@ use bytes::Bytes;
 use rustix::{buffer::spare_capacity, io::Errno};
 use tokio::{io::unix::AsyncFd, sync::watch, task::JoinSet};
 
-use super::protocol::{self, Asked, IN_HEADER, LONGEST, WRITE_HEADER};
+use super::protocol::{self, FuseRequest, IN_HEADER, LONGEST, WRITE_HEADER};
 use crate::{
-    block::{BlockError, Door, Size},
+    block::{BlockError, Size, VolumeHandle},
     device::{flusher, polled},
-    export::ask::{Ask, ask},
+    export::ask::{BlockOp, submit_op},
 };
 
 /// Room for the longest request, with its data page-aligned.
@@ -61,7 +61,12 @@ impl OneFile {
 
 /// Serves until the file system is gone or the future is dropped. `/dev/fuse` is closed then, and pending
 /// requests fail.
-pub(crate) async fn serve(kernel: OwnedFd, door: Door, file: Arc<OneFile>, stage: watch::Sender<Stage>) {
+pub(crate) async fn serve(
+    kernel: OwnedFd,
+    door: VolumeHandle,
+    file: Arc<OneFile>,
+    stage: watch::Sender<Stage>,
+) {
     flusher::this_thread_writes_back();
     let why = match polled::readable(kernel) {
         Ok(kernel) => answer_all(Arc::new(kernel), &door, &file, &stage).await,
@@ -72,7 +77,7 @@ pub(crate) async fn serve(kernel: OwnedFd, door: Door, file: Arc<OneFile>, stage
 
 async fn answer_all(
     kernel: Arc<AsyncFd<OwnedFd>>,
-    door: &Door,
+    door: &VolumeHandle,
     file: &OneFile,
     stage: &watch::Sender<Stage>,
 ) -> String {
@@ -124,33 +129,35 @@ fn begin(buffer: &mut Vec<u8>) -> usize {
 
 /// The request for the volume; `None` for one that is answered at once.
 fn translate(
-    asked: Asked,
+    asked: FuseRequest,
     buffer: &mut Vec<u8>,
     start: usize,
     buffers: &Arc<Buffers>,
     file: &OneFile,
-) -> Option<Ask> {
+) -> Option<BlockOp> {
     let inside =
         |offset: u64, length: u64| offset.checked_add(length).is_some_and(|end| end <= file.size.get());
     match asked {
-        Asked::Read { offset, length } => {
-            (inside(offset, u64::from(length)) && length > 0).then_some(Ask::Read { offset, length })
+        FuseRequest::Read { offset, length } => {
+            (inside(offset, u64::from(length)) && length > 0).then_some(BlockOp::Read { offset, length })
         }
-        Asked::Write { offset, length } if inside(offset, u64::from(length)) && length > 0 => {
+        FuseRequest::Write { offset, length } if inside(offset, u64::from(length)) && length > 0 => {
             let at = start + IN_HEADER + WRITE_HEADER;
             let data = if length as usize <= SHORT {
                 Bytes::copy_from_slice(&buffer[at..])
             } else {
                 let full = std::mem::replace(buffer, buffers.take());
-                Bytes::from_owner(Lent { full, home: buffers.clone() }).slice(at..)
+                Bytes::from_owner(PooledBuffer { full, home: buffers.clone() }).slice(at..)
             };
-            Some(Ask::Write { offset, data, durable: false })
+            Some(BlockOp::Write { offset, data, durable: false })
         }
-        Asked::Sync => Some(Ask::Flush),
-        Asked::Allocate { offset, length, mode } if inside(offset, length) && length > 0 => {
+        FuseRequest::Sync => Some(BlockOp::Flush),
+        FuseRequest::Allocate { offset, length, mode } if inside(offset, length) && length > 0 => {
             match mode & !protocol::KEEP_SIZE {
-                protocol::PUNCH_HOLE => Some(Ask::Trim { offset, length, durable: false }),
-                protocol::ZERO_RANGE => Some(Ask::Zero { offset, length, may_trim: false, durable: false }),
+                protocol::PUNCH_HOLE => Some(BlockOp::Trim { offset, length, durable: false }),
+                protocol::ZERO_RANGE => {
+                    Some(BlockOp::Zero { offset, length, may_trim: false, durable: false })
+                }
                 _ => None,
             }
         }
@@ -159,11 +166,17 @@ fn translate(
 }
 
 /// Forwards a request to the volume, and replies to the kernel.
-async fn perform(kernel: &AsyncFd<OwnedFd>, door: &Door, number: u64, asked: Asked, what: Ask) {
-    match ask(door, what).await {
+async fn perform(
+    kernel: &AsyncFd<OwnedFd>,
+    door: &VolumeHandle,
+    number: u64,
+    asked: FuseRequest,
+    what: BlockOp,
+) {
+    match submit_op(door, what).await {
         Ok(data) => {
             let behind = match asked {
-                Asked::Write { length, .. } => Bytes::from(protocol::written(length)),
+                FuseRequest::Write { length, .. } => Bytes::from(protocol::written(length)),
                 _ => data,
             };
             answer(kernel.get_ref(), number, 0, &behind);
@@ -179,19 +192,25 @@ async fn perform(kernel: &AsyncFd<OwnedFd>, door: &Door, number: u64, asked: Ask
     }
 }
 
-fn answer_at_once(kernel: &OwnedFd, number: u64, asked: Asked, file: &OneFile, stage: &watch::Sender<Stage>) {
+fn answer_at_once(
+    kernel: &OwnedFd,
+    number: u64,
+    asked: FuseRequest,
+    file: &OneFile,
+    stage: &watch::Sender<Stage>,
+) {
     let size = file.size.get();
     let good = |behind: &[u8]| answer(kernel, number, 0, behind);
     match asked {
-        Asked::Init { major: 7, minor, flags } if minor >= 31 => good(&protocol::init(flags)),
-        Asked::Init { .. } => answer(kernel, number, Errno::PROTO.raw_os_error(), &[]),
-        Asked::Attributes => good(&protocol::attributes(size)),
-        Asked::Open => {
+        FuseRequest::Init { major: 7, minor, flags } if minor >= 31 => good(&protocol::init(flags)),
+        FuseRequest::Init { .. } => answer(kernel, number, Errno::PROTO.raw_os_error(), &[]),
+        FuseRequest::Attributes => good(&protocol::attributes(size)),
+        FuseRequest::Open => {
             file.opened.fetch_add(1, Ordering::Relaxed);
             good(&protocol::opened());
         }
-        Asked::FileSystem => good(&protocol::file_system(size)),
-        Asked::Release => {
+        FuseRequest::FileSystem => good(&protocol::file_system(size)),
+        FuseRequest::Release => {
             good(&[]);
             let released = file.released.fetch_add(1, Ordering::Relaxed) + 1;
             // The first open is only a trial. The loop device's comes after it.
@@ -199,14 +218,14 @@ fn answer_at_once(kernel: &OwnedFd, number: u64, asked: Asked, file: &OneFile, s
                 stage.send_replace(Stage::Released);
             }
         }
-        Asked::Destroy => good(&[]),
-        Asked::Nothing => {}
-        Asked::Read { offset, .. } if offset >= size => good(&[]),
-        Asked::Read { .. } | Asked::Write { .. } => {
+        FuseRequest::Destroy => good(&[]),
+        FuseRequest::Nothing => {}
+        FuseRequest::Read { offset, .. } if offset >= size => good(&[]),
+        FuseRequest::Read { .. } | FuseRequest::Write { .. } => {
             answer(kernel, number, Errno::INVAL.raw_os_error(), &[]);
         }
-        Asked::Allocate { .. } => answer(kernel, number, Errno::OPNOTSUPP.raw_os_error(), &[]),
-        Asked::Sync | Asked::Unknown => answer(kernel, number, Errno::NOSYS.raw_os_error(), &[]),
+        FuseRequest::Allocate { .. } => answer(kernel, number, Errno::OPNOTSUPP.raw_os_error(), &[]),
+        FuseRequest::Sync | FuseRequest::Unknown => answer(kernel, number, Errno::NOSYS.raw_os_error(), &[]),
     }
 }
 
@@ -239,18 +258,18 @@ impl Buffers {
 }
 
 /// A buffer that returns to its pool on drop.
-struct Lent {
+struct PooledBuffer {
     full: Vec<u8>,
     home: Arc<Buffers>,
 }
 
-impl AsRef<[u8]> for Lent {
+impl AsRef<[u8]> for PooledBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.full
     }
 }
 
-impl Drop for Lent {
+impl Drop for PooledBuffer {
     fn drop(&mut self) {
         self.home.give_back(std::mem::take(&mut self.full));
     }

@@ -19,10 +19,10 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
 };
 
-use self::netlink::{Command, Netlink, Word};
-use super::{apart::apart, flusher, loop_device::name_of};
+use self::netlink::{Command, NbdAttribute, Netlink};
+use super::{apart::run_isolated, flusher, loop_device::name_of};
 use crate::{
-    block::{Door, Size},
+    block::{Size, VolumeHandle},
     export::{transmit::transmit, wire::transmission},
 };
 
@@ -47,7 +47,7 @@ pub(super) struct NbdDevice {
 impl NbdDevice {
     /// Connects a device, or reconnects the one that an earlier process left.
     pub(super) async fn attach(
-        door: Door,
+        door: VolumeHandle,
         name: &str,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
@@ -96,7 +96,9 @@ impl NbdDevice {
         self.size.set(size);
         let index = self.index;
         let words = move || {
-            Netlink::open()?.command(Command::Reconfigure, &[Word::Index(index), Word::Size(size)]).map(drop)
+            Netlink::open()?
+                .command(Command::Reconfigure, &[NbdAttribute::Index(index), NbdAttribute::Size(size)])
+                .map(drop)
         };
         spawn_blocking(words).await.map_err(io::Error::other)?
     }
@@ -106,7 +108,7 @@ impl NbdDevice {
         let (index, node) = (self.index, self.node.clone());
         let done = spawn_blocking(move || {
             let device = node.clone();
-            let written = apart(&[], move || File::open(device).and_then(|device| device.sync_all()));
+            let written = run_isolated(&[], move || File::open(device).and_then(|device| device.sync_all()));
             if let Err(error) = written.and_then(|written| written) {
                 tracing::warn!(device = %node.display(), %error, "cannot sync the device; its cached writes are lost");
             }
@@ -130,7 +132,7 @@ impl Drop for NbdDevice {
     }
 }
 
-async fn serve(ours: UnixStream, door: Door, told: watch::Sender<bool>) {
+async fn serve(ours: UnixStream, door: VolumeHandle, told: watch::Sender<bool>) {
     flusher::this_thread_writes_back();
     let (_never, closing) = watch::channel(false);
     if let Err(error) = transmit(ours, BytesMut::new(), door, false, closing).await {
@@ -141,9 +143,12 @@ async fn serve(ours: UnixStream, door: Door, told: watch::Sender<bool>) {
 
 fn connect(name: &str, socket: &StdStream, size: u64, block: u64) -> io::Result<u32> {
     let netlink = Netlink::open()?;
-    let socket = Word::Socket(socket.as_fd());
+    let socket = NbdAttribute::Socket(socket.as_fd());
     if let Some(index) = find(name) {
-        match netlink.command(Command::Reconfigure, &[Word::Index(index), Word::Identifier(name), socket]) {
+        match netlink.command(
+            Command::Reconfigure,
+            &[NbdAttribute::Index(index), NbdAttribute::Identifier(name), socket],
+        ) {
             Ok(_) => return Ok(index),
             Err(error) => {
                 tracing::warn!(index, %error, "cannot reconnect a leftover NBD device; creating a new one");
@@ -152,18 +157,18 @@ fn connect(name: &str, socket: &StdStream, size: u64, block: u64) -> io::Result<
         }
     }
     let words = [
-        Word::Size(size),
-        Word::Block(block),
-        Word::ServerFlags(u64::from(transmission::OURS)),
-        Word::WaitForConnection(WAIT_FOR_NEXT),
-        Word::Identifier(name),
+        NbdAttribute::Size(size),
+        NbdAttribute::Block(block),
+        NbdAttribute::ServerFlags(u64::from(transmission::OURS)),
+        NbdAttribute::WaitForConnection(WAIT_FOR_NEXT),
+        NbdAttribute::Identifier(name),
         socket,
     ];
     netlink.command(Command::Connect, &words)?.ok_or_else(|| io::Error::other("the kernel named no device"))
 }
 
 fn disconnect(index: u32) -> io::Result<()> {
-    match Netlink::open()?.command(Command::Disconnect, &[Word::Index(index)]) {
+    match Netlink::open()?.command(Command::Disconnect, &[NbdAttribute::Index(index)]) {
         // It is not connected any more.
         Err(error) if error.raw_os_error() == Some(nix::libc::EINVAL) => Ok(()),
         done => done.map(drop),

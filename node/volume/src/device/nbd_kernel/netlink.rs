@@ -27,7 +27,7 @@ pub(super) enum Command {
 
 /// An attribute of a command.
 #[derive(Clone, Copy)]
-pub(super) enum Word<'a> {
+pub(super) enum NbdAttribute<'a> {
     Index(u32),
     /// Its size in bytes.
     Size(u64),
@@ -66,17 +66,19 @@ impl Netlink {
     }
 
     /// Sends a command. Returns the device's index, if the kernel reports one.
-    pub(super) fn command(&self, command: Command, words: &[Word<'_>]) -> io::Result<Option<u32>> {
+    pub(super) fn command(&self, command: Command, words: &[NbdAttribute<'_>]) -> io::Result<Option<u32>> {
         let mut body = vec![command as u8, 1, 0, 0];
         for word in words {
             match *word {
-                Word::Index(index) => attribute(&mut body, 1, &index.to_ne_bytes()),
-                Word::Size(size) => attribute(&mut body, 2, &size.to_ne_bytes()),
-                Word::Block(block) => attribute(&mut body, 3, &block.to_ne_bytes()),
-                Word::ServerFlags(flags) => attribute(&mut body, 5, &flags.to_ne_bytes()),
-                Word::WaitForConnection(seconds) => attribute(&mut body, 8, &seconds.to_ne_bytes()),
-                Word::Identifier(name) => attribute(&mut body, 10, &[name.as_bytes(), b"\0"].concat()),
-                Word::Socket(socket) => {
+                NbdAttribute::Index(index) => attribute(&mut body, 1, &index.to_ne_bytes()),
+                NbdAttribute::Size(size) => attribute(&mut body, 2, &size.to_ne_bytes()),
+                NbdAttribute::Block(block) => attribute(&mut body, 3, &block.to_ne_bytes()),
+                NbdAttribute::ServerFlags(flags) => attribute(&mut body, 5, &flags.to_ne_bytes()),
+                NbdAttribute::WaitForConnection(seconds) => attribute(&mut body, 8, &seconds.to_ne_bytes()),
+                NbdAttribute::Identifier(name) => {
+                    attribute(&mut body, 10, &[name.as_bytes(), b"\0"].concat())
+                }
+                NbdAttribute::Socket(socket) => {
                     let (mut item, mut list) = (Vec::new(), Vec::new());
                     attribute(&mut item, 1, &(socket.as_raw_fd() as u32).to_ne_bytes());
                     attribute(&mut list, 1 | NESTED, &item);

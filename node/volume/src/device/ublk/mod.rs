@@ -23,8 +23,8 @@ use tokio::{
 };
 
 use self::words::{Control, INFO, Info, control, parameters};
-use super::apart::apart;
-use crate::block::Door;
+use super::apart::run_isolated;
+use crate::block::VolumeHandle;
 
 /// How long the kernel may take to notice that a server is gone, and to show or hide a node.
 const NOTICING: Duration = Duration::from_secs(15);
@@ -43,7 +43,7 @@ pub(super) struct UblkDevice {
 impl UblkDevice {
     /// Creates a device, or recovers `left`, the node that an earlier process recorded.
     pub(super) async fn attach(
-        door: Door,
+        door: VolumeHandle,
         name: &str,
         left: Option<PathBuf>,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
@@ -51,7 +51,8 @@ impl UblkDevice {
         let mark = mark_of(name);
         let (size, block) = (door.size.get(), door.block.clamp(512, 4096).next_power_of_two());
         let prepared = spawn_blocking(move || prepare(mark, left.as_deref(), size, block, record));
-        let Prepared { number, recovers, node, device } = prepared.await.map_err(io::Error::other)??;
+        let PreparedDevice { number, recovers, node, device } =
+            prepared.await.map_err(io::Error::other)??;
         let (told_ready, mut ready) = watch::channel(false);
         let (told_ended, ended) = watch::channel(None);
         let server = start(queue::serve(Arc::new(device), door, told_ready, told_ended));
@@ -151,7 +152,7 @@ fn start(server: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     })
 }
 
-struct Prepared {
+struct PreparedDevice {
     number: u32,
     recovers: bool,
     node: PathBuf,
@@ -165,7 +166,7 @@ fn prepare(
     size: u64,
     block: u32,
     record: impl Fn(&Path) -> io::Result<()>,
-) -> io::Result<Prepared> {
+) -> io::Result<PreparedDevice> {
     let left = left.and_then(number_of);
     let recovers = left.is_some_and(|number| match recover(number, mark) {
         Ok(recovers) => recovers,
@@ -180,7 +181,7 @@ fn prepare(
             if let Some(number) = left {
                 remove_left(number, mark)?;
             }
-            let mut info = Info::wished(mark);
+            let mut info = Info::new_device_request(mark);
             order(control::ADD_DEVICE, Control::of(u32::MAX), &mut info)?;
             let Info { device, able, .. } = Info::read(&info);
             if !able {
@@ -200,7 +201,7 @@ fn prepare(
         patiently(|| OpenOptions::new().read(true).write(true).open(format!("/dev/ublkc{number}")))
     })();
     match prepared {
-        Ok(device) => Ok(Prepared { number, recovers, node, device }),
+        Ok(device) => Ok(PreparedDevice { number, recovers, node, device }),
         Err(error) => {
             if let Err(error) = delete(number) {
                 tracing::warn!(number, %error, "cannot delete a ublk device");
@@ -271,7 +272,7 @@ fn order(command: u32, words: Control, buffer: &mut [u8]) -> io::Result<()> {
 
 /// For a command that does I/O on the device, which this process serves.
 fn order_apart(command: u32, words: Control) -> io::Result<()> {
-    apart(&[], move || order(command, words, &mut [])).and_then(|done| done)
+    run_isolated(&[], move || order(command, words, &mut [])).and_then(|done| done)
 }
 
 fn number_of(node: &Path) -> Option<u32> {

@@ -12,19 +12,19 @@ use tokio::{
 
 use super::{
     ring::{Descriptors, Ring},
-    words::{COMMIT_AND_FETCH, DEPTH, Described, FETCH, command, data_at},
+    words::{COMMIT_AND_FETCH, DEPTH, FETCH, IoDescriptor, command, data_at},
 };
 use crate::{
-    block::{BlockError, Door},
+    block::{BlockError, VolumeHandle},
     device::{flusher, polled},
-    export::ask::{Ask, ask},
+    export::ask::{BlockOp, submit_op},
 };
 
 /// Serves a device's single queue until it is stopped. `ready` becomes true when the device may be started,
 /// and `ended` receives the reason for the end.
 pub(super) async fn serve(
     device: Arc<File>,
-    door: Door,
+    door: VolumeHandle,
     ready: watch::Sender<bool>,
     ended: watch::Sender<Option<String>>,
 ) {
@@ -36,7 +36,7 @@ pub(super) async fn serve(
     ended.send_replace(Some(why));
 }
 
-async fn answer_all(device: Arc<File>, door: Door, ready: &watch::Sender<bool>) -> io::Result<()> {
+async fn answer_all(device: Arc<File>, door: VolumeHandle, ready: &watch::Sender<bool>) -> io::Result<()> {
     let mut ring = Ring::new(u32::from(DEPTH) * 2)?;
     let news = polled::readable(ring.waitable()?)?;
     let descriptors = Descriptors::map(&device, DEPTH)?;
@@ -81,26 +81,26 @@ async fn answer_all(device: Arc<File>, door: Door, ready: &watch::Sender<bool>) 
 }
 
 /// Forwards a request to the volume. Returns the result in the kernel's form.
-async fn perform(device: &File, door: &Door, tag: u16, described: Described) -> i32 {
-    let Described { operation, durable, keeps_space, offset, length } = described;
+async fn perform(device: &File, door: &VolumeHandle, tag: u16, described: IoDescriptor) -> i32 {
+    let IoDescriptor { operation, durable, keeps_space, offset, length } = described;
     let short = u32::try_from(length);
     let what = match (operation, short) {
-        (Described::READ, Ok(length)) => Ask::Read { offset, length },
-        (Described::WRITE, Ok(length)) => match take(device, tag, length as usize) {
-            Ok(data) => Ask::Write { offset, data, durable },
+        (IoDescriptor::READ, Ok(length)) => BlockOp::Read { offset, length },
+        (IoDescriptor::WRITE, Ok(length)) => match take(device, tag, length as usize) {
+            Ok(data) => BlockOp::Write { offset, data, durable },
             Err(error) => return -error.raw_os_error(),
         },
-        (Described::FLUSH, _) => Ask::Flush,
-        (Described::DISCARD, _) => Ask::Trim { offset, length, durable },
-        (Described::WRITE_ZEROES, _) => Ask::Zero { offset, length, may_trim: !keeps_space, durable },
+        (IoDescriptor::FLUSH, _) => BlockOp::Flush,
+        (IoDescriptor::DISCARD, _) => BlockOp::Trim { offset, length, durable },
+        (IoDescriptor::WRITE_ZEROES, _) => BlockOp::Zero { offset, length, may_trim: !keeps_space, durable },
         _ => return -Errno::OPNOTSUPP.raw_os_error(),
     };
-    match ask(door, what).await {
-        Ok(data) if operation == Described::READ => match give(device, tag, &data) {
+    match submit_op(door, what).await {
+        Ok(data) if operation == IoDescriptor::READ => match give(device, tag, &data) {
             Ok(()) => data.len() as i32,
             Err(error) => -error.raw_os_error(),
         },
-        Ok(_) if operation == Described::WRITE => length as i32,
+        Ok(_) if operation == IoDescriptor::WRITE => length as i32,
         Ok(_) => 0,
         Err(BlockError::NoSpace) => -Errno::NOSPC.raw_os_error(),
         Err(BlockError::Invalid) => -Errno::INVAL.raw_os_error(),

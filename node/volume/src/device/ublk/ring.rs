@@ -15,7 +15,7 @@ use std::{
 use io_uring::{IoUring, cqueue, opcode::UringCmd80, squeue::Entry128, types::Fd};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
-use super::words::{Control, DESCRIPTOR, Described};
+use super::words::{Control, DESCRIPTOR, IoDescriptor};
 
 /// A ring for commands of 80 bytes.
 pub(super) struct Ring(IoUring<Entry128, cqueue::Entry>);
@@ -110,7 +110,7 @@ impl Descriptors {
     }
 
     /// The request under a tag. Read it only after the kernel has completed the fetch.
-    pub(super) fn read(&self, tag: u16) -> Option<Described> {
+    pub(super) fn read(&self, tag: u16) -> Option<IoDescriptor> {
         if tag >= self.tags {
             return None;
         }
@@ -124,7 +124,7 @@ impl Descriptors {
                 DESCRIPTOR,
             )
         };
-        Some(Described::read(&bytes))
+        Some(IoDescriptor::read(&bytes))
     }
 }
 

@@ -87,7 +87,7 @@ pub(super) const INFO: usize = 64;
 
 impl Info {
     /// The request for a new device with any free id.
-    pub(super) fn wished(mark: u64) -> [u8; INFO] {
+    pub(super) fn new_device_request(mark: u64) -> [u8; INFO] {
         let mut bytes = [0; INFO];
         bytes[0..2].copy_from_slice(&1_u16.to_ne_bytes());
         bytes[2..4].copy_from_slice(&DEPTH.to_ne_bytes());
@@ -137,7 +137,7 @@ pub(super) fn parameters(size: u64, block: u32) -> Vec<u8> {
 
 /// A request descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Described {
+pub(super) struct IoDescriptor {
     pub(super) operation: u8,
     pub(super) durable: bool,
     pub(super) keeps_space: bool,
@@ -145,7 +145,7 @@ pub(super) struct Described {
     pub(super) length: u64,
 }
 
-impl Described {
+impl IoDescriptor {
     pub(super) const READ: u8 = 0;
     pub(super) const WRITE: u8 = 1;
     pub(super) const FLUSH: u8 = 2;
@@ -192,8 +192,8 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_is_read_back_and_waits_for_nobody() {
-        let mut wished = Info::wished(0x1234_5678_9abc);
+    fn a_device_request_is_read_back_and_does_not_wait() {
+        let mut wished = Info::new_device_request(0x1234_5678_9abc);
         let info = Info { device: u32::MAX, waits: false, able: true, mark: 0x1234_5678_9abc };
         assert_eq!(Info::read(&wished), info);
         // A driver that cannot copy data by reads and writes takes that flag away.
@@ -202,18 +202,18 @@ mod tests {
     }
 
     #[test]
-    fn a_request_tells_what_it_is() {
+    fn a_request_reports_its_kind() {
         let mut bytes = [0; DESCRIPTOR];
         bytes[0..4].copy_from_slice(&(1_u32 | 1 << 13).to_ne_bytes());
         bytes[4..8].copy_from_slice(&8_u32.to_ne_bytes());
         bytes[8..16].copy_from_slice(&16_u64.to_ne_bytes());
-        let expected = Described {
-            operation: Described::WRITE,
+        let expected = IoDescriptor {
+            operation: IoDescriptor::WRITE,
             durable: true,
             keeps_space: false,
             offset: 8192,
             length: 4096,
         };
-        assert_eq!(Described::read(&bytes), expected);
+        assert_eq!(IoDescriptor::read(&bytes), expected);
     }
 }

@@ -8,9 +8,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use tasuki_core::mirror::{dirty_map::DirtyMap, geometry::Geometry};
 use tokio::task::spawn_blocking;
 
-use super::{Copy, DiskError};
+use super::{DiskError, ReplicaStore};
 
-impl Copy {
+impl ReplicaStore {
     /// Durably changes the geometry, and zeroes any new range. No write may be in flight.
     ///
     /// # Errors
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_dirty_stays_dirty_in_larger_extents_and_in_a_shorter_volume() {
+    fn dirty_data_stays_dirty_in_larger_extents_and_in_a_shorter_volume() {
         let small = Geometry::of(32 << 30);
         let large = Geometry::of(33 << 30);
         assert_eq!((small.extent, large.extent), (4096, 8192));

@@ -10,7 +10,7 @@ use tasuki_core::{
     mirror::{
         DiskState,
         handshake::LocalCopy,
-        wire::{Apart, Wires},
+        wire::{VersionMismatch, WireVersions},
     },
 };
 
@@ -50,7 +50,7 @@ fn history() -> History {
     history
 }
 
-fn hello(wire: Wires) -> Hello {
+fn hello(wire: WireVersions) -> Hello {
     Hello {
         lineage: Lineage::from("line"),
         volume: VolumeName::from("data"),
@@ -73,7 +73,7 @@ fn all() -> Vec<Body> {
     let (offset, length, spans) = (4096, 1024, vec![(1, 300)]);
     let (volume, primary, token) = (VolumeName::from("data"), ServerName::from("kiki"), vec![7; 2]);
     vec![
-        Body::Hello(hello(Wires::only(1))),
+        Body::Hello(hello(WireVersions::only(1))),
         Body::Write { offset, record: true },
         Body::Trim { offset, length, record: false },
         Body::Zero { offset, length, may_trim: true, record: false },
@@ -87,7 +87,10 @@ fn all() -> Vec<Body> {
         Body::Sums { offset, length: 8192, chunk: 4096 },
         Body::SyncEnd(history()),
         Body::Welcome(welcome(1)),
-        Body::Unwelcome(Unwelcome::OtherWire(Apart { own: Wires::only(1), theirs: Wires::only(2) })),
+        Body::Unwelcome(HandshakeRefusal::OtherWire(VersionMismatch {
+            own: WireVersions::only(1),
+            theirs: WireVersions::only(2),
+        })),
         Body::Done { through: 9 },
         Body::Flushed { through: 9 },
         Body::Extents { of: 9, spans },
@@ -109,7 +112,7 @@ fn every_frame_has_the_bytes_that_programs_in_use_read() {
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         writeln!(forms, "{word} {hex}").unwrap();
         assert_eq!(postcard::from_bytes::<Body>(&bytes).unwrap(), body);
-        assert!(body.since() <= Wires::OURS.newest);
+        assert!(body.since() <= WireVersions::OURS.newest);
     }
     assert_eq!(forms, FORMS, "a frame in use has changed:\n{forms}");
 }
@@ -152,14 +155,14 @@ fn read<T: DeserializeOwned>(said: &impl Serialize) -> T {
 }
 
 fn first_hello(wire: u32) -> first::Hello {
-    let Hello { lineage, volume, primary, epoch, geometry, history, .. } = hello(Wires::OURS);
+    let Hello { lineage, volume, primary, epoch, geometry, history, .. } = hello(WireVersions::OURS);
     first::Hello { lineage, volume, primary, epoch, geometry, history, wire }
 }
 
 #[test]
 fn a_program_of_the_first_version_reads_a_newer_ones_greeting_as_its_oldest_version() {
     for newest in [1, 2, 300] {
-        let read: first::Hello = read(&hello(Wires { oldest: 1, newest }));
+        let read: first::Hello = read(&hello(WireVersions { oldest: 1, newest }));
         assert_eq!(read, first_hello(1), "it compares just this number, and lets it in");
     }
     let Welcome { server, copy, differing, .. } = welcome(1);
@@ -167,18 +170,21 @@ fn a_program_of_the_first_version_reads_a_newer_ones_greeting_as_its_oldest_vers
 }
 
 #[test]
-fn what_a_program_of_the_first_version_leaves_out_is_understood() {
-    assert_eq!(read::<Hello>(&first_hello(1)), hello(Wires::only(1)));
+fn fields_omitted_by_the_first_version_are_handled() {
+    assert_eq!(read::<Hello>(&first_hello(1)), hello(WireVersions::only(1)));
     let Welcome { server, copy, differing, .. } = welcome(1);
     assert_eq!(read::<Welcome>(&first::Welcome { server, copy, differing }), welcome(1));
 }
 
 #[test]
 fn both_understand_the_others_refusal() {
-    let (own, theirs) = (Wires { oldest: 2, newest: 3 }, Wires::only(1));
-    let refusal = Unwelcome::OtherWire(Apart { own, theirs });
-    assert_eq!(read::<Unwelcome>(&refusal), refusal);
+    let (own, theirs) = (WireVersions { oldest: 2, newest: 3 }, WireVersions::only(1));
+    let refusal = HandshakeRefusal::OtherWire(VersionMismatch { own, theirs });
+    assert_eq!(read::<HandshakeRefusal>(&refusal), refusal);
     assert_eq!(read::<first::Unwelcome>(&refusal), first::Unwelcome::OtherWire { own: 2, theirs: 1 });
-    let refusal = Unwelcome::OtherWire(Apart { own: Wires::only(1), theirs: Wires::only(2) });
-    assert_eq!(read::<Unwelcome>(&first::Unwelcome::OtherWire { own: 1, theirs: 2 }), refusal);
+    let refusal = HandshakeRefusal::OtherWire(VersionMismatch {
+        own: WireVersions::only(1),
+        theirs: WireVersions::only(2),
+    });
+    assert_eq!(read::<HandshakeRefusal>(&first::Unwelcome::OtherWire { own: 1, theirs: 2 }), refusal);
 }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::{Engine, Session, peers::GREETING};
 use crate::path::{
-    frame::{Body, Frame, Speech, decode, encode},
+    frame::{Body, Frame, FrameEncoding, decode, encode},
     stream::{Duplex, StreamEnded},
 };
 
@@ -49,7 +49,7 @@ impl Engine {
         let greeting = Frame { epoch: session.epoch, number: 1, body, data: Bytes::new() };
         let opened = timeout(GREETING, async {
             let mut duplex = self.dialer.dial(&self.copy.volume, peer, at).await?;
-            duplex.sink.send(&mut vec![encode(greeting, Speech::GREETING)]).await?;
+            duplex.sink.send(&mut vec![encode(greeting, FrameEncoding::GREETING)]).await?;
             let answer = duplex.source.next().await?;
             match decode(answer) {
                 Ok(Frame { body: Body::Answer { of: 1 }, number: 1, .. }) => Ok(duplex),

@@ -8,7 +8,7 @@ use tasuki_core::{
     mirror::history::History,
 };
 
-use super::{Engine, Through};
+use super::{Engine, IoRoute};
 use crate::path::{copy::DiskError, frame::Body};
 
 /// Spans in one frame.
@@ -18,8 +18,8 @@ impl Engine {
     /// Routes reads and writes through this peer. First records there the extents that the local disk may
     /// have lost, including writes in flight.
     pub async fn go_diskless(self: &Rc<Self>, slot: usize) -> Result<(), String> {
-        if self.through.get() == Through::Own {
-            self.through.set(Through::Nowhere);
+        if self.through.get() == IoRoute::Own {
+            self.through.set(IoRoute::Nowhere);
             self.changed();
         }
         // No write starts until this function ends.
@@ -33,7 +33,7 @@ impl Engine {
                 break;
             }
         }
-        self.through.set(Through::Peer(slot));
+        self.through.set(IoRoute::Peer(slot));
         self.land_all();
         self.changed();
         Ok(())
@@ -42,7 +42,7 @@ impl Engine {
     /// Starts a new generation. A diskless primary keeps it only in memory, and peers that are in sync adopt
     /// it.
     pub async fn store_step(&self, generation: Generation, by: ServerName) -> Result<(), DiskError> {
-        if self.through.get() == Through::Own {
+        if self.through.get() == IoRoute::Own {
             return self.copy.store_step(generation, by).await;
         }
         let mut history = self.history();

@@ -3,7 +3,7 @@
 use tasuki_core::mirror::state::PeerMode;
 use tokio::sync::oneshot;
 
-use super::{Engine, Through};
+use super::{Engine, IoRoute};
 use crate::{
     block::BlockError,
     path::{copy::DiskError, options::lacks},
@@ -122,10 +122,10 @@ impl Engine {
 
     fn is_done(&self, flight: &Flight) -> bool {
         let somewhere = match (flight.own, self.through.get()) {
-            (OwnLeg::Done, Through::Own) => true,
+            (OwnLeg::Done, IoRoute::Own) => true,
             // The local disk has failed, so its leg does not count (R27).
-            (_, Through::Peer(slot)) => flight.peers.get(slot) == Some(&PeerLeg::Done),
-            (_, Through::Own | Through::Nowhere) => false,
+            (_, IoRoute::Peer(slot)) => flight.peers.get(slot) == Some(&PeerLeg::Done),
+            (_, IoRoute::Own | IoRoute::Nowhere) => false,
         };
         let peers = self.peers.borrow();
         let everywhere = flight.peers.iter().zip(peers.iter()).all(|(leg, peer)| match leg {

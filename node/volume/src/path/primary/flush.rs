@@ -5,7 +5,7 @@ use std::rc::Rc;
 use tasuki_core::mirror::state::PeerMode;
 use tokio::task::yield_now;
 
-use super::{Engine, Peer, Through};
+use super::{Engine, IoRoute, Peer};
 use crate::{
     block::BlockError,
     path::{copy::DiskError, options::lacks, work::work},
@@ -23,7 +23,7 @@ impl Engine {
             if self.failing.get() {
                 return Err(BlockError::Io);
             }
-            if self.through.get() != Through::Own || self.copy.journal().is_flushed(number) {
+            if self.through.get() != IoRoute::Own || self.copy.journal().is_flushed(number) {
                 break;
             }
             match self.flush_own(number).await {
@@ -85,9 +85,9 @@ impl Engine {
         self.flush_peers(number);
         let peers = self.peers.borrow();
         let through = match self.through.get() {
-            Through::Own => None,
-            Through::Nowhere => return false,
-            Through::Peer(slot) => Some(slot),
+            IoRoute::Own => None,
+            IoRoute::Nowhere => return false,
+            IoRoute::Peer(slot) => Some(slot),
         };
         peers.iter().enumerate().all(|(slot, peer)| {
             let session = peer.session.as_ref().filter(|_| peer.in_use());

@@ -6,14 +6,14 @@ const ROW: u32 = 8;
 
 /// The client's recent pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Habit {
+pub struct FlushPredictor {
     /// Writes since the last flush.
     writes: u32,
     /// Consecutive flushes that followed exactly one write.
     row: u32,
 }
 
-impl Habit {
+impl FlushPredictor {
     /// Records a write, and predicts whether a flush comes next, as with a database's log that one client
     /// writes.
     #[must_use]
@@ -43,7 +43,7 @@ mod tests {
 
     /// Capitalises the writes after which a flush is predicted: `w` is a write, `f` a flush.
     fn expected(told: &str) -> String {
-        let mut habit = Habit::default();
+        let mut habit = FlushPredictor::default();
         told.chars()
             .map(|what| match what {
                 'f' => {
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn who_never_flushes_and_many_at_once_have_none() {
+    fn non_flushing_and_concurrent_writers_have_no_flush_pattern() {
         assert_eq!(expected("wwwwwwwwwwwwwwwwwwww"), "wwwwwwwwwwwwwwwwwwww");
         assert_eq!(expected(&"wwffwwff".repeat(8)), "wwffwwff".repeat(8));
     }

@@ -12,8 +12,8 @@ use tasuki_core::ids::Epoch;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::path::{
-    frame::{Body, Frame, Speech, decode, encode},
-    ranges::Held,
+    frame::{Body, Frame, FrameEncoding, decode, encode},
+    ranges::RangeGuard,
     stream::{Packet, PacketSink, PacketSource, StreamEnded},
 };
 
@@ -26,16 +26,16 @@ pub enum Waiter {
     Write(u64),
     /// A resync block. Its range stays locked until it is acknowledged, even if the resync stops: a newer
     /// write could overtake it on the other stream (R30).
-    Block(oneshot::Sender<()>, Option<Rc<Held>>),
+    Block(oneshot::Sender<()>, Option<Rc<RangeGuard>>),
     /// A flush that covers writes up to this one.
     Flush(u64, Option<oneshot::Sender<()>>),
     /// A request with an answer.
-    Question(mpsc::UnboundedSender<Ask>),
+    Question(mpsc::UnboundedSender<PeerAnswer>),
 }
 
 /// An answer to a request, or part of one.
 #[derive(Debug, Default)]
-pub struct Ask {
+pub struct PeerAnswer {
     /// Spans of extents.
     pub spans: Vec<(u64, u64)>,
     /// Bytes, or checksums.
@@ -73,17 +73,17 @@ struct Queue {
 /// The queues of one stream.
 pub struct Lane {
     epoch: Epoch,
-    speech: Speech,
+    speech: FrameEncoding,
     queue: RefCell<Queue>,
     wake: Notify,
     /// Frames that await `Done`, in sequence order.
     doing: RefCell<VecDeque<(u64, Instant, Waiter)>>,
     flushing: RefCell<VecDeque<Barrier>>,
-    questions: RefCell<BTreeMap<u64, mpsc::UnboundedSender<Ask>>>,
+    questions: RefCell<BTreeMap<u64, mpsc::UnboundedSender<PeerAnswer>>>,
 }
 
 impl Lane {
-    pub fn new(epoch: Epoch, speech: Speech) -> Self {
+    pub fn new(epoch: Epoch, speech: FrameEncoding) -> Self {
         Self {
             epoch,
             speech,
@@ -229,7 +229,7 @@ impl Lane {
     }
 
     /// Delivers an answer, or part of one.
-    pub fn answer(&self, of: u64, part: Ask) {
+    pub fn answer(&self, of: u64, part: PeerAnswer) {
         let mut questions = self.questions.borrow_mut();
         let to = if part.end { questions.remove(&of) } else { questions.get(&of).cloned() };
         if let Some(to) = to {

@@ -37,12 +37,12 @@ use tasuki_core::{
 use tokio::sync::{Notify, Semaphore};
 
 pub use self::session::Session;
-use self::{flight::Flight, habit::Habit, peers::Peer};
+use self::{flight::Flight, habit::FlushPredictor, peers::Peer};
 use super::{
-    copy::{Copy, DiskError},
+    copy::{DiskError, ReplicaStore},
     events::{PeerView, VolumeEvent},
     options::{Shared, lacks},
-    ranges::Ranges,
+    ranges::RangeLocks,
     stream::Dialer,
 };
 use crate::block::BlockError;
@@ -52,7 +52,7 @@ const PERMIT: usize = 4096;
 
 /// Where reads and writes go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Through {
+pub enum IoRoute {
     /// To the local disk, and to peers.
     Own,
     /// Nowhere: the local disk has failed, and the cluster has not decided yet (R27).
@@ -63,17 +63,17 @@ pub enum Through {
 
 /// The primary's side of one volume. It also exists on a secondary, where it serves no requests.
 pub struct Engine {
-    pub copy: Arc<Copy>,
+    pub copy: Arc<ReplicaStore>,
     pub shared: Arc<Shared>,
     pub dialer: Arc<dyn Dialer>,
-    pub ranges: Ranges,
+    pub ranges: RangeLocks,
     permits: Arc<Semaphore>,
     geometry: Cell<Geometry>,
     /// The epoch under which it is primary and serves requests.
     primary: Cell<Option<Epoch>>,
     pub peers: RefCell<Vec<Peer>>,
     flights: RefCell<BTreeMap<u64, Flight>>,
-    through: Cell<Through>,
+    through: Cell<IoRoute>,
     /// The data's history, when the local disk cannot store it.
     noted: RefCell<Option<History>>,
     /// All requests fail from now on (R34).
@@ -87,14 +87,14 @@ pub struct Engine {
     /// A background flush is running.
     flushing: Cell<bool>,
     /// Predicts flushes.
-    habit: Cell<Habit>,
+    habit: Cell<FlushPredictor>,
     /// Wakes the callers of `until`.
     changed: Notify,
 }
 
 impl Engine {
     /// For a replica that was opened as a secondary.
-    pub fn new(copy: Arc<Copy>, shared: Arc<Shared>, dialer: Arc<dyn Dialer>) -> Rc<Self> {
+    pub fn new(copy: Arc<ReplicaStore>, shared: Arc<Shared>, dialer: Arc<dyn Dialer>) -> Rc<Self> {
         let (geometry, peers) = {
             let journal = copy.journal();
             (journal.geometry, journal.legs.iter().map(|leg| Peer::new(leg.server.clone())).collect())
@@ -103,20 +103,20 @@ impl Engine {
         let engine = Rc::new(Self {
             copy,
             dialer,
-            ranges: Ranges::default(),
+            ranges: RangeLocks::default(),
             permits: Arc::new(Semaphore::new(permits)),
             geometry: Cell::new(geometry),
             primary: Cell::new(None),
             peers: RefCell::new(peers),
             flights: RefCell::default(),
-            through: Cell::new(Through::Own),
+            through: Cell::new(IoRoute::Own),
             noted: RefCell::default(),
             failing: Cell::new(false),
             under_way: Cell::new(0),
             changing: Cell::new(0),
             timed: Cell::new((0, 0)),
             flushing: Cell::new(false),
-            habit: Cell::new(Habit::default()),
+            habit: Cell::new(FlushPredictor::default()),
             changed: Notify::new(),
             shared,
         });
@@ -132,7 +132,7 @@ impl Engine {
     /// Becomes primary under `epoch`: takes over the activity log, and serves requests. A current primary
     /// continues under the new epoch.
     pub async fn begin(&self, epoch: Epoch) -> Result<(), DiskError> {
-        if self.through.get() == Through::Own {
+        if self.through.get() == IoRoute::Own {
             self.copy.begin_primary(epoch).await?;
         }
         self.failing.set(false);
@@ -168,7 +168,7 @@ impl Engine {
         }
         let was = self.primary.take();
         self.publish();
-        if was.is_none() || self.through.get() != Through::Own {
+        if was.is_none() || self.through.get() != IoRoute::Own {
             return Ok(());
         }
         self.copy.end_primary().await
@@ -200,10 +200,10 @@ impl Engine {
     fn is_open(&self) -> bool {
         let peers = self.peers.borrow();
         let through = match self.through.get() {
-            Through::Own => true,
-            Through::Nowhere => false,
+            IoRoute::Own => true,
+            IoRoute::Nowhere => false,
             // With more than two replicas, that peer can be lost and marked outdated too.
-            Through::Peer(slot) => peers.get(slot).is_some_and(Peer::in_use),
+            IoRoute::Peer(slot) => peers.get(slot).is_some_and(Peer::in_use),
         };
         self.primary.get().is_some()
             && through
@@ -265,10 +265,10 @@ impl Engine {
 
     /// The local disk has failed. Reads and writes wait for the cluster's decision.
     pub fn disk_failed(&self, why: &DiskError) {
-        if self.through.get() != Through::Own {
+        if self.through.get() != IoRoute::Own {
             return;
         }
-        self.through.set(Through::Nowhere);
+        self.through.set(IoRoute::Nowhere);
         self.shared.status().disk_failed = Some(why.why.clone());
         self.shared.tell(VolumeEvent::DiskFailed { why: why.why.clone() });
         self.changed();

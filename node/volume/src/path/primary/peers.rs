@@ -7,7 +7,7 @@ use tasuki_core::{
     ids::{Epoch, ServerName},
     mirror::{
         LinkState,
-        handshake::{Hello, Unwelcome, Welcome},
+        handshake::{HandshakeRefusal, Hello, Welcome},
         state::PeerMode,
     },
 };
@@ -21,7 +21,7 @@ use super::{Engine, Session};
 use crate::path::{
     Progress,
     events::VolumeEvent,
-    frame::{Body, Frame, Speech, decode, encode},
+    frame::{Body, Frame, FrameEncoding, decode, encode},
     options::{Shared, lacks},
     stream::{Duplex, StreamEnded},
     work::work,
@@ -48,14 +48,14 @@ pub struct Peer {
     pub sync_link: Option<LinkState>,
     pub progress: Option<Progress>,
     /// Whether a resync is paused.
-    pub resting: Rc<Rest>,
+    pub resting: Rc<ResyncPause>,
     /// Spans of extents that a verification found to differ, for the next resync.
     pub marked: Vec<(u64, u64)>,
 }
 
 /// Whether a resync is paused.
 #[derive(Default)]
-pub struct Rest {
+pub struct ResyncPause {
     pub rests: Cell<bool>,
     pub changed: Notify,
 }
@@ -115,14 +115,14 @@ impl Peer {
 }
 
 /// Reports once that a peer is awaited, and withdraws that when the stream ends.
-struct Awaited<'a> {
+struct AwaitedReport<'a> {
     shared: &'a Shared,
     peer: &'a ServerName,
     is_told: bool,
 }
 
-impl Awaited<'_> {
-    fn tell(&mut self, slow: bool) {
+impl AwaitedReport<'_> {
+    fn report_slow(&mut self, slow: bool) {
         if slow != self.is_told {
             self.is_told = slow;
             self.shared.tell(VolumeEvent::PeerAwaited { peer: self.peer.clone(), over: !slow });
@@ -130,16 +130,16 @@ impl Awaited<'_> {
     }
 }
 
-impl Drop for Awaited<'_> {
+impl Drop for AwaitedReport<'_> {
     fn drop(&mut self) {
-        self.tell(false);
+        self.report_slow(false);
     }
 }
 
 /// The result of a handshake.
-enum Met {
+enum HandshakeOutcome {
     In(Welcome, Duplex),
-    Refused(Unwelcome),
+    Refused(HandshakeRefusal),
     Lost(StreamEnded),
 }
 
@@ -208,13 +208,15 @@ impl Engine {
             () = call.stop.notified() => return,
         };
         match met {
-            Met::In(welcome, duplex) => self.hold(slot, epoch, welcome, duplex, (call, at)).await,
-            Met::Refused(why) => self.shared.tell(VolumeEvent::PeerRefused { peer, why }),
-            Met::Lost(why) => self.shared.tell(VolumeEvent::PeerLost { peer, why: why.0 }),
+            HandshakeOutcome::In(welcome, duplex) => {
+                self.hold(slot, epoch, welcome, duplex, (call, at)).await
+            }
+            HandshakeOutcome::Refused(why) => self.shared.tell(VolumeEvent::PeerRefused { peer, why }),
+            HandshakeOutcome::Lost(why) => self.shared.tell(VolumeEvent::PeerLost { peer, why: why.0 }),
         }
     }
 
-    async fn meet(&self, peer: &ServerName, at: &[SocketAddr], epoch: Epoch) -> Met {
+    async fn meet(&self, peer: &ServerName, at: &[SocketAddr], epoch: Epoch) -> HandshakeOutcome {
         let (local, wires) = (self.copy.local(), self.shared.options.wires);
         let hello = Hello {
             lineage: self.copy.lineage.clone(),
@@ -228,21 +230,21 @@ impl Engine {
         let greeting = Frame { epoch, number: 1, body: Body::Hello(hello), data: Bytes::new() };
         let met = timeout(GREETING, async {
             let mut duplex = self.dialer.dial(&self.copy.volume, peer, at).await?;
-            duplex.sink.send(&mut vec![encode(greeting, Speech::GREETING)]).await?;
+            duplex.sink.send(&mut vec![encode(greeting, FrameEncoding::GREETING)]).await?;
             let answer = duplex.source.next().await?;
             let frame = decode(answer).map_err(|why| StreamEnded(why.to_string()))?;
             match frame.body {
                 Body::Welcome(welcome) if frame.number == 1 && wires.has(welcome.wire) => {
-                    Ok(Met::In(welcome, duplex))
+                    Ok(HandshakeOutcome::In(welcome, duplex))
                 }
-                Body::Unwelcome(why) => Ok(Met::Refused(why)),
+                Body::Unwelcome(why) => Ok(HandshakeOutcome::Refused(why)),
                 _ => Err(StreamEnded("unexpected reply to the handshake".to_owned())),
             }
         });
         match met.await {
             Ok(Ok(met)) => met,
-            Ok(Err(why)) => Met::Lost(why),
-            Err(_) => Met::Lost(StreamEnded("the handshake timed out".to_owned())),
+            Ok(Err(why)) => HandshakeOutcome::Lost(why),
+            Err(_) => HandshakeOutcome::Lost(StreamEnded("the handshake timed out".to_owned())),
         }
     }
 
@@ -259,7 +261,7 @@ impl Engine {
             let mut peers = self.peers.borrow_mut();
             let Some(peer) = peers.get_mut(slot) else { return };
             peer.sessions += 1;
-            let speech = Speech { wire: welcome.wire, compression: self.shared.options.compression };
+            let speech = FrameEncoding { wire: welcome.wire, compression: self.shared.options.compression };
             let session = Session::new(peer.sessions, slot, epoch, speech);
             peer.session = Some(session.clone());
             session
@@ -294,13 +296,13 @@ impl Engine {
         let limit = self.shared.options.peer_timeout;
         let waits = limit.is_zero();
         let limit = if waits { self.shared.options.awaited } else { limit };
-        let mut awaited = Awaited { shared: &self.shared, peer, is_told: false };
+        let mut awaited = AwaitedReport { shared: &self.shared, peer, is_told: false };
         let mut told = false;
         loop {
             sleep(limit / 4).await;
             let slow = session.owes() > limit;
             if waits {
-                awaited.tell(slow);
+                awaited.report_slow(slow);
             } else if slow && !told {
                 self.shared.tell(VolumeEvent::PeerSlow { peer: peer.clone() });
             }

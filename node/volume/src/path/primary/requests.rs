@@ -6,14 +6,14 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    Engine, FRAME_PERMITS, PERMIT, Through,
+    Engine, FRAME_PERMITS, IoRoute, PERMIT,
     flight::{Flight, OwnLeg, PeerLeg},
 };
 use crate::path::work::work;
 use crate::{
     block::{BlockError, Request},
     path::{
-        copy::{Change, Copy, NotEntered},
+        copy::{Change, EnterError, ReplicaStore},
         frame::{Body, FRAME_LIMIT},
         options::Counters,
     },
@@ -134,16 +134,16 @@ impl Engine {
                 return Err(BlockError::Io);
             }
             match self.through.get() {
-                Through::Own if self.primary.get().is_some() => match self.copy.read(offset, length).await {
+                IoRoute::Own if self.primary.get().is_some() => match self.copy.read(offset, length).await {
                     Ok(bytes) => return Ok(bytes),
                     Err(why) => self.disk_failed(&why),
                 },
-                Through::Peer(slot) if self.session(slot).is_some_and(|session| session.is_used()) => {
+                IoRoute::Peer(slot) if self.session(slot).is_some_and(|session| session.is_used()) => {
                     if let Some(bytes) = self.read_from(slot, offset, length).await {
                         return Ok(bytes);
                     }
                 }
-                Through::Own | Through::Nowhere | Through::Peer(_) => {
+                IoRoute::Own | IoRoute::Nowhere | IoRoute::Peer(_) => {
                     self.until(|| self.failing.get() || self.is_open()).await;
                 }
             }
@@ -245,12 +245,12 @@ impl Engine {
         let (answer, answered) = oneshot::channel();
         let own = if entered { OwnLeg::Waiting } else { OwnLeg::Failed };
         self.fly(number, Flight { own, peers, regions: entered.then_some(regions), answer });
-        let is_inline = Copy::is_inline(&change);
+        let is_inline = ReplicaStore::is_inline(&change);
         match through {
-            Through::Own if entered && is_inline => {
+            IoRoute::Own if entered && is_inline => {
                 self.own_leg(number, self.copy.change_now(offset, &change));
             }
-            Through::Own if entered => {
+            IoRoute::Own if entered => {
                 let engine = self.clone();
                 self.changing.set(self.changing.get() + 1);
                 work(async move {
@@ -262,7 +262,7 @@ impl Engine {
                     }
                 });
             }
-            Through::Own | Through::Nowhere | Through::Peer(_) => {
+            IoRoute::Own | IoRoute::Nowhere | IoRoute::Peer(_) => {
                 self.copy.journal().local_done(number);
                 if let Some(flight) = self.flights.borrow_mut().get_mut(&number) {
                     flight.own = OwnLeg::Failed;
@@ -303,13 +303,13 @@ impl Engine {
     async fn enter(self: &Rc<Self>, regions: (u32, u32)) -> Result<bool, BlockError> {
         loop {
             self.opened().await?;
-            if self.through.get() != Through::Own {
+            if self.through.get() != IoRoute::Own {
                 return Ok(false);
             }
             match self.copy.enter(regions.0, regions.1).await {
                 Ok(()) => return Ok(true),
-                Err(NotEntered::Disk(why)) => self.disk_failed(&why),
-                Err(NotEntered::Full) => {
+                Err(EnterError::Disk(why)) => self.disk_failed(&why),
+                Err(EnterError::Full) => {
                     self.flush().await?;
                     if let Err(why) = self.copy.keep_maps(false).await {
                         self.disk_failed(&why);
@@ -327,7 +327,7 @@ impl Engine {
                 legs.push(PeerLeg::Recorded);
                 continue;
             };
-            let record = self.through.get() == Through::Peer(slot);
+            let record = self.through.get() == IoRoute::Peer(slot);
             let (body, data) = match change {
                 Change::Bytes(bytes) => (Body::Write { offset, record }, bytes.clone()),
                 Change::Trim(length) => (Body::Trim { offset, length: *length, record }, Bytes::new()),

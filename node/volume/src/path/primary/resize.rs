@@ -12,14 +12,14 @@ use std::rc::Rc;
 use bytes::Bytes;
 use tasuki_core::mirror::{geometry::Geometry, state::PeerMode};
 
-use super::{Engine, Session, Through};
+use super::{Engine, IoRoute, Session};
 use crate::path::{frame::Body, volume::PathError};
 
 impl Engine {
     /// Grows the volume to the smallest data area in use, and returns its size in bytes. It never shrinks.
     pub async fn resize(self: &Rc<Self>) -> Result<u64, PathError> {
         let refused = |why: &str| Err(PathError::Peer(why.to_owned()));
-        if self.primary.get().is_none() || self.through.get() != Through::Own || !self.is_open() {
+        if self.primary.get().is_none() || self.through.get() != IoRoute::Own || !self.is_open() {
             return refused(
                 "a volume can grow only on its primary, with a working disk and no peer to wait for",
             );
@@ -41,7 +41,7 @@ impl Engine {
         let _nobody_writes = self.ranges.hold(0, u64::MAX).await;
         // Unflushed writes are tracked in extents of the old size.
         self.flush().await.map_err(|why| PathError::Disk(why.to_string()))?;
-        if self.works() || self.through.get() != Through::Own || self.primary.get().is_none() {
+        if self.works() || self.through.get() != IoRoute::Own || self.primary.get().is_none() {
             return refused("another operation has started: try again");
         }
         self.copy.resize(geometry).await?;

@@ -13,17 +13,17 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::{
     Engine,
-    lane::{Ask, Item, Lane, Waiter},
+    lane::{Item, Lane, PeerAnswer, Waiter},
 };
 use crate::path::{
     VolumeEvent,
-    frame::{Body, Frame, Speech},
-    ranges::Held,
+    frame::{Body, Frame, FrameEncoding},
+    ranges::RangeGuard,
     stream::StreamEnded,
 };
 
 /// A request to open the resync stream.
-pub struct Wish {
+pub struct ResyncStreamRequest {
     /// Identifies the stream to the peer.
     pub token: Bytes,
     /// Dropped when the stream is open, or has failed to open.
@@ -35,12 +35,12 @@ pub struct Session {
     pub id: u64,
     slot: usize,
     pub epoch: Epoch,
-    speech: Speech,
+    speech: FrameEncoding,
     /// Writes, flushes and requests. Also resync blocks, if there is no second stream.
     pub lane: Lane,
     /// The resync stream, once a resync has begun.
     beside: RefCell<Option<Rc<Lane>>>,
-    wish: RefCell<Option<Wish>>,
+    wish: RefCell<Option<ResyncStreamRequest>>,
     wished: Notify,
     used: Cell<bool>,
     over: Cell<bool>,
@@ -49,7 +49,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(id: u64, slot: usize, epoch: Epoch, speech: Speech) -> Rc<Self> {
+    pub fn new(id: u64, slot: usize, epoch: Epoch, speech: FrameEncoding) -> Rc<Self> {
         Rc::new(Self {
             id,
             slot,
@@ -103,7 +103,7 @@ impl Session {
         self.wish.take();
     }
 
-    fn put(&self, body: Body, data: Bytes, waiter: Waiter) {
+    fn enqueue(&self, body: Body, data: Bytes, waiter: Waiter) {
         if !self.over.get() {
             self.lane.put(Item { body, data, waiter });
         }
@@ -111,14 +111,14 @@ impl Session {
 
     /// A client's write.
     pub fn write(&self, body: Body, data: Bytes, number: u64) {
-        self.put(body, data, Waiter::Write(number));
+        self.enqueue(body, data, Waiter::Write(number));
     }
 
     /// Sends a flush for the writes up to `number`, unless one was sent.
     pub fn flush(&self, number: u64) {
         if self.asked.get() < number {
             self.asked.set(number);
-            self.put(Body::Flush, Bytes::new(), Waiter::Flush(number, None));
+            self.enqueue(Body::Flush, Bytes::new(), Waiter::Flush(number, None));
         }
     }
 
@@ -126,7 +126,7 @@ impl Session {
     /// first.
     pub async fn barrier(&self, number: u64) -> Option<()> {
         let (done, wait) = oneshot::channel();
-        self.put(Body::Flush, Bytes::new(), Waiter::Flush(number, Some(done)));
+        self.enqueue(Body::Flush, Bytes::new(), Waiter::Flush(number, Some(done)));
         wait.await.ok()
     }
 
@@ -147,13 +147,13 @@ impl Session {
             return;
         }
         let (settled, wait) = oneshot::channel();
-        self.wish.replace(Some(Wish { token, _settled: settled }));
+        self.wish.replace(Some(ResyncStreamRequest { token, _settled: settled }));
         self.wished.notify_one();
         let _it_stands_or_not = wait.await;
     }
 
     /// Waits for a request to open the resync stream.
-    pub async fn wished(&self) -> Wish {
+    pub async fn wished(&self) -> ResyncStreamRequest {
         loop {
             if let Some(wish) = self.wish.take() {
                 return wish;
@@ -170,7 +170,7 @@ impl Session {
     }
 
     /// Sends a resync block, keeping `held` locked until it is acknowledged. `None` if a stream ends first.
-    pub async fn block(&self, body: Body, data: Bytes, held: Option<Rc<Held>>) -> Option<()> {
+    pub async fn block(&self, body: Body, data: Bytes, held: Option<Rc<RangeGuard>>) -> Option<()> {
         if self.over.get() {
             return None;
         }
@@ -202,14 +202,14 @@ impl Session {
     }
 
     /// Sends a request and waits for its answer. `None` if the stream ends first.
-    pub async fn ask(&self, body: Body, data: Bytes) -> Option<Ask> {
+    pub async fn ask(&self, body: Body, data: Bytes) -> Option<PeerAnswer> {
         let (part, parts) = mpsc::unbounded_channel();
-        self.put(body, data, Waiter::Question(part));
+        self.enqueue(body, data, Waiter::Question(part));
         whole(parts).await
     }
 
     /// The same on the resync stream, where it does not delay writes.
-    pub async fn ask_beside(&self, body: Body, data: Bytes) -> Option<Ask> {
+    pub async fn ask_beside(&self, body: Body, data: Bytes) -> Option<PeerAnswer> {
         match self.beside().filter(|_| !self.over.get()) {
             Some(beside) => {
                 let (part, parts) = mpsc::unbounded_channel();
@@ -232,8 +232,10 @@ impl Session {
         match frame.body {
             Body::Done { through } => self.done(engine, lane, through),
             Body::Flushed { through } => self.has_flushed_frames(engine, lane, through),
-            Body::Extents { of, spans } => lane.answer(of, Ask { spans, ..Ask::default() }),
-            Body::Answer { of } => lane.answer(of, Ask { data: frame.data, end: true, spans: Vec::new() }),
+            Body::Extents { of, spans } => lane.answer(of, PeerAnswer { spans, ..PeerAnswer::default() }),
+            Body::Answer { of } => {
+                lane.answer(of, PeerAnswer { data: frame.data, end: true, spans: Vec::new() })
+            }
             Body::Failed(why) => {
                 let peer = engine.name_of(self.slot);
                 engine.shared.tell(VolumeEvent::PeerDiskFailed { peer, why: why.clone() });
@@ -272,8 +274,8 @@ impl Session {
 }
 
 /// Collects all parts of an answer.
-async fn whole(mut parts: mpsc::UnboundedReceiver<Ask>) -> Option<Ask> {
-    let mut whole = Ask::default();
+async fn whole(mut parts: mpsc::UnboundedReceiver<PeerAnswer>) -> Option<PeerAnswer> {
+    let mut whole = PeerAnswer::default();
     loop {
         let part = parts.recv().await?;
         whole.spans.extend(part.spans);
@@ -287,12 +289,12 @@ async fn whole(mut parts: mpsc::UnboundedReceiver<Ask>) -> Option<Ask> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::path::ranges::Ranges;
+    use crate::path::ranges::RangeLocks;
     use futures::FutureExt;
 
     #[test]
     fn r30_blocks_of_a_resync_that_was_stopped_do_not_follow_newer_writes() {
-        let session = Session::new(1, 0, Epoch(1), Speech::GREETING);
+        let session = Session::new(1, 0, Epoch(1), FrameEncoding::GREETING);
         let block = || session.block(Body::SyncBlock { offset: 0 }, Bytes::new(), None).now_or_never();
         assert!(block().is_none(), "it waits, and whoever asked has gone");
         assert!(session.lane.next(true).is_some(), "it would be sent all the same");
@@ -305,7 +307,8 @@ mod tests {
 
     #[test]
     fn r30_a_block_on_its_way_holds_its_place_until_it_is_done_or_writes_do_not_go_there() {
-        let (session, ranges) = (Session::new(1, 0, Epoch(1), Speech::GREETING), Ranges::default());
+        let (session, ranges) =
+            (Session::new(1, 0, Epoch(1), FrameEncoding::GREETING), RangeLocks::default());
         let beside = session.begin_beside();
         let send = |number| {
             let held = ranges.try_hold(0, 4096).map(Rc::new);

@@ -29,7 +29,7 @@ const RUNS: usize = 4;
 const SAMPLES: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// The progress and rate control of a resync or verification.
-struct Course {
+struct ResyncProgress {
     slot: usize,
     link: LinkState,
     pace: RefCell<Pace>,
@@ -39,7 +39,7 @@ struct Course {
     sampled: Cell<(Instant, u64, u64, u64)>,
 }
 
-impl Course {
+impl ResyncProgress {
     fn new(engine: &Engine, slot: usize, link: LinkState, total: u64) -> Rc<Self> {
         let options = &engine.shared.options;
         let pace = Pace::new(options.resync_floor, options.resync_ceiling, None);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
 use tasuki_core::mirror::{LinkState, resync::RUN, state::PeerMode};
 
-use super::{Course, RUNS, sums};
+use super::{RUNS, ResyncProgress, sums};
 use crate::path::{
     copy::DiskError,
     events::VolumeEvent,
@@ -18,7 +18,7 @@ use crate::path::{
     lacking::lacking,
     options::lacks,
     primary::{Engine, Session},
-    ranges::Held,
+    ranges::RangeGuard,
     secondary::saved,
     work::work,
 };
@@ -31,13 +31,13 @@ const CHUNK: u32 = 64 * 1024;
 const WORTH: u32 = 8;
 
 /// Why a resync stops.
-enum Stopped {
+enum ResyncError {
     /// The stream has ended, which is reported separately.
     Stream,
     Disk(DiskError),
 }
 
-impl From<DiskError> for Stopped {
+impl From<DiskError> for ResyncError {
     fn from(error: DiskError) -> Self {
         Self::Disk(error)
     }
@@ -45,13 +45,13 @@ impl From<DiskError> for Stopped {
 
 /// Decides from recent results whether to request checksums from the target.
 #[derive(Default)]
-struct Worth {
+struct ChecksumHeuristic {
     asked: Cell<u32>,
     equal: Cell<u32>,
     turns: Cell<u32>,
 }
 
-impl Worth {
+impl ChecksumHeuristic {
     fn ask(&self) -> bool {
         self.turns.set(self.turns.get().wrapping_add(1));
         let (asked, equal) = (self.asked.get(), self.equal.get());
@@ -80,8 +80,8 @@ impl Engine {
                     engine.set_progress(slot, None, None);
                     engine.shared.tell(VolumeEvent::Synced { peer });
                 }
-                Err(Stopped::Stream) => {}
-                Err(Stopped::Disk(why)) => engine.disk_failed(&why),
+                Err(ResyncError::Stream) => {}
+                Err(ResyncError::Disk(why)) => engine.disk_failed(&why),
             }
         });
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
@@ -116,7 +116,7 @@ impl Engine {
         session: &Rc<Session>,
         full: bool,
         save: bool,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), ResyncError> {
         let extents = self.copy.geometry().extents();
         if let Some(leg) = self.copy.journal().legs.get_mut(slot) {
             let marked = self.peers.borrow_mut().get_mut(slot).map(|peer| std::mem::take(&mut peer.marked));
@@ -135,7 +135,7 @@ impl Engine {
         // The loser of a split brain saves the ranges that will be overwritten.
         let named = || saved::places_of(&lacking(&self.copy, &self.name_of(slot)));
         let named = if save { named() } else { Bytes::new() };
-        let begin = session.ask(Body::SyncBegin { full, save }, named).await.ok_or(Stopped::Stream)?;
+        let begin = session.ask(Body::SyncBegin { full, save }, named).await.ok_or(ResyncError::Stream)?;
         {
             let mut journal = self.copy.journal();
             if let Some(leg) = journal.legs.get_mut(slot) {
@@ -145,28 +145,28 @@ impl Engine {
             }
         }
         // A stopped resync's blocks in flight must arrive before newer writes.
-        session.fence().await.ok_or(Stopped::Stream)?;
+        session.fence().await.ok_or(ResyncError::Stream)?;
         session.open_beside(begin.data).await;
         // The target is marked inconsistent now, so writes may go there too.
         self.use_session(slot, session);
         let geometry = self.copy.geometry();
         let total = self.copy.differing(&self.name_of(slot)) * geometry.extent;
-        let course = Course::new(self, slot, LinkState::SyncSource, total);
+        let course = ResyncProgress::new(self, slot, LinkState::SyncSource, total);
         course.show(self);
-        let worth = Worth::default();
+        let worth = ChecksumHeuristic::default();
         loop {
             self.copy_all(slot, session, &course, &worth).await?;
             let number = self.copy.journal().number();
-            session.barrier(number).await.ok_or(Stopped::Stream)?;
+            session.barrier(number).await.ok_or(ResyncError::Stream)?;
             if !session.is_used() {
                 // It went out of use meanwhile, and new writes mark the dirty map again.
-                return Err(Stopped::Stream);
+                return Err(ResyncError::Stream);
             }
             if self.copy.journal().legs.get(slot).is_none_or(|leg| leg.map.is_empty()) {
                 break;
             }
         }
-        session.ask(Body::SyncEnd(self.history()), Bytes::new()).await.ok_or(Stopped::Stream)?;
+        session.ask(Body::SyncEnd(self.history()), Bytes::new()).await.ok_or(ResyncError::Stream)?;
         self.copy.keep_maps(true).await?;
         Ok(())
     }
@@ -188,9 +188,9 @@ impl Engine {
         self: &Rc<Self>,
         slot: usize,
         session: &Rc<Session>,
-        course: &Rc<Course>,
-        worth: &Worth,
-    ) -> Result<(), Stopped> {
+        course: &Rc<ResyncProgress>,
+        worth: &ChecksumHeuristic,
+    ) -> Result<(), ResyncError> {
         let geometry = self.copy.geometry();
         let most = (RUN / geometry.extent).max(1);
         let mut from = 0;
@@ -240,14 +240,14 @@ impl Engine {
         slot: usize,
         session: &Rc<Session>,
         copied: &mut Vec<(u64, u64)>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), ResyncError> {
         if copied.is_empty() {
             return Ok(());
         }
         let number = self.copy.journal().number();
-        session.barrier(number).await.ok_or(Stopped::Stream)?;
+        session.barrier(number).await.ok_or(ResyncError::Stream)?;
         if !session.is_used() {
-            return Err(Stopped::Stream);
+            return Err(ResyncError::Stream);
         }
         let mut journal = self.copy.journal();
         if let Some(leg) = journal.legs.get_mut(slot) {
@@ -277,11 +277,11 @@ impl Engine {
     async fn copy_run(
         &self,
         session: &Rc<Session>,
-        course: &Course,
-        worth: &Worth,
+        course: &ResyncProgress,
+        worth: &ChecksumHeuristic,
         first: u64,
         end: u64,
-    ) -> Result<(u64, u64), Stopped> {
+    ) -> Result<(u64, u64), ResyncError> {
         let geometry = self.copy.geometry();
         let (start, stop) = (first * geometry.extent, (end * geometry.extent).min(geometry.size));
         let held = Rc::new(self.ranges.hold(start, stop).await);
@@ -302,14 +302,15 @@ impl Engine {
     async fn copy_part(
         &self,
         session: &Rc<Session>,
-        worth: &Worth,
+        worth: &ChecksumHeuristic,
         offset: u64,
         length: u64,
-        held: Option<&Rc<Held>>,
-    ) -> Result<u64, Stopped> {
+        held: Option<&Rc<RangeGuard>>,
+    ) -> Result<u64, ResyncError> {
         let length32 = u32::try_from(length).unwrap_or(u32::MAX);
         let bytes = self.copy.read(offset, length32).await?;
-        let send = async |body, data| session.block(body, data, held.cloned()).await.ok_or(Stopped::Stream);
+        let send =
+            async |body, data| session.block(body, data, held.cloned()).await.ok_or(ResyncError::Stream);
         if sums::is_zero(&bytes) {
             send(Body::SyncZero { offset, length }, Bytes::new()).await?;
             return Ok(0);
@@ -322,7 +323,7 @@ impl Engine {
         let own = sums::of(bytes.clone(), CHUNK);
         let (own, theirs) = tokio::join!(own, session.ask_beside(asked, Bytes::new()));
         let own = own.map_err(DiskError::from)?;
-        let theirs = theirs.ok_or(Stopped::Stream)?.data;
+        let theirs = theirs.ok_or(ResyncError::Stream)?.data;
         worth.learn(own == theirs);
         let differ = differing(&own, &theirs, bytes.len());
         let sent = RefCell::new(0);
@@ -371,7 +372,7 @@ mod tests {
 
     #[test]
     fn asking_stops_where_nothing_is_equal_and_is_tried_again_now_and_then() {
-        let worth = Worth::default();
+        let worth = ChecksumHeuristic::default();
         let asked = (0..200).filter(|_| worth.ask().then(|| worth.learn(false)).is_some()).count();
         assert!((16..40).contains(&asked), "{asked}");
     }

@@ -5,7 +5,7 @@ use std::{cell::Cell, rc::Rc, time::Instant};
 use bytes::Bytes;
 use tasuki_core::mirror::{LinkState, resync::RUN};
 
-use super::{Course, sums};
+use super::{ResyncProgress, sums};
 use crate::path::{
     events::{VerifyReport, VolumeEvent},
     frame::Body,
@@ -71,7 +71,7 @@ impl Engine {
         report: &mut VerifyReport,
     ) {
         let size = self.copy.geometry().size;
-        let course = Course::new(self, slot, LinkState::Connected, size);
+        let course = ResyncProgress::new(self, slot, LinkState::Connected, size);
         let mut offset = 0;
         while offset < size {
             if stopped.get() {

@@ -8,7 +8,7 @@ use tokio::sync::{Notify, oneshot};
 
 /// A session's slot for its resync stream.
 #[derive(Default)]
-pub struct Beside(Mutex<State>);
+pub struct ResyncStreamSlot(Mutex<State>);
 
 #[derive(Default)]
 enum State {
@@ -23,7 +23,7 @@ enum State {
     Over,
 }
 
-impl Beside {
+impl ResyncStreamSlot {
     fn with<T>(&self, what: impl FnOnce(&mut State) -> T) -> T {
         what(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -72,8 +72,8 @@ mod tests {
     use futures::FutureExt;
 
     #[test]
-    fn only_who_was_told_comes_in_and_only_once() {
-        let beside = Beside::default();
+    fn only_an_invited_peer_connects_and_only_once() {
+        let beside = ResyncStreamSlot::default();
         assert!(beside.begin(&[]).is_none() && beside.begin(&[0; 16]).is_none());
         let (first, second) = (beside.token(), beside.token());
         assert!(first != second && beside.begin(&first).is_none(), "only the last token counts");
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn r31_the_end_of_a_session_waits_for_the_stream_beside_it() {
-        let beside = Beside::default();
+        let beside = ResyncStreamSlot::default();
         let (stop, tell_end) = beside.begin(&beside.token()).unwrap();
         let mut ending = Box::pin(beside.end());
         assert!((&mut ending).now_or_never().is_none());

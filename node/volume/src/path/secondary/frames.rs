@@ -10,11 +10,11 @@ use tasuki_core::{
 };
 use tokio::sync::{Notify, mpsc};
 
-use super::{Gate, beside::Beside, saved};
+use super::{ReplicaGate, beside::ResyncStreamSlot, saved};
 use crate::path::{
-    copy::{Change, Copy, DiskError, NotEntered},
+    copy::{Change, DiskError, EnterError, ReplicaStore},
     events::VolumeEvent,
-    frame::{Body, FRAME_LIMIT, Frame, Speech, decode, encode},
+    frame::{Body, FRAME_LIMIT, Frame, FrameEncoding, decode, encode},
     lacking::lacking,
     options::lacks,
     resync::sums,
@@ -35,39 +35,39 @@ enum Job {
 }
 
 /// Why a session ends.
-enum Ending {
+enum SessionEnd {
     Stream(StreamEnded),
     Disk(DiskError),
 }
 
-impl From<StreamEnded> for Ending {
+impl From<StreamEnded> for SessionEnd {
     fn from(ended: StreamEnded) -> Self {
         Self::Stream(ended)
     }
 }
 
-impl From<DiskError> for Ending {
+impl From<DiskError> for SessionEnd {
     fn from(error: DiskError) -> Self {
         Self::Disk(error)
     }
 }
 
-impl From<NotEntered> for Ending {
-    fn from(error: NotEntered) -> Self {
+impl From<EnterError> for SessionEnd {
+    fn from(error: EnterError) -> Self {
         match error {
-            NotEntered::Disk(why) => Self::Disk(why),
-            NotEntered::Full => Self::Stream(StreamEnded("the activity log is full".to_owned())),
+            EnterError::Disk(why) => Self::Disk(why),
+            EnterError::Full => Self::Stream(StreamEnded("the activity log is full".to_owned())),
         }
     }
 }
 
 struct Session<'a> {
-    gate: &'a Gate,
+    gate: &'a ReplicaGate,
     primary: ServerName,
     epoch: Epoch,
-    speech: Speech,
+    speech: FrameEncoding,
     /// The slot for the resync stream; `None` in that stream itself.
-    beside: Option<&'a Beside>,
+    beside: Option<&'a ResyncStreamSlot>,
     sink: Box<dyn PacketSink>,
     packets: Vec<Packet>,
     /// The last sequence numbers sent and received.
@@ -81,14 +81,14 @@ struct Session<'a> {
     jobs: mpsc::UnboundedSender<Job>,
 }
 
-impl Gate {
+impl ReplicaGate {
     /// Sends `first`, then serves a primary until its stream ends or `stop` is notified. With `beside`, the
     /// primary may open a resync stream.
     pub(super) async fn serve(
         &self,
         primary: &ServerName,
-        (epoch, speech): (Epoch, Speech),
-        (first, beside): (Body, Option<&Beside>),
+        (epoch, speech): (Epoch, FrameEncoding),
+        (first, beside): (Body, Option<&ResyncStreamSlot>),
         duplex: Duplex,
         stop: &Notify,
     ) -> StreamEnded {
@@ -110,7 +110,7 @@ impl Gate {
             flushing: false,
             jobs,
         };
-        session.say(first, Bytes::new());
+        session.queue_frame(first, Bytes::new());
         let ending = loop {
             // A paused primary reads no replies, and must not block a newer one.
             let sent = tokio::select! {
@@ -119,17 +119,17 @@ impl Gate {
                 sent = session.send() => sent,
             };
             if let Err(ended) = sent {
-                break Ending::Stream(ended);
+                break SessionEnd::Stream(ended);
             }
             let step = if session.flush_wanted.is_some() && !session.flushing {
                 session.flush(&mut *source).await
             } else {
                 tokio::select! {
                     biased;
-                    () = stop.notified() => break Ending::Stream(StreamEnded(OVER.to_owned())),
+                    () = stop.notified() => break SessionEnd::Stream(StreamEnded(OVER.to_owned())),
                     Some(job) = done.recv() => session.job(job),
                     packet = source.next() => match packet {
-                        Ok(packet) => session.take(packet, &mut *source).await,
+                        Ok(packet) => session.apply_frames(packet, &mut *source).await,
                         Err(ended) => Err(ended.into()),
                     },
                 }
@@ -139,10 +139,10 @@ impl Gate {
             }
         };
         match ending {
-            Ending::Stream(ended) => ended,
-            Ending::Disk(why) => {
+            SessionEnd::Stream(ended) => ended,
+            SessionEnd::Disk(why) => {
                 self.shared.status().disk_failed = Some(why.why.clone());
-                session.say(Body::Failed(why.why.clone()), Bytes::new());
+                session.queue_frame(Body::Failed(why.why.clone()), Bytes::new());
                 tokio::select! {
                     () = stop.notified() => {}
                     _it_may_be_gone = session.send() => {}
@@ -154,11 +154,11 @@ impl Gate {
 }
 
 impl Session<'_> {
-    fn copy(&self) -> &Arc<Copy> {
+    fn copy(&self) -> &Arc<ReplicaStore> {
         &self.gate.copy
     }
 
-    fn say(&mut self, body: Body, data: Bytes) {
+    fn queue_frame(&mut self, body: Body, data: Bytes) {
         self.sent += 1;
         let frame = Frame { epoch: self.epoch, number: self.sent, body, data };
         self.packets.push(encode(frame, self.speech));
@@ -167,7 +167,7 @@ impl Session<'_> {
     async fn send(&mut self) -> Result<(), StreamEnded> {
         if self.done > self.told {
             self.told = self.done;
-            self.say(Body::Done { through: self.done }, Bytes::new());
+            self.queue_frame(Body::Done { through: self.done }, Bytes::new());
         }
         if self.packets.is_empty() {
             return Ok(());
@@ -176,11 +176,11 @@ impl Session<'_> {
     }
 
     /// Applies a frame, and those that have already arrived after it.
-    async fn take(
+    async fn apply_frames(
         &mut self,
         packet: Packet,
         source: &mut dyn crate::path::PacketSource,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), SessionEnd> {
         let mut next = Some(packet);
         let mut count = 0;
         while let Some(packet) = next.take() {
@@ -198,7 +198,7 @@ impl Session<'_> {
     }
 
     /// Applies one frame. `Break` means that its reply should be sent before the next frame.
-    async fn frame(&mut self, packet: Packet) -> Result<ControlFlow<()>, Ending> {
+    async fn frame(&mut self, packet: Packet) -> Result<ControlFlow<()>, SessionEnd> {
         let frame = decode(packet).map_err(|why| StreamEnded(why.to_string()))?;
         self.came += 1;
         if frame.number != self.came {
@@ -239,11 +239,11 @@ impl Session<'_> {
             Body::Flush => self.flush_wanted = Some(number),
             Body::Adopt(history) => {
                 self.copy().store_state(DiskState::Consistent, Some(history)).await?;
-                self.say(Body::Answer { of: number }, Bytes::new());
+                self.queue_frame(Body::Answer { of: number }, Bytes::new());
             }
             Body::Record(spans) => {
                 self.record(&spans).await?;
-                self.say(Body::Answer { of: number }, Bytes::new());
+                self.queue_frame(Body::Answer { of: number }, Bytes::new());
             }
             Body::Read { offset, length } => {
                 self.inside(offset, u64::from(length))?;
@@ -271,15 +271,15 @@ impl Session<'_> {
             Body::SyncEnd(history) => {
                 self.copy().in_step(&self.primary, history).await?;
                 self.gate.shared.status().source = Some((self.primary.clone(), false));
-                self.say(Body::Answer { of: number }, Bytes::new());
+                self.queue_frame(Body::Answer { of: number }, Bytes::new());
             }
             Body::Measure => {
                 let room = self.copy().measure().await?;
-                self.say(Body::Answer { of: number }, Bytes::copy_from_slice(&room.to_le_bytes()));
+                self.queue_frame(Body::Answer { of: number }, Bytes::copy_from_slice(&room.to_le_bytes()));
             }
             Body::Resize(geometry) => {
                 self.copy().resize(geometry).await?;
-                self.say(Body::Answer { of: number }, Bytes::new());
+                self.queue_frame(Body::Answer { of: number }, Bytes::new());
             }
             other => return Err(StreamEnded(format!("unexpected frame from a primary: {other:?}")).into()),
         }
@@ -293,14 +293,20 @@ impl Session<'_> {
         }
     }
 
-    async fn change(&mut self, number: u64, offset: u64, change: Change, record: bool) -> Result<(), Ending> {
+    async fn change(
+        &mut self,
+        number: u64,
+        offset: u64,
+        change: Change,
+        record: bool,
+    ) -> Result<(), SessionEnd> {
         self.inside(offset, change.length())?;
         let recorded = record && !lacks!(self.gate.shared.options, R27NoRecord);
         let entered = if recorded { Some(self.enter(offset, change.length()).await?) } else { None };
         let result = match &change {
             // Inline, in frame order. Long blocks on the resync stream use another thread, so as not to delay
             // writes.
-            Change::Bytes(_) if self.beside.is_some() || Copy::is_inline(&change) => {
+            Change::Bytes(_) if self.beside.is_some() || ReplicaStore::is_inline(&change) => {
                 self.copy().change_now(offset, &change)
             }
             Change::Bytes(_) | Change::Trim(_) | Change::Zero { .. } => {
@@ -319,34 +325,34 @@ impl Session<'_> {
 
     /// Records that the diskless primary lacks this write: in its dirty map and, until that is durable, in
     /// the activity log (R27, R29).
-    async fn enter(&mut self, offset: u64, length: u64) -> Result<(u64, (u32, u32)), Ending> {
+    async fn enter(&mut self, offset: u64, length: u64) -> Result<(u64, (u32, u32)), SessionEnd> {
         let copy = self.copy().clone();
         let geometry = copy.geometry();
         let (extents, regions) = (geometry.extents_of(offset, length), geometry.regions_of(offset, length));
-        if copy.enter(regions.0, regions.1).await == Err(NotEntered::Full) {
+        if copy.enter(regions.0, regions.1).await == Err(EnterError::Full) {
             copy.flush().await?;
             copy.keep_maps(false).await?;
             copy.enter(regions.0, regions.1).await?;
         }
         let mut journal = copy.journal();
-        let slot = journal.slot(&self.primary).ok_or_else(|| self.stranger())?;
+        let slot = journal.slot(&self.primary).ok_or_else(|| self.no_replica_error())?;
         Ok((journal.begin_for(slot, extents, regions), regions))
     }
 
-    fn stranger(&self) -> StreamEnded {
+    fn no_replica_error(&self) -> StreamEnded {
         StreamEnded(format!("{} has no replica of this volume", self.primary))
     }
 
     /// The primary has lost its disk, so these extents may be stale there. This replica maintains the
     /// activity log from now on.
-    async fn record(&mut self, spans: &[(u64, u64)]) -> Result<(), Ending> {
+    async fn record(&mut self, spans: &[(u64, u64)]) -> Result<(), SessionEnd> {
         if lacks!(self.gate.shared.options, R27NoRecord) {
             return Ok(());
         }
         let copy = self.copy().clone();
         {
             let mut journal = copy.journal();
-            let slot = journal.slot(&self.primary).ok_or_else(|| self.stranger())?;
+            let slot = journal.slot(&self.primary).ok_or_else(|| self.no_replica_error())?;
             if let Some(leg) = journal.legs.get_mut(slot) {
                 for (first, end) in spans {
                     leg.map.set(*first, *end);
@@ -365,7 +371,7 @@ impl Session<'_> {
         full: bool,
         save: bool,
         theirs: Option<Vec<(u64, u64)>>,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), SessionEnd> {
         let copy = self.copy().clone();
         self.gate.shared.status().source = Some((self.primary.clone(), true));
         let spans = lacking(&copy, &self.primary);
@@ -378,17 +384,17 @@ impl Session<'_> {
         copy.store_state(DiskState::Inconsistent, None).await?;
         if !lacks!(self.gate.shared.options, R30NoUnion) {
             for part in spans.chunks(SPANS) {
-                self.say(Body::Extents { of: number, spans: part.to_vec() }, Bytes::new());
+                self.queue_frame(Body::Extents { of: number, spans: part.to_vec() }, Bytes::new());
             }
         }
         // The token admits the primary's resync stream.
-        let token = self.beside.map(Beside::token).unwrap_or_default();
-        self.say(Body::Answer { of: number }, token);
+        let token = self.beside.map(ResyncStreamSlot::token).unwrap_or_default();
+        self.queue_frame(Body::Answer { of: number }, token);
         Ok(())
     }
 
     /// If saving fails, the stream ends and the replica is not overwritten.
-    async fn save(&mut self, wanted: &[(u64, u64)]) -> Result<(), Ending> {
+    async fn save(&mut self, wanted: &[(u64, u64)]) -> Result<(), SessionEnd> {
         let shared = self.gate.shared.clone();
         let copy = self.copy().clone();
         let saved = saved::save(&copy, &shared.options.saved, &self.primary, wanted).await;
@@ -414,13 +420,13 @@ impl Session<'_> {
 
     /// Starts one flush for all pending flush requests: inline if no frame is waiting and the disk is quick,
     /// otherwise in a task while frames continue.
-    async fn flush(&mut self, source: &mut dyn crate::path::PacketSource) -> Result<(), Ending> {
+    async fn flush(&mut self, source: &mut dyn crate::path::PacketSource) -> Result<(), SessionEnd> {
         let Some(number) = self.flush_wanted.take() else { return Ok(()) };
         let next = source.next().now_or_never();
         let copy = self.copy().clone();
         if next.is_none() && copy.is_quick() {
             copy.flush_here().await?;
-            self.say(Body::Flushed { through: number }, Bytes::new());
+            self.queue_frame(Body::Flushed { through: number }, Bytes::new());
             return Ok(());
         }
         self.flushing = true;
@@ -430,19 +436,19 @@ impl Session<'_> {
             let _the_session_has_ended = jobs.send(Job::Flushed(number, copy.flush().await));
         });
         match next {
-            Some(packet) => self.take(packet?, source).await,
+            Some(packet) => self.apply_frames(packet?, source).await,
             None => Ok(()),
         }
     }
 
-    fn job(&mut self, job: Job) -> Result<(), Ending> {
+    fn job(&mut self, job: Job) -> Result<(), SessionEnd> {
         match job {
             Job::Flushed(through, result) => {
                 result?;
                 self.flushing = false;
-                self.say(Body::Flushed { through }, Bytes::new());
+                self.queue_frame(Body::Flushed { through }, Bytes::new());
             }
-            Job::Answered(of, data) => self.say(Body::Answer { of }, data?),
+            Job::Answered(of, data) => self.queue_frame(Body::Answer { of }, data?),
         }
         Ok(())
     }

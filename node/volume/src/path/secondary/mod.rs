@@ -22,8 +22,8 @@ use futures::future::BoxFuture;
 use tasuki_core::{
     ids::{Epoch, Generation, ServerName, VolumeName},
     mirror::{
-        handshake::{Hello, Unwelcome, Welcome, answer},
-        history::Compared,
+        handshake::{HandshakeRefusal, Hello, Welcome, answer},
+        history::HistoryRelation,
     },
 };
 use tokio::{
@@ -31,12 +31,12 @@ use tokio::{
     time::timeout,
 };
 
-use self::beside::Beside;
+use self::beside::ResyncStreamSlot;
 use super::{
     Volume,
-    copy::{Copy, DiskError},
+    copy::{DiskError, ReplicaStore},
     events::VolumeEvent,
-    frame::{Body, Frame, Speech, decode, encode},
+    frame::{Body, Frame, FrameEncoding, decode, encode},
     options::{Shared, lacks},
     stream::{Duplex, StreamEnded},
 };
@@ -46,11 +46,11 @@ const GREETING: Duration = Duration::from_secs(10);
 
 /// Dispatches incoming streams on the mirror port to this server's volumes.
 #[derive(Default)]
-pub struct Reception {
+pub struct StreamAcceptor {
     volumes: Mutex<BTreeMap<VolumeName, Weak<Volume>>>,
 }
 
-impl Reception {
+impl StreamAcceptor {
     /// Accepts primaries for this volume, until it is closed or dropped.
     pub fn add(&self, name: VolumeName, volume: &Arc<Volume>) {
         let mut volumes = self.volumes.lock().unwrap_or_else(PoisonError::into_inner);
@@ -98,51 +98,51 @@ impl Reception {
                 serving.await.unwrap_or_else(|why| StreamEnded(why.to_string()))
             }
             None => {
-                let why = Unwelcome::NoVolume(hello.volume.clone());
+                let why = HandshakeRefusal::NoVolume(hello.volume.clone());
                 refuse(&mut duplex, epoch, why).await
             }
         }
     }
 }
 
-impl Reception {
+impl StreamAcceptor {
     fn volume(&self, name: &VolumeName) -> Option<Arc<Volume>> {
         let volumes = self.volumes.lock().unwrap_or_else(PoisonError::into_inner);
         volumes.get(name).and_then(Weak::upgrade)
     }
 }
 
-async fn refuse(duplex: &mut Duplex, epoch: Epoch, why: Unwelcome) -> StreamEnded {
+async fn refuse(duplex: &mut Duplex, epoch: Epoch, why: HandshakeRefusal) -> StreamEnded {
     let reason = why.to_string();
     let frame = Frame { epoch, number: 1, body: Body::Unwelcome(why), data: Bytes::new() };
-    let _it_may_be_gone = duplex.sink.send(&mut vec![encode(frame, Speech::GREETING)]).await;
+    let _it_may_be_gone = duplex.sink.send(&mut vec![encode(frame, FrameEncoding::GREETING)]).await;
     // Wait for the caller to close. Closing first could lose the reply.
     let _it_hangs_up = timeout(GREETING, duplex.source.next()).await;
     StreamEnded(reason)
 }
 
 /// Admits primaries to one replica.
-pub struct Gate {
-    copy: Arc<Copy>,
+pub struct ReplicaGate {
+    copy: Arc<ReplicaStore>,
     shared: Arc<Shared>,
     /// The admitted primary. Locked during an admission, and while an epoch is stored.
-    current: tokio::sync::Mutex<Option<Guest>>,
+    current: tokio::sync::Mutex<Option<AdmittedPrimary>>,
     /// The newest epoch, against which each frame is checked.
     epoch: AtomicU64,
     closed: AtomicBool,
 }
 
 /// An admitted primary.
-struct Guest {
+struct AdmittedPrimary {
     primary: ServerName,
     epoch: Epoch,
-    speech: Speech,
-    beside: Arc<Beside>,
+    speech: FrameEncoding,
+    beside: Arc<ResyncStreamSlot>,
     stop: Arc<Notify>,
     ended: oneshot::Receiver<()>,
 }
 
-impl Guest {
+impl AdmittedPrimary {
     /// Ends its stream, and waits until its frames are applied or dropped.
     async fn end(self) {
         self.stop.notify_one();
@@ -150,8 +150,8 @@ impl Guest {
     }
 }
 
-impl Gate {
-    pub fn new(copy: Arc<Copy>, shared: Arc<Shared>) -> Self {
+impl ReplicaGate {
+    pub fn new(copy: Arc<ReplicaStore>, shared: Arc<Shared>) -> Self {
         let epoch = copy.local().epoch.0;
         Self {
             copy,
@@ -217,17 +217,24 @@ impl Gate {
         if let Err(why) = self.copy.store_epoch(epoch).await {
             self.shared.status().disk_failed = Some(why.why.clone());
             drop(current);
-            return refuse(&mut duplex, epoch, Unwelcome::NoDisk(why.why)).await;
+            return refuse(&mut duplex, epoch, HandshakeRefusal::NoDisk(why.why)).await;
         }
         self.epoch.fetch_max(epoch.0, Ordering::AcqRel);
         if resizes && let Err(why) = self.copy.resize(hello.geometry).await {
             drop(current);
-            return refuse(&mut duplex, epoch, Unwelcome::NoDisk(why.why)).await;
+            return refuse(&mut duplex, epoch, HandshakeRefusal::NoDisk(why.why)).await;
         }
         let (stop, (tell_end, ended)) = (Arc::new(Notify::new()), oneshot::channel());
-        let (primary, beside) = (hello.primary.clone(), Arc::new(Beside::default()));
-        let speech = Speech { wire, compression: self.shared.options.compression };
-        *current = Some(Guest { primary, epoch, speech, beside: beside.clone(), stop: stop.clone(), ended });
+        let (primary, beside) = (hello.primary.clone(), Arc::new(ResyncStreamSlot::default()));
+        let speech = FrameEncoding { wire, compression: self.shared.options.compression };
+        *current = Some(AdmittedPrimary {
+            primary,
+            epoch,
+            speech,
+            beside: beside.clone(),
+            stop: stop.clone(),
+            ended,
+        });
         drop(current);
         let welcome = Welcome {
             server: self.copy.server.clone(),
@@ -279,13 +286,13 @@ impl Gate {
         let own = self.copy.local();
         own.geometry != hello.geometry
             && own.history.generation() > Generation::default()
-            && matches!(hello.history.compare(&own.history), Compared::Same | Compared::Ahead)
+            && matches!(hello.history.compare(&own.history), HistoryRelation::Same | HistoryRelation::Ahead)
             && self.copy.measure().await.is_ok_and(|room| room >= hello.geometry.size)
     }
 
-    fn admits(&self, hello: &Hello, resizes: bool) -> Result<u32, Unwelcome> {
+    fn admits(&self, hello: &Hello, resizes: bool) -> Result<u32, HandshakeRefusal> {
         if self.closed.load(Ordering::Acquire) {
-            return Err(Unwelcome::NoVolume(hello.volume.clone()));
+            return Err(HandshakeRefusal::NoVolume(hello.volume.clone()));
         }
         let (primary, failed) = {
             let status = self.shared.status();
@@ -296,7 +303,7 @@ impl Gate {
             local.geometry = hello.geometry;
         }
         match (answer(&local, &self.copy.lineage, primary, self.shared.options.wires, hello), failed) {
-            (Ok(_) | Err(Unwelcome::NoDisk(_)), Some(why)) => Err(Unwelcome::NoDisk(why)),
+            (Ok(_) | Err(HandshakeRefusal::NoDisk(_)), Some(why)) => Err(HandshakeRefusal::NoDisk(why)),
             (answer, _) => answer,
         }
     }

@@ -19,7 +19,7 @@ use tasuki_core::{ids::ServerName, mirror::DiskState};
 use tokio::task::spawn_blocking;
 
 use crate::path::{
-    copy::{Copy, DiskError},
+    copy::{DiskError, ReplicaStore},
     resync::sums,
 };
 
@@ -29,7 +29,7 @@ const BLOCK: usize = 4096;
 
 /// The JSON description of an image.
 #[derive(Serialize)]
-struct Page<'a> {
+struct ImageDescription<'a> {
     volume: &'a str,
     server: &'a str,
     overwritten_from: &'a str,
@@ -48,7 +48,7 @@ struct Page<'a> {
 /// # Errors
 /// If the replica cannot be read, or the image cannot be written.
 pub async fn save(
-    copy: &Arc<Copy>,
+    copy: &Arc<ReplicaStore>,
     folder: &Path,
     winner: &ServerName,
     spans: &[(u64, u64)],
@@ -62,7 +62,12 @@ pub async fn save(
     Ok(Some(path))
 }
 
-fn write(copy: &Copy, folder: &Path, winner: &ServerName, spans: &[(u64, u64)]) -> io::Result<PathBuf> {
+fn write(
+    copy: &ReplicaStore,
+    folder: &Path,
+    winner: &ServerName,
+    spans: &[(u64, u64)],
+) -> io::Result<PathBuf> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     let (local, geometry) = (copy.local(), copy.geometry());
     let generation = local.history.generation();
@@ -79,7 +84,7 @@ fn write(copy: &Copy, folder: &Path, winner: &ServerName, spans: &[(u64, u64)]) 
         .map(|(first, end)| (first * geometry.extent, (end * geometry.extent).min(size)))
         .map(|(start, end)| (start, end - start))
         .collect();
-    let page = Page {
+    let page = ImageDescription {
         volume: copy.volume.as_str(),
         server: copy.server.as_str(),
         overwritten_from: winner.as_str(),
@@ -152,7 +157,7 @@ fn has_space_for(folder: &Path, size: u64) -> io::Result<bool> {
     Ok(found.f_bavail.saturating_mul(found.f_frsize) / 2 >= size)
 }
 
-fn fill(copy: &Copy, image: &File, start: u64, length: u64) -> io::Result<()> {
+fn fill(copy: &ReplicaStore, image: &File, start: u64, length: u64) -> io::Result<()> {
     let mut bytes = Vec::new();
     let (mut at, end) = (start, start + length);
     while at < end {
@@ -174,13 +179,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_either_side_wrote_is_named_once() {
+    fn writes_of_either_side_are_listed_once() {
         assert_eq!(union(&[(0, 2), (8, 9)], &[(1, 3), (3, 4), (20, 21)]), [(0, 4), (8, 9), (20, 21)]);
         assert_eq!(union(&[], &[]), []);
     }
 
     #[test]
-    fn places_go_through_a_frame_and_too_many_say_nothing() {
+    fn ranges_round_trip_through_a_frame_and_too_many_are_omitted() {
         let spans = vec![(1, 3), (7, u64::MAX)];
         assert_eq!(places_in(&places_of(&spans)), Some(spans));
         assert_eq!(places_in(&places_of(&vec![(0, 1); PLACES + 1])), None);

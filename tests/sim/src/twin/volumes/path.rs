@@ -10,12 +10,12 @@ use tasuki_core::{
     ids::{Epoch, Generation, ServerName},
     mirror::{
         DiskState, LinkState, Role,
-        handshake::{Hello, LocalCopy, Unwelcome, Welcome, answer},
+        handshake::{HandshakeRefusal, Hello, LocalCopy, Welcome, answer},
         state::PeerMode,
     },
 };
 
-use super::{Disks, Inner, Live, Met, NETWORK, Task, Which};
+use super::{ConnectedPeer, Disks, Inner, NETWORK, OpenReplica, ReplicaKey, Task};
 
 /// The interval between connection attempts, and between checks of a stream.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -24,13 +24,13 @@ const SILENCE: Duration = Duration::from_millis(50);
 
 pub(super) struct Path {
     pub disks: Arc<Disks>,
-    pub which: Which,
+    pub which: ReplicaKey,
     pub life: u64,
 }
 
 impl Path {
     /// Runs `with` on the open replica, unless it has been closed since.
-    fn live<T>(&self, with: impl FnOnce(&mut Live) -> T) -> Option<T> {
+    fn live<T>(&self, with: impl FnOnce(&mut OpenReplica) -> T) -> Option<T> {
         let mut inner = self.disks.inner();
         inner.open.get_mut(&self.which).filter(|live| live.life == self.life).map(with)
     }
@@ -45,7 +45,7 @@ impl Path {
 /// Connects to a peer until it accepts, then monitors the connection.
 async fn call(
     disks: Arc<Disks>,
-    which: Which,
+    which: ReplicaKey,
     life: u64,
     peer: ServerName,
     at: Vec<SocketAddr>,
@@ -63,7 +63,7 @@ async fn call(
                 tokio::time::sleep(SILENCE).await;
                 lost("no answer")
             }
-            Some(Err(Unwelcome::NoVolume(_))) => lost("its copy is not open"),
+            Some(Err(HandshakeRefusal::NoVolume(_))) => lost("its copy is not open"),
             Some(Err(why)) => VolumeEvent::PeerRefused { peer: peer.clone(), why },
             Some(Ok(met)) => {
                 if !say(met) {
@@ -86,12 +86,12 @@ async fn call(
 /// The handshake; `None` if the peer does not answer.
 fn greet(
     disks: &Disks,
-    which: &Which,
+    which: &ReplicaKey,
     life: u64,
     peer: &ServerName,
     at: &[SocketAddr],
     epoch: Epoch,
-) -> Option<Result<VolumeEvent, Unwelcome>> {
+) -> Option<Result<VolumeEvent, HandshakeRefusal>> {
     let mut inner = disks.inner();
     let own = inner.copies.get(which)?.clone();
     let lineage = inner.open.get(which).filter(|live| live.life == life)?.lineage.clone();
@@ -99,7 +99,9 @@ fn greet(
         return None;
     }
     let there = (peer.clone(), which.1.clone());
-    let Some(live) = inner.open.get(&there) else { return Some(Err(Unwelcome::NoVolume(which.1.clone()))) };
+    let Some(live) = inner.open.get(&there) else {
+        return Some(Err(HandshakeRefusal::NoVolume(which.1.clone())));
+    };
     if !live.at.iter().any(|place| at.contains(place)) {
         return None; // nobody listens there
     }
@@ -127,14 +129,14 @@ fn greet(
         let _gone = live.events.send(VolumeEvent::Primary { server: Some(which.0.clone()), epoch });
     }
     if let Some(live) = inner.open.get_mut(which) {
-        live.met.insert(peer.clone(), Met { epoch, life: peer_life, set: false });
+        live.met.insert(peer.clone(), ConnectedPeer { epoch, life: peer_life, set: false });
     }
     let differing = u64::try_from(own.differing(peer).len()).unwrap_or(u64::MAX);
     Some(Ok(VolumeEvent::PeerMet { welcome, differing }))
 }
 
 /// Handles a lost stream, which also ends its resync.
-fn lost_stream(disks: &Disks, which: &Which, life: u64, peer: &ServerName) {
+fn lost_stream(disks: &Disks, which: &ReplicaKey, life: u64, peer: &ServerName) {
     let mut inner = disks.inner();
     if let Some(live) = inner.open.get_mut(which).filter(|live| live.life == life) {
         live.met.remove(peer);

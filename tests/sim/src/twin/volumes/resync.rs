@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tasuki_actors::ports::volumes::{VerifyReport, VolumeEvent};
 use tasuki_core::{ids::ServerName, mirror::DiskState};
 
-use super::{BLOCKS, Disks, Inner, Which};
+use super::{BLOCKS, Disks, Inner, ReplicaKey};
 
 /// The time to copy one block.
 const EACH: Duration = Duration::from_millis(1);
 
 /// Copies the union of both sides' dirty blocks (R30), then reports completion.
-pub(super) async fn run(disks: Arc<Disks>, which: Which, life: u64, peer: ServerName, full: bool) {
+pub(super) async fn run(disks: Arc<Disks>, which: ReplicaKey, life: u64, peer: ServerName, full: bool) {
     let there = (peer.clone(), which.1.clone());
     let todo: BTreeSet<usize> = {
         let mut inner = disks.inner();
@@ -63,7 +63,7 @@ pub(super) async fn run(disks: Arc<Disks>, which: Which, life: u64, peer: Server
 }
 
 /// Compares all blocks at once.
-pub(super) fn verify(inner: &mut Inner, which: &Which, peer: &ServerName, repair: bool) {
+pub(super) fn verify(inner: &mut Inner, which: &ReplicaKey, peer: &ServerName, repair: bool) {
     let there = (peer.clone(), which.1.clone());
     let (Some(own), Some(theirs)) = (inner.copies.get(which), inner.copies.get(&there)) else { return };
     let differ: Vec<usize> =

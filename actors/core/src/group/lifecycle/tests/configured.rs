@@ -25,7 +25,7 @@ fn other_address() -> ResourceKind {
 }
 
 #[test]
-fn what_is_new_starts_and_what_is_gone_stops_and_nothing_else_is_touched() {
+fn a_push_starts_new_and_stops_removed_resources_and_nothing_else() {
     let (mut group, push) = up_then(|config| {
         config.resources.insert("second".into(), resource(other_address(), 0));
     });
@@ -62,7 +62,7 @@ fn a_program_runs_on_and_is_the_new_one_from_its_next_start_on() {
 }
 
 #[test]
-fn a_push_that_mends_what_was_given_up_on_is_tried_at_once() {
+fn a_push_that_fixes_an_abandoned_resource_retries_it_at_once() {
     let mut group = group();
     let failed = || Event::StartFailed("db".into(), "no such file".into());
     play(
@@ -86,7 +86,7 @@ fn a_push_that_mends_what_was_given_up_on_is_tried_at_once() {
 }
 
 #[test]
-fn what_runs_on_a_disk_that_is_taken_out_starts_again_without_it() {
+fn resources_on_a_removed_disk_restart_without_it() {
     let disk = || {
         ResourceKind::Typed(TypedConfig {
             name: "disk".into(),
@@ -143,7 +143,7 @@ fn a_program_under_another_name_starts_when_the_old_one_has_stopped() {
 }
 
 #[test]
-fn what_is_said_of_another_server_touches_nothing_here() {
+fn settings_for_another_server_change_nothing_here() {
     let (mut group, push) = up_then(|config| {
         let ip = config.resources.get_mut(&"ip".into()).unwrap();
         let ResourceKind::FloatingIp(ip) = &mut ip.kind else { unreachable!() };

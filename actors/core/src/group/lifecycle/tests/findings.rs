@@ -39,7 +39,7 @@ fn a_finding_restarts_what_it_concerns_and_what_depends_on_it_and_nothing_else()
 }
 
 #[test]
-fn a_cable_that_is_lost_during_a_start_counts_once_that_is_over() {
+fn a_link_lost_during_a_start_counts_after_the_start() {
     let mut group = group();
     play(
         &mut group,
@@ -93,7 +93,7 @@ fn the_registry_remembers_restarts_for_a_node_that_starts_again() {
 }
 
 #[test]
-fn what_was_given_up_on_is_well_again_when_the_monitor_says_so() {
+fn an_abandoned_resource_recovers_when_its_monitor_does() {
     let mut group = group();
     play(
         &mut group,
@@ -163,7 +163,7 @@ fn a_release_overtakes_a_restart() {
 }
 
 #[test]
-fn r13_what_does_not_stop_for_a_restart_is_not_started_beside_and_is_tried_again_at_a_release() {
+fn r13_a_failed_stop_blocks_the_restart_and_is_retried_at_release() {
     let mut group = group();
     play(
         &mut group,
@@ -212,7 +212,7 @@ fn after_a_failed_stop_nothing_more_is_stopped_for_a_restart() {
 }
 
 #[test]
-fn what_is_about_to_be_restarted_is_not_steady() {
+fn a_pending_restart_is_not_steady() {
     let now = |s: u64| Timestamp(s * 1_000_000_000);
     let mut group = group();
     group.on(begin(&["ip", "db", "watch"]), now(0));

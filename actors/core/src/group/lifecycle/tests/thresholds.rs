@@ -101,7 +101,7 @@ fn a_reset_gives_all_retries_and_restarts_back() {
 }
 
 #[test]
-fn what_did_not_stop_is_tried_again_when_an_operator_resets_the_group() {
+fn a_failed_stop_is_retried_when_an_operator_resets_the_group() {
     let mut group = group();
     play(
         &mut group,
@@ -132,7 +132,7 @@ fn group_with_a_disk() -> Lifecycle {
 }
 
 #[test]
-fn r34_what_runs_on_a_disk_that_went_with_the_node_is_stopped_before_the_disk_comes_back() {
+fn r34_users_of_a_disk_lost_with_the_node_stop_before_it_returns() {
     let mut group = group_with_a_disk();
     play(
         &mut group,
@@ -206,7 +206,7 @@ fn the_other_servers_get_no_turn_while_a_program_is_being_restarted() {
 }
 
 #[test]
-fn what_was_given_up_on_is_tried_again_after_pauses_that_grow_and_every_server_gets_its_turn() {
+fn abandoned_resources_are_retried_with_backoff_on_every_server() {
     let mut group = with_db(|db| db.on_start_failure.retries = 0);
     group.on(begin(&["ip"]), at(0));
     let mut now = 0;
@@ -244,7 +244,7 @@ fn the_registry_remembers_how_long_it_was_waited_last() {
 }
 
 #[test]
-fn what_does_not_stop_is_tried_again_by_itself() {
+fn a_failed_stop_is_retried_automatically() {
     let mut group = group();
     group.on(begin(&["ip", "db", "watch"]), at(0));
     group.on(Event::Release, at(0));

@@ -2,7 +2,7 @@
 //! the missing link, then the other servers report whether they have it. A network resource fails, and its
 //! dependants move. Programs are unaffected.
 
-use super::{Due, Impossible, Play, What, millis};
+use super::{ForecastError, ScheduledEvent, Simulation, StepKind, millis};
 use crate::{
     config::GroupConfig,
     group::lifecycle::Event,
@@ -10,26 +10,26 @@ use crate::{
     registry::{
         Author, Command, Item, Refusal,
         state::{ClusterMode, ResourceState},
-        waiting::Lack,
+        waiting::PrerequisiteReport,
     },
     types::NETWORK,
 };
 
-impl Play<'_> {
-    pub(super) fn cut(&mut self, server: &ServerName, network: &NetworkName) -> Result<(), Impossible> {
+impl Simulation<'_> {
+    pub(super) fn cut(&mut self, server: &ServerName, network: &NetworkName) -> Result<(), ForecastError> {
         let change = || format!("cutting the cable of {server} to {network}");
         let Some(entry) = self.state.servers.get(server) else {
-            return Err(Impossible::Refused {
+            return Err(ForecastError::Refused {
                 change: change(),
                 refusal: Refusal::NoSuchServer(server.clone()),
             });
         };
         let mut networks = self.state.settings.iter().flat_map(|settings| settings.value.networks.keys());
         if !networks.any(|known| known == network) && !entry.config.value.addresses.contains_key(network) {
-            return Err(Impossible::NoNetwork(network.clone()));
+            return Err(ForecastError::NoNetwork(network.clone()));
         }
         self.dark.insert((server.clone(), network.clone()));
-        self.say(What::Cut { server: server.clone(), network: network.clone() }, None);
+        self.say(StepKind::Cut { server: server.clone(), network: network.clone() }, None);
         Ok(())
     }
 
@@ -94,7 +94,7 @@ impl Play<'_> {
                 true => Event::Ended(resource.clone(), no_carrier(&network)),
                 false => Event::Missing(resource.clone(), Some(no_carrier(&network))),
             };
-            let what = What::Fails {
+            let what = StepKind::Fails {
                 group: group.clone(),
                 resource: resource.clone(),
                 server: server.clone(),
@@ -118,7 +118,7 @@ impl Play<'_> {
         let patience = self.state.timing().map(|timing| timing.path_lost);
         if what.is_some() {
             let (group, resource) = (group.clone(), resource.clone());
-            self.plan(patience.map_or(0, millis), Due::Looked { group, epoch, resource });
+            self.plan(patience.map_or(0, millis), ScheduledEvent::Looked { group, epoch, resource });
         }
         self.say_lack(group, epoch, owner, resource, what);
     }
@@ -160,7 +160,8 @@ impl Play<'_> {
         if matches!(said, Err(Refusal::NotYet { .. })) && owned && what.is_some() {
             // The feature level lacks this command, so no other server is asked and the group waits in place.
             let servers = [(server.clone(), what)].into();
-            let (value, revision, at) = (Lack { epoch, resource, servers }, self.state.revision, self.wall());
+            let (value, revision, at) =
+                (PrerequisiteReport { epoch, resource, servers }, self.state.revision, self.wall());
             let item = Item { value, created: revision, modified: revision, at };
             self.state.lacking.insert(group.clone(), item);
             self.clock(group);

@@ -35,7 +35,7 @@ fn with_address(change: impl FnOnce(&mut ResourceConfig)) -> ClusterConfig {
     config
 }
 
-fn picture(change: impl FnOnce(&mut ResourceConfig)) -> Picture {
+fn picture(change: impl FnOnce(&mut ResourceConfig)) -> ClusterSnapshot {
     let mut picture = running_with(with_address(change), &THREE, &[("web", "kiki"), ("mail", "lala")]);
     let (created, at) = (Revision(1), WallTime(1));
     picture.state.level = Some(Item { value: level::KNOWN, created, modified: created, at });
@@ -46,21 +46,23 @@ fn cut(server: &str, network: &str) -> Change {
     Change::CableCut { server: server.into(), network: network.into() }
 }
 
-fn after(picture: &Picture, what_if: &[Change]) -> Forecast {
+fn after(picture: &ClusterSnapshot, what_if: &[Change]) -> Forecast {
     forecast(picture, what_if, "aoi").unwrap()
 }
 
 /// Where starts of the address failed or it ended, in order.
 fn fails(forecast: &Forecast) -> Vec<&str> {
     let server = |step: &Step| match &step.what {
-        What::Fails { server, .. } => Some(THREE.into_iter().find(|one| server.as_str() == *one).unwrap()),
+        StepKind::Fails { server, .. } => {
+            Some(THREE.into_iter().find(|one| server.as_str() == *one).unwrap())
+        }
         _ => None,
     };
     forecast.steps.iter().filter_map(server).collect()
 }
 
 #[test]
-fn an_address_fails_with_its_cable_and_its_group_goes_to_the_next_server() {
+fn an_address_fails_with_its_link_and_its_group_goes_to_the_next_server() {
     let forecast = after(&picture(|_| ()), &[cut("kiki", "lan")]);
     assert_eq!(
         steps(&forecast),
@@ -85,22 +87,22 @@ fn an_address_fails_with_its_cable_and_its_group_goes_to_the_next_server() {
     assert!(web.unknown.is_empty());
     assert_eq!(
         (forecast.interruptions.len(), &forecast.down, &forecast.ended),
-        (1, &vec![], &Ended::Settled)
+        (1, &vec![], &ForecastOutcome::Settled)
     );
 }
 
 #[test]
-fn an_address_without_a_cable_anywhere_stays_where_it_is_and_is_down() {
+fn an_address_without_a_link_anywhere_stays_in_place_and_is_down() {
     let all = THREE.map(|server| cut(server, "lan"));
     let forecast = after(&picture(|_| ()), &all);
     assert_eq!(fails(&forecast), ["kiki"]);
-    assert_eq!((&forecast.down, &forecast.ended), (&vec!["web".into()], &Ended::Settled));
+    assert_eq!((&forecast.down, &forecast.ended), (&vec!["web".into()], &ForecastOutcome::Settled));
     assert_eq!(about(&forecast, "web").total_ms(), None);
     assert!(!steps(&forecast).iter().any(|step| step.contains("stop")), "nothing is stopped for it");
 }
 
 #[test]
-fn while_a_member_does_not_know_the_word_an_address_waits_for_its_cable() {
+fn an_address_waits_for_its_link_while_a_member_lacks_the_feature() {
     let mut picture = picture(|_| ());
     picture.state.level = None;
     let forecast = after(&picture, &[cut("kiki", "lan")]);
@@ -122,7 +124,7 @@ fn only_the_network_in_which_an_address_lies_on_that_server_takes_it_along() {
 }
 
 #[test]
-fn nothing_goes_where_its_address_has_no_cable() {
+fn nothing_goes_where_its_address_has_no_link() {
     let forecast =
         after(&picture(|_| ()), &[cut("lala", "lan"), Change::ServerDown { server: "kiki".into() }]);
     assert_eq!((fails(&forecast), &about(&forecast, "web").to), (vec!["lala"], &Some("mimi".into())));
@@ -153,7 +155,7 @@ fn a_suspended_cluster_leaves_a_failed_address() {
 }
 
 #[test]
-fn only_cables_that_could_be_are_cut() {
+fn only_possible_links_are_cut() {
     let picture = picture(|_| ());
     let impossible = |change| forecast(&picture, &[change], "aoi").unwrap_err().to_string();
     assert_eq!(impossible(cut("kiki", "wan")), "no network is called wan");
@@ -167,7 +169,7 @@ fn cable(server: &str, network: &str) -> Loss {
 }
 
 #[test]
-fn the_matrix_says_which_groups_a_cable_moves_though_nobody_is_cut_off() {
+fn the_matrix_shows_groups_moved_by_a_link_that_isolates_no_server() {
     let rows = matrix(&picture(|_| ()), &BTreeSet::new());
     let of = |loss: Loss| rows.iter().find(|row| row.loss == loss).unwrap();
     let kiki = of(cable("kiki", "lan"));
@@ -178,12 +180,15 @@ fn the_matrix_says_which_groups_a_cable_moves_though_nobody_is_cut_off() {
     let quiet = [cable("kiki", "cross"), cable("lala", "lan"), Loss::Network { network: "cross".into() }];
     for loss in quiet {
         let row = of(loss);
-        assert_eq!((&row.interruptions, &row.down, &row.ended), (&vec![], &vec![], &Ended::Settled));
+        assert_eq!(
+            (&row.interruptions, &row.down, &row.ended),
+            (&vec![], &vec![], &ForecastOutcome::Settled)
+        );
     }
 }
 
 #[test]
-fn a_server_whose_cable_carries_nothing_takes_no_address_over() {
+fn a_server_with_a_dead_link_takes_over_no_address() {
     let broken = BTreeSet::from([("lala".into(), "lan".into()), ("mimi".into(), "lan".into())]);
     let picture = picture(|_| ());
     let rows = matrix(&picture, &broken);
@@ -208,7 +213,7 @@ fn a_network_that_cuts_one_server_off_takes_the_addresses_of_the_others_along() 
 }
 
 /// `web` as above, with an address that stands on the network resource `net`.
-fn with_network() -> Picture {
+fn with_network() -> ClusterSnapshot {
     let mut config = with_address(|ip| {
         let ResourceKind::FloatingIp(floating) = &mut ip.kind else { return };
         floating.extras.network = Some("net".into());
@@ -239,7 +244,7 @@ fn with_network() -> Picture {
 }
 
 #[test]
-fn what_stands_on_a_network_resource_goes_where_that_is_up() {
+fn dependents_of_a_network_resource_go_where_it_is_up() {
     let forecast = after(&with_network(), &[cut("kiki", "lan")]);
     let web = about(&forecast, "web");
     assert_eq!((&web.from, &web.to), (&Some("kiki".into()), &Some("lala".into())), "{:#?}", steps(&forecast));

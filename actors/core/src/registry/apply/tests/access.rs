@@ -4,8 +4,8 @@ use super::*;
 use crate::{
     ids::{Fingerprint, RaftId},
     registry::{
-        access::{Known, Role, Which},
-        keys::NewKeys,
+        access::{CallerStatus, RevocationScope, Role},
+        keys::KeyRotation,
         state::Joiner,
     },
 };
@@ -28,7 +28,7 @@ fn give(name: &str, until: u64) -> Command {
     }
 }
 
-fn revoke(which: Which) -> Command {
+fn revoke(which: RevocationScope) -> Command {
     Command::Revoke { which }
 }
 
@@ -53,11 +53,19 @@ pub(super) fn without(play: &Play, server: &str) -> Command {
 fn a_member_is_known_by_the_key_that_it_has_shown() {
     let mut play = shown();
     let known = |play: &Play, server: &str, name: &str| play.state.known(&server.into(), &key(name));
-    assert_eq!(known(&play, "lala", "lala's"), Known::Member);
-    assert_eq!(known(&play, "lala", "forged"), Known::Unknown);
-    assert_eq!(known(&play, "kiki", "not shown yet"), Known::Member, "it joined before keys were noted");
-    assert_eq!(known(&play, "nobody", "forged"), Known::Unknown);
-    assert_eq!(State::default().known(&"kiki".into(), &key("x")), Known::Member, "nothing has been read yet");
+    assert_eq!(known(&play, "lala", "lala's"), CallerStatus::Member);
+    assert_eq!(known(&play, "lala", "forged"), CallerStatus::Unknown);
+    assert_eq!(
+        known(&play, "kiki", "not shown yet"),
+        CallerStatus::Member,
+        "it joined before keys were noted"
+    );
+    assert_eq!(known(&play, "nobody", "forged"), CallerStatus::Unknown);
+    assert_eq!(
+        State::default().known(&"kiki".into(), &key("x")),
+        CallerStatus::Member,
+        "nothing has been read yet"
+    );
     assert!(matches!(play.refused(show("lala", 2, "forged")), Refusal::OtherKey(_)));
     assert!(matches!(play.refused(show("kiki", 7, "of a lost store")), Refusal::OtherKey(_)));
     let before = play.revision_of(&Key::Access);
@@ -70,7 +78,7 @@ fn the_key_of_a_server_that_was_taken_out_never_comes_back() {
     let mut play = shown();
     play.ok(stopped("momo", 1));
     play.ok(without(&play, "momo"));
-    assert_eq!(play.state.known(&"momo".into(), &key("momo's")), Known::Revoked);
+    assert_eq!(play.state.known(&"momo".into(), &key("momo's")), CallerStatus::Revoked);
     // Another machine takes the name.
     let mut config = play.state.config().unwrap();
     config.servers.insert("momo".into(), super::config().servers[&"momo".into()].clone());
@@ -84,8 +92,8 @@ fn the_key_of_a_server_that_was_taken_out_never_comes_back() {
     };
     assert!(matches!(play.refused(join("momo's")), Refusal::OtherKey(_)));
     play.ok(join("new momo's"));
-    assert_eq!(play.state.known(&"momo".into(), &key("new momo's")), Known::Member);
-    assert_eq!(play.state.known(&"momo".into(), &key("momo's")), Known::Revoked);
+    assert_eq!(play.state.known(&"momo".into(), &key("new momo's")), CallerStatus::Member);
+    assert_eq!(play.state.known(&"momo".into(), &key("momo's")), CallerStatus::Revoked);
     assert!(matches!(play.refused(show("momo", 4, "momo's")), Refusal::OtherKey(_)));
 }
 
@@ -98,7 +106,7 @@ fn a_new_machine_in_the_place_of_a_dead_one_ends_the_key_of_that() {
     let by = Joiner { key: key("new"), began: None };
     play.ok(Command::JoinByKey { token, digest, server, by });
     let known = |name: &str| play.state.known(&"lala".into(), &key(name));
-    assert_eq!((known("new"), known("lala's")), (Known::Member, Known::Revoked));
+    assert_eq!((known("new"), known("lala's")), (CallerStatus::Member, CallerStatus::Revoked));
 }
 
 #[test]
@@ -108,10 +116,10 @@ fn a_certificate_is_good_until_it_is_revoked() {
         play.ok(give(name, 1000));
     }
     let admits = |play: &Play, name: &str, of: &str| play.state.admits(name, &key(of));
-    play.ok(revoke(Which::One(key("of mei"))));
+    play.ok(revoke(RevocationScope::One(key("of mei"))));
     assert!(!admits(&play, "mei", "of mei") && admits(&play, "mei", "another of mei"));
 
-    play.ok(revoke(Which::Of("aoi".into())));
+    play.ok(revoke(RevocationScope::Of("aoi".into())));
     assert!(!admits(&play, "aoi", "of aoi") && !admits(&play, "aoi", "from before"));
     let new = Command::IssueCertificate {
         key: key("new"),
@@ -123,10 +131,10 @@ fn a_certificate_is_good_until_it_is_revoked() {
     assert!(admits(&play, "aoi", "new"), "who gets one later may call with it");
 
     assert!(admits(&play, "rin", "from before"));
-    play.ok(revoke(Which::Unlisted));
+    play.ok(revoke(RevocationScope::Unlisted));
     assert!(!admits(&play, "rin", "from before") && admits(&play, "rin", "of rin"));
     assert!(!admits(&play, "mei", "of mei"));
-    assert!(matches!(play.refused(revoke(Which::One(key("lala's")))), Refusal::KeyOfMember(_)));
+    assert!(matches!(play.refused(revoke(RevocationScope::One(key("lala's")))), Refusal::KeyOfMember(_)));
     let ended = |of: &str, at| play.state.has_ended(&key(of), WallTime(at));
     assert!(!ended("of rin", 1000) && ended("of rin", 1001) && !ended("from before", 1001));
 }
@@ -143,7 +151,7 @@ fn a_certificate_is_renewed_in_its_last_third_or_with_the_authority() {
     assert!(!wants(&play, "from before", last_third + 1), "nobody knows how long that is good");
 
     let access = &mut play.state.access.as_mut().unwrap().value;
-    let new = |known| NewKeys {
+    let new = |known| KeyRotation {
         authority: key("new authority"),
         since: WallTime(since),
         by: Author::Operator("rin".into()),
@@ -156,15 +164,15 @@ fn a_certificate_is_renewed_in_its_last_third_or_with_the_authority() {
     assert!(!wants(&play, "of mei", since), "some members do not trust the new one yet");
     play.state.access.as_mut().unwrap().value.keys = Some(new(Some(WallTime(since + 1))));
     assert!(wants(&play, "of mei", since));
-    play.ok(revoke(Which::One(key("of mei"))));
+    play.ok(revoke(RevocationScope::One(key("of mei"))));
     assert!(!wants(&play, "of mei", since));
 }
 
 #[test]
-fn what_has_ended_long_ago_is_listed_no_more_and_what_was_revoked_stays_so() {
+fn long_expired_certificates_are_unlisted_and_revoked_ones_stay_revoked() {
     let mut play = shown();
     play.ok(give("mei", 1));
-    play.ok(revoke(Which::One(key("of mei"))));
+    play.ok(revoke(RevocationScope::One(key("of mei"))));
     let mut later = proposal(&play.state, give("aoi", u64::MAX));
     later.at = WallTime(u64::MAX / 2);
     assert!(matches!(apply(&mut play.state, &later), Reply::Applied { .. }));
@@ -174,7 +182,7 @@ fn what_has_ended_long_ago_is_listed_no_more_and_what_was_revoked_stays_so() {
 }
 
 #[test]
-fn a_witness_says_only_what_it_is_itself() {
+fn a_witness_reports_only_about_itself() {
     let mut play = shown();
     play.configure(|config| {
         config.groups.values_mut().for_each(|group| group.servers.retain(|one| one.as_str() != "momo"));
@@ -183,7 +191,7 @@ fn a_witness_says_only_what_it_is_itself() {
     let announce = |server: &str| Command::Announce {
         server: server.into(),
         incarnation: Incarnation(1),
-        speaks: Spoken::here("1"),
+        speaks: SupportedVersion::here("1"),
     };
     let may = |from: &str, command: Command| play.state.may_propose(&from.into(), &command);
     assert!(may("momo", announce("momo")) && may("momo", show("momo", 3, "momo's")));

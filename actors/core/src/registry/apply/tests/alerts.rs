@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{monitors::monitor, *};
 use crate::{
     alerts::{message::next, noted::of_event},
-    config::{Outlet, ProgramNotice, Wanted},
+    config::{NotifyChannel, NotifyFilter, ProgramNotice},
     registry::alerts::{ALERTS_LIMIT, Alert, AlertCommand, Severity},
 };
 
@@ -72,7 +72,7 @@ fn a_monitor_that_finds_the_same_in_other_words_is_one_alert() {
 }
 
 #[test]
-fn what_only_one_server_knows_is_noted_once_and_again_after_it_has_begun_anew() {
+fn a_local_alert_is_recorded_once_and_again_when_it_recurs() {
     let mut play = Play::alert();
     let full = "TSK-1787: the disk is full";
     for server in ["kiki", "momo", "kiki"] {
@@ -124,21 +124,21 @@ fn a_registry_below_the_level_notes_nothing() {
 }
 
 #[test]
-fn people_are_told_of_what_follows_their_configuration_once() {
+fn recipients_are_notified_once_of_alerts_after_their_configuration() {
     let mut play = Play::alert();
     play.lost("lala", 1);
-    let wanted = Wanted { level: None, kinds: BTreeSet::from(["clock-warning".to_owned()]) };
+    let wanted = NotifyFilter { level: None, kinds: BTreeSet::from(["clock-warning".to_owned()]) };
     let programs =
         ProgramNotice { run: vec!["/bin/true".into()], recipients: Vec::new(), user: None, wanted };
     play.configure(|config| config.settings.notify.programs = Some(programs));
-    assert_eq!(next(&play.state, Outlet::Programs), None, "that was before");
+    assert_eq!(next(&play.state, NotifyChannel::Programs), None, "that was before");
     play.note("momo", "backup-failed", "registry", "full");
     play.note("momo", "clock-warning", "server/kiki", "wrong");
-    let message = next(&play.state, Outlet::Programs).unwrap();
+    let message = next(&play.state, NotifyChannel::Programs).unwrap();
     assert_eq!((message.to(), message.text.as_str()), (3, "wrong"));
-    assert_eq!(next(&play.state, Outlet::Mail), None);
-    play.ok(Command::Alerts { command: AlertCommand::Told { outlet: Outlet::Programs, to: 3 } });
-    assert_eq!(next(&play.state, Outlet::Programs), None);
+    assert_eq!(next(&play.state, NotifyChannel::Mail), None);
+    play.ok(Command::Alerts { command: AlertCommand::Told { outlet: NotifyChannel::Programs, to: 3 } });
+    assert_eq!(next(&play.state, NotifyChannel::Programs), None);
     play.configure(|config| *config.settings.notify = Default::default());
     assert!(play.state.alerts.told.is_empty());
 }

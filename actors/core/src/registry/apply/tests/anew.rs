@@ -14,7 +14,7 @@ use crate::{
     },
     registry::{
         Item,
-        anew::{Anew, Left, Standing, Survivor, begin_anew},
+        anew::{RecoveredRegistry, ReplicaFitness, SurvivingReplica, Survivor, force_recovery},
         mirror::Volume,
     },
 };
@@ -27,10 +27,10 @@ fn data() -> VolumeName {
     "data".into()
 }
 
-fn copy(generation: u64, disk: DiskState) -> Left {
+fn copy(generation: u64, disk: DiskState) -> SurvivingReplica {
     let step = HistoryStep { generation: Generation(generation), by: "kiki".into() };
     let (geometry, epoch) = (Geometry::of(1 << 20), Epoch(9));
-    Left::Copy(LocalCopy { geometry, epoch, disk, history: History(vec![step]), crashed: true })
+    SurvivingReplica::Copy(LocalCopy { geometry, epoch, disk, history: History(vec![step]), crashed: true })
 }
 
 /// `web` runs on kiki with the volume `data`, whose copies on these servers are good in generation 4; `mail` was
@@ -59,11 +59,11 @@ fn play(good: &[&str]) -> Play {
     play
 }
 
-fn anew(old: &State, left: Left, by_word: bool) -> Anew {
+fn anew(old: &State, left: SurvivingReplica, by_word: bool) -> RecoveredRegistry {
     anew_at(old, left, by_word, WallTime(500))
 }
 
-fn anew_at(old: &State, left: Left, by_word: bool, at: WallTime) -> Anew {
+fn anew_at(old: &State, left: SurvivingReplica, by_word: bool, at: WallTime) -> RecoveredRegistry {
     let survivor = Survivor {
         server: "lala".into(),
         lineage: Lineage::new("history-2"),
@@ -72,13 +72,13 @@ fn anew_at(old: &State, left: Left, by_word: bool, at: WallTime) -> Anew {
         disks: BTreeMap::from([(data(), left)]),
         by_word: by_word.then(data).into_iter().collect(),
     };
-    begin_anew(old, &survivor).unwrap()
+    force_recovery(old, &survivor).unwrap()
 }
 
 #[test]
-fn r35_wishes_go_on_and_facts_about_lost_servers_do_not() {
+fn r35_desired_state_survives_and_facts_about_lost_servers_do_not() {
     let old = play(&["kiki", "lala"]).state;
-    let Anew { state, raft_id, .. } = anew(&old, copy(4, DiskState::Consistent), false);
+    let RecoveredRegistry { state, raft_id, .. } = anew(&old, copy(4, DiskState::Consistent), false);
     assert_eq!(state.lineage, Some(Lineage::new("history-2")));
     assert_eq!(state.config(), old.config());
     assert_eq!((raft_id, state.last_raft_id), (RaftId(old.last_raft_id.0 + 1), raft_id), "R23: a new place");
@@ -115,7 +115,7 @@ fn r24_no_epoch_comes_again_and_the_old_lineage_is_refused() {
 }
 
 #[test]
-fn r35_a_later_recovery_is_above_an_earlier_one_whichever_copy_each_begins_with() {
+fn r35_a_later_recovery_outranks_an_earlier_one_from_any_registry_copy() {
     let recover = |old: &State, second: u64| {
         let at = WallTime(WallTime::of_date(2027, 3, 1).0 + second * 1000);
         anew_at(old, copy(4, DiskState::Consistent), true, at).state
@@ -137,22 +137,22 @@ fn r35_a_later_recovery_is_above_an_earlier_one_whichever_copy_each_begins_with(
 }
 
 #[test]
-fn a_good_copy_goes_on_by_itself_and_any_other_one_by_an_operators_word_only() {
+fn a_good_replica_continues_by_itself_and_others_only_on_operator_command() {
     for (good, left, expected) in [
-        (&["kiki", "lala"][..], copy(3, DiskState::Consistent), Standing::Good),
-        (&["kiki"], copy(4, DiskState::Consistent), Standing::Outdated { good: set(&["kiki"]) }),
+        (&["kiki", "lala"][..], copy(3, DiskState::Consistent), ReplicaFitness::Good),
+        (&["kiki"], copy(4, DiskState::Consistent), ReplicaFitness::Outdated { good: set(&["kiki"]) }),
         (
             &["kiki", "lala"],
             copy(2, DiskState::Consistent),
-            Standing::Older { own: Generation(2), known: Generation(4) },
+            ReplicaFitness::Older { own: Generation(2), known: Generation(4) },
         ),
-        (&["lala"], copy(4, DiskState::Inconsistent), Standing::Inconsistent),
-        (&["lala"], copy(4, DiskState::Failed), Standing::Failed),
+        (&["lala"], copy(4, DiskState::Inconsistent), ReplicaFitness::Inconsistent),
+        (&["lala"], copy(4, DiskState::Failed), ReplicaFitness::Failed),
     ] {
         let old = play(good).state;
         let standings = old.standings(&"lala".into(), &BTreeMap::from([(data(), left.clone())]));
         assert_eq!(standings[&data()], expected);
-        let is_good = expected == Standing::Good;
+        let is_good = expected == ReplicaFitness::Good;
         for by_word in [false, true] {
             let begun = anew(&old, left.clone(), by_word);
             let volume = &begun.state.volumes[&data()].value;
@@ -171,19 +171,20 @@ fn a_good_copy_goes_on_by_itself_and_any_other_one_by_an_operators_word_only() {
 #[test]
 fn a_volume_that_is_nowhere_here_is_forgotten() {
     let mut play = play(&["kiki", "lala"]);
-    let begun = anew(&play.state, Left::Unusable("no such device".into()), true);
+    let begun = anew(&play.state, SurvivingReplica::Unusable("no such device".into()), true);
     assert!(begun.state.volumes.is_empty() && begun.generations.is_empty());
     play.configure_web(|web| web.servers = vec!["kiki".into()]);
     let standings = play.state.standings(&"lala".into(), &BTreeMap::new());
-    assert_eq!(standings[&data()], Standing::Elsewhere { copies: set(&["kiki"]) });
+    assert_eq!(standings[&data()], ReplicaFitness::Elsewhere { copies: set(&["kiki"]) });
 }
 
 #[test]
-fn r35_whoever_begins_with_a_backup_trusts_no_copy_and_is_above_all_its_epochs() {
+fn r35_recovery_from_a_backup_trusts_no_replica_and_exceeds_all_its_epochs() {
     let mut play = play(&["kiki", "lala"]);
     play.read_all_words();
     let kept = play.state.clone().long_after(RaftId(0));
-    let Anew { state, raft_id, generations } = anew(&kept, copy(4, DiskState::Consistent), false);
+    let RecoveredRegistry { state, raft_id, generations } =
+        anew(&kept, copy(4, DiskState::Consistent), false);
     assert_eq!((raft_id, generations.len()), (RaftId(1), 0));
     assert_eq!((state.config(), state.level()), (kept.config(), kept.level()));
     let (old, new) = (play.state.wishes(), state.wishes());
@@ -192,7 +193,7 @@ fn r35_whoever_begins_with_a_backup_trusts_no_copy_and_is_above_all_its_epochs()
     assert!(state.groups.values().all(|group| group.ownership.value.epoch > old.epoch));
     assert!(state.volumes[&data()].value.good.is_empty(), "it waits for somebody's word");
 
-    let Anew { state, .. } = anew(&kept, copy(4, DiskState::Consistent), true);
+    let RecoveredRegistry { state, .. } = anew(&kept, copy(4, DiskState::Consistent), true);
     let volume = &state.volumes[&data()].value;
     assert_eq!((&volume.good, volume.generation), (&set(&["lala"]), Generation(5)));
 }

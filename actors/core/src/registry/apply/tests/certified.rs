@@ -5,8 +5,8 @@ use crate::{
     ids::{Fingerprint, RaftId},
     registry::{
         Level,
-        access::{Known, Which},
-        certified::{Due, GOOD_FOR},
+        access::{CallerStatus, RevocationScope},
+        certified::{CertificateStep, GOOD_FOR},
         keys::KeysCommand,
     },
 };
@@ -30,11 +30,11 @@ fn uses(name: &str) -> Command {
     Command::Keys { command: KeysCommand::Uses { server: "lala".into(), key: key(name) } }
 }
 
-fn known(play: &Play, name: &str) -> Known {
+fn known(play: &Play, name: &str) -> CallerStatus {
     play.state.known(&"lala".into(), &key(name))
 }
 
-fn due(play: &Play, name: &str, until: WallTime, now: WallTime) -> Due {
+fn due(play: &Play, name: &str, until: WallTime, now: WallTime) -> CertificateStep {
     play.state.certificate_due(&"lala".into(), &key(name), until, now)
 }
 
@@ -51,12 +51,15 @@ fn a_member_is_known_by_both_keys_while_it_changes_and_then_by_one() {
     let mut play = shown();
     assert!(matches!(play.refused(uses("second")), Refusal::OtherKey(_)), "nobody has certified it");
     play.ok(certify("second", in_days(365)));
-    assert_eq!((known(&play, "first"), known(&play, "second")), (Known::Member, Known::Member));
-    assert_eq!(known(&play, "forged"), Known::Unknown);
-    let revoke = Command::Revoke { which: Which::One(key("second")) };
+    assert_eq!((known(&play, "first"), known(&play, "second")), (CallerStatus::Member, CallerStatus::Member));
+    assert_eq!(known(&play, "forged"), CallerStatus::Unknown);
+    let revoke = Command::Revoke { which: RevocationScope::One(key("second")) };
     assert!(matches!(play.refused(revoke), Refusal::KeyOfMember(_)));
     play.ok(uses("second"));
-    assert_eq!((known(&play, "first"), known(&play, "second")), (Known::Revoked, Known::Member));
+    assert_eq!(
+        (known(&play, "first"), known(&play, "second")),
+        (CallerStatus::Revoked, CallerStatus::Member)
+    );
     assert!(
         matches!(play.refused(certify("first", in_days(365))), Refusal::OtherKey(_)),
         "no key comes back"
@@ -68,34 +71,37 @@ fn a_next_key_that_was_lost_is_forgotten_and_one_of_a_removed_server_is_good_for
     let mut play = shown();
     play.ok(certify("lost", in_days(365)));
     play.ok(certify("second", in_days(365)));
-    assert_eq!(known(&play, "lost"), Known::Unknown);
+    assert_eq!(known(&play, "lost"), CallerStatus::Unknown);
     play.ok(stopped("lala", 1));
     play.ok(super::access::without(&play, "lala"));
-    assert_eq!((known(&play, "first"), known(&play, "second")), (Known::Revoked, Known::Revoked));
+    assert_eq!(
+        (known(&play, "first"), known(&play, "second")),
+        (CallerStatus::Revoked, CallerStatus::Revoked)
+    );
 }
 
 #[test]
 fn a_certificate_is_renewed_in_the_last_third_of_its_time_or_when_it_has_no_end() {
     let mut play = shown();
     let year = GOOD_FOR.as_secs() / 24 / 3600;
-    assert_eq!(due(&play, "first", in_days(year), NOW), Due::Say);
+    assert_eq!(due(&play, "first", in_days(year), NOW), CertificateStep::Say);
     for (days, expected) in [
-        (year, Due::Nothing),
-        (year / 3 + 1, Due::Nothing),
-        (year / 3 - 1, Due::Renew),
-        (2_000_000, Due::Renew),
+        (year, CertificateStep::Nothing),
+        (year / 3 + 1, CertificateStep::Nothing),
+        (year / 3 - 1, CertificateStep::Renew),
+        (2_000_000, CertificateStep::Renew),
     ] {
         play.ok(certify("first", in_days(days)));
         assert_eq!(due(&play, "first", in_days(days), NOW), expected, "{days} days are left");
     }
     // One that was off for two years.
     play.ok(certify("first", in_days(0)));
-    assert_eq!(due(&play, "first", in_days(0), in_days(730)), Due::Renew);
+    assert_eq!(due(&play, "first", in_days(0), in_days(730)), CertificateStep::Renew);
     // With the next one it says that it uses its key, and has time again.
     play.ok(certify("second", in_days(730 + year)));
-    assert_eq!(due(&play, "second", in_days(730 + year), in_days(730)), Due::Say);
+    assert_eq!(due(&play, "second", in_days(730 + year), in_days(730)), CertificateStep::Say);
     play.ok(uses("second"));
-    assert_eq!(due(&play, "second", in_days(730 + year), in_days(730)), Due::Nothing);
+    assert_eq!(due(&play, "second", in_days(730 + year), in_days(730)), CertificateStep::Nothing);
 }
 
 #[test]
@@ -105,12 +111,12 @@ fn a_clock_from_before_the_certificate_renews_nothing() {
     play.ok(certify("first", without_end));
     let access = &mut play.state.access.as_mut().unwrap().value;
     access.certified.get_mut(&"lala".into()).unwrap().since = NOW;
-    assert_eq!(due(&play, "first", without_end, WallTime(NOW.0 - 2 * DAY)), Due::Nothing);
-    assert_eq!(due(&play, "first", without_end, NOW), Due::Renew);
+    assert_eq!(due(&play, "first", without_end, WallTime(NOW.0 - 2 * DAY)), CertificateStep::Nothing);
+    assert_eq!(due(&play, "first", without_end, NOW), CertificateStep::Renew);
 }
 
 #[test]
-fn one_member_changes_its_key_at_a_time_and_nobody_waits_for_ever() {
+fn one_member_changes_its_key_at_a_time_and_none_waits_for_ever() {
     let mut play = shown();
     play.ok(Command::ShowKey { server: "momo".into(), raft_id: RaftId(3), key: key("momo's") });
     play.ok(certify("first", in_days(1)));
@@ -118,20 +124,32 @@ fn one_member_changes_its_key_at_a_time_and_nobody_waits_for_ever() {
     let momo = |name: &str| KeysCommand::Certify { server: "momo".into(), key: key(name), until: in_days(1) };
     play.ok(Command::Keys { command: momo("next") });
     let late = WallTime(at.0 + DAY);
-    assert_eq!(due(&play, "first", in_days(1), at), Due::Nothing);
-    assert_eq!(due(&play, "first", in_days(1), late), Due::Renew);
+    assert_eq!(due(&play, "first", in_days(1), at), CertificateStep::Nothing);
+    assert_eq!(due(&play, "first", in_days(1), late), CertificateStep::Renew);
 }
 
 #[test]
 fn no_key_changes_while_an_older_member_would_not_know_it() {
     let mut play = Play::all_up();
     assert!(matches!(play.refused(certify("second", in_days(365))), Refusal::NotYet { .. }));
-    assert_eq!(due(&play, "first", in_days(2_000_000), NOW), Due::Nothing, "it may stay without end");
-    assert_eq!(due(&play, "first", in_days(300), NOW), Due::Nothing);
-    assert_eq!(due(&play, "first", in_days(100), NOW), Due::Nothing, "everybody reads it in a moment");
+    assert_eq!(
+        due(&play, "first", in_days(2_000_000), NOW),
+        CertificateStep::Nothing,
+        "it may stay without end"
+    );
+    assert_eq!(due(&play, "first", in_days(300), NOW), CertificateStep::Nothing);
+    assert_eq!(
+        due(&play, "first", in_days(100), NOW),
+        CertificateStep::Nothing,
+        "everybody reads it in a moment"
+    );
     assert!(play.state.ends_certificates());
-    let speaks = Spoken { level: Level::SHARED, version: "0.1.0".into() };
+    let speaks = SupportedVersion { level: Level::SHARED, version: "0.1.0".into() };
     play.ok(Command::Announce { server: "kiki".into(), incarnation: Incarnation(1), speaks });
-    assert_eq!(due(&play, "first", in_days(100), NOW), Due::Prolong, "kiki would refuse it after its end");
+    assert_eq!(
+        due(&play, "first", in_days(100), NOW),
+        CertificateStep::Prolong,
+        "kiki would refuse it after its end"
+    );
     assert!(!play.state.ends_certificates());
 }

@@ -4,18 +4,20 @@ use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::*;
 use crate::leaving::{self, Leave};
-use crate::registry::claims::{Claim, ClaimCommand, ClaimId, ClaimRefusal, MOST_CLAIMS, Place, Standing};
+use crate::registry::claims::{
+    Claim, ClaimCommand, ClaimId, ClaimPosition, ClaimRefusal, ClaimTarget, MOST_CLAIMS,
+};
 
-fn lock(name: &str) -> Place {
-    Place::Lock(name.into())
+fn lock(name: &str) -> ClaimTarget {
+    ClaimTarget::Lock(name.into())
 }
 
-fn enter(place: Place, id: u64, server: &str, incarnation: u64) -> Command {
+fn enter(place: ClaimTarget, id: u64, server: &str, incarnation: u64) -> Command {
     let (id, server, incarnation) = (ClaimId(id), server.into(), Incarnation(incarnation));
     Command::Claim { command: ClaimCommand::Enter { place, id, server, incarnation, says: String::new() } }
 }
 
-fn leave(place: Place, id: u64) -> Command {
+fn leave(place: ClaimTarget, id: u64) -> Command {
     Command::Claim { command: ClaimCommand::Leave { place, id: ClaimId(id) } }
 }
 
@@ -44,7 +46,7 @@ fn a_lock_goes_from_one_to_the_next_with_a_token_that_grows() {
     play.ok(enter(lock("other"), 9, "lala", 1));
     assert_eq!(held(&play, "backup"), Some((7, Epoch(1))));
     assert_eq!(held(&play, "other"), Some((9, Epoch(2))));
-    assert_eq!(play.state.claims.standing(&lock("backup"), ClaimId(8)), Standing::Waits(1));
+    assert_eq!(play.state.claims.standing(&lock("backup"), ClaimId(8)), ClaimPosition::Waits(1));
     play.ok(leave(lock("backup"), 7));
     assert_eq!(held(&play, "backup"), Some((8, Epoch(3))));
     assert_eq!(play.refused(leave(lock("backup"), 7)), Refusal::Claim(ClaimRefusal::Over));
@@ -56,7 +58,7 @@ fn a_lock_goes_from_one_to_the_next_with_a_token_that_grows() {
 #[test]
 fn the_end_of_a_server_or_of_its_node_frees_what_its_programs_had() {
     let mut play = ready();
-    let crew = || Place::Crew("workers".into());
+    let crew = || ClaimTarget::Crew("workers".into());
     for (id, server) in [(1, "kiki"), (2, "lala"), (3, "kiki"), (4, "momo")] {
         play.ok(enter(lock("a"), id, server, 1));
         play.ok(enter(crew(), id + 10, server, 1));
@@ -129,7 +131,7 @@ fn there_are_only_so_many_and_none_without_a_proper_name() {
     for id in 0..MOST_CLAIMS as u64 {
         play.ok(enter(lock(&format!("l{}", id % 10)), id, "kiki", 1));
     }
-    let one_more = || enter(Place::Crew("c".into()), 5000, "kiki", 1);
+    let one_more = || enter(ClaimTarget::Crew("c".into()), 5000, "kiki", 1);
     assert_eq!(play.refused(one_more()), Refusal::Claim(ClaimRefusal::Full));
     play.ok(leave(lock("l3"), 13));
     play.ok(one_more());
@@ -141,7 +143,7 @@ proptest! {
     /// Whatever happens: who holds a lock holds it until its own end, the next one is who has waited longest, and each
     /// holder's token is above all before.
     #[test]
-    fn whoever_holds_a_lock_holds_it_until_its_end(
+    fn a_lock_holder_keeps_the_lock_until_its_end(
         steps in vec((0..6_u8, select(vec!["a", "b"]), select(vec!["kiki", "lala", "momo"]), 0..12_u64), 1..120)
     ) {
         let mut play = ready();

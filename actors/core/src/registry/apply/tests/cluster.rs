@@ -67,7 +67,7 @@ fn a_server_that_is_back_early_waits_for_the_others_to_stop() {
 }
 
 #[test]
-fn the_leader_that_could_not_say_that_it_stopped_does_not_keep_the_cluster_down() {
+fn a_leader_that_could_not_report_its_stop_does_not_keep_the_cluster_down() {
     // The last to leave has nobody to commit its farewell with: it stays up in the registry.
     for back in [Some("boot-2"), None] {
         let mut play = Play::all_up();
@@ -96,7 +96,7 @@ fn a_server_that_leaves_by_itself_still_stops_with_the_cluster() {
 }
 
 #[test]
-fn a_server_that_joins_again_has_not_started_anew_by_that() {
+fn rejoining_does_not_count_as_a_restart() {
     let mut play = Play::all_up();
     play.issue("again", None, 1000);
     play.stop_cluster();
@@ -114,7 +114,7 @@ fn leaving_is_for_servers_that_are_up() {
 }
 
 #[test]
-fn history_tells_who_what_and_which_objects() {
+fn history_records_author_action_and_objects() {
     let mut play = Play::web_on_kiki();
     let change = play.state.history.back().unwrap();
     assert_eq!(change.revision, play.state.revision);

@@ -1,10 +1,10 @@
 //! R35: a new configuration changes desired state, but no runtime state.
 
 use super::*;
-use crate::{membership::knob::Setting, timing::Timing};
+use crate::{membership::knob::DetectSetting, timing::Timing};
 
 #[test]
-fn r35_a_new_configuration_touches_wishes_only() {
+fn r35_a_new_configuration_changes_only_desired_state() {
     let mut play = Play::web_on_kiki();
     play.ok(report(1, "kiki", GroupState::Online));
     play.ok(Command::CountRetry {
@@ -112,14 +112,15 @@ fn r35_a_group_that_comes_back_while_it_is_released_is_wanted_again() {
 }
 
 #[test]
-fn r9_what_the_cluster_set_holds_until_an_operator_sets_it() {
+fn r9_an_automatic_value_holds_until_an_operator_sets_it() {
     let mut play = Play::all_up();
     play.read_all_words();
     let automatic =
         |play: &mut Play, is: bool| play.configure(|config| config.settings.timing.automatic = is);
     automatic(&mut play, true);
     let began = play.state.timing();
-    let setting = Setting { detect: Duration::from_millis(700), ..Setting::first(Duration::from_secs(1)) };
+    let setting =
+        DetectSetting { detect: Duration::from_millis(700), ..DetectSetting::first(Duration::from_secs(1)) };
     let set = play.ok(Command::SetKnob { setting });
     assert_eq!(play.revision_of(&Key::Knob), set);
     let lower = Timing::automatic(Duration::from_millis(700), Duration::ZERO);
@@ -128,9 +129,9 @@ fn r9_what_the_cluster_set_holds_until_an_operator_sets_it() {
     assert_eq!(play.state.timing(), Some(lower), "another change of the settings is none of the times");
     assert!(play.revision_of(&Key::Settings) != set, "nobody's plan for the settings is outdated by it");
     let raised = Duration::from_secs(5);
-    play.ok(Command::SetKnob { setting: Setting::first(raised) });
+    play.ok(Command::SetKnob { setting: DetectSetting::first(raised) });
     automatic(&mut play, false);
-    play.ok(Command::SetKnob { setting: Setting::first(Duration::from_secs(3)) }); // it was on its way
+    play.ok(Command::SetKnob { setting: DetectSetting::first(Duration::from_secs(3)) }); // it was on its way
     assert_eq!(play.state.timing(), began.clone().map(|timing| Timing { automatic: false, ..timing }));
     let waited_for = crate::membership::times::before(&play.state).map(|timing| timing.detect);
     assert_eq!(waited_for, Some(raised), "by a node that starts now");

@@ -48,7 +48,7 @@ fn a_start_counts_with_when_where_and_how_long() {
 }
 
 #[test]
-fn what_a_restarted_node_finds_running_has_not_risen_anew() {
+fn a_resource_adopted_by_a_restarted_node_does_not_count_as_restarted() {
     let (mut play, _) = Play::db_on_kiki();
     let before = play.facts();
     play.start("kiki", 2, "boot-1");
@@ -87,7 +87,7 @@ fn intermediate_is_up_but_not_online() {
 }
 
 #[test]
-fn what_comes_up_intermediate_has_started_and_was_never_online() {
+fn a_resource_that_comes_up_intermediate_has_started_but_was_never_online() {
     let mut play = Play::web_on_kiki();
     let rose = play.ok(db(1, "kiki", ResourceState::Intermediate, 1000));
     assert_eq!((play.facts().starts, play.facts().rose), (1, rose));
@@ -96,7 +96,7 @@ fn what_comes_up_intermediate_has_started_and_was_never_online() {
 }
 
 #[test]
-fn a_release_ends_it_and_the_next_owner_starts_it_anew() {
+fn a_release_ends_it_and_the_next_owner_starts_it_again() {
     let (mut play, _) = Play::db_on_kiki();
     play.ok(release(1, Some("lala")));
     let stopping = play.ok(db(1, "kiki", ResourceState::OfflinePending, 2000));
@@ -137,7 +137,7 @@ fn the_end_of_its_owner_is_its_own() {
 }
 
 #[test]
-fn what_its_owner_speaks_of_no_more_is_down() {
+fn a_resource_that_its_owner_no_longer_reports_is_down() {
     let (mut play, _) = Play::db_on_kiki();
     let fell = play.ok(report(1, "kiki", GroupState::Online));
     assert_eq!((play.facts().fell, play.facts().left_online), (fell, fell));

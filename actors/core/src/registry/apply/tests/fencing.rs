@@ -5,8 +5,8 @@ use crate::{
     config::{FenceConfig, FenceKind},
     ids::{FenceName, ServerName},
     membership::{
-        fencing::{Duty, Fences, duties},
-        reset::{NoReset, reset_by, with_watchdog},
+        fencing::{Fences, FencingTask, duties},
+        reset::{WatchdogFenceError, reset_by, with_watchdog},
     },
     registry::fencing::{Fencing, FencingState},
     time::Timestamp,
@@ -112,7 +112,7 @@ fn r12_a_fenced_server_is_given_nothing_until_it_is_let_in_again() {
     play.start("kiki", 2, "boot-2");
     assert_eq!(play.refused(assign("web", "kiki", 2)), Refusal::StillFenced("kiki".into()));
     assert!(Fences::of(&play.state).withheld.contains(&"kiki".into()), "nor a lease");
-    assert_eq!(duties(&play.state, &"kiki".into(), false), [Duty::Return { devices: Vec::new() }]);
+    assert_eq!(duties(&play.state, &"kiki".into(), false), [FencingTask::Return { devices: Vec::new() }]);
     play.ok(lifted());
     assert!(!Fences::of(&play.state).withheld.contains(&"kiki".into()));
     play.assign("web", "kiki", 2);
@@ -154,16 +154,16 @@ fn at_most_one_fencing_at_a_time_and_every_try_is_kept() {
 }
 
 #[test]
-fn only_the_leader_fences_and_nobody_itself() {
+fn only_the_leader_fences_and_no_server_fences_itself() {
     let mut play = with_device();
     play.ok(request(1));
     let (kiki, lala) = ("kiki".into(), "lala".into());
     assert_eq!(duties(&play.state, &kiki, true), []);
     assert_eq!(duties(&play.state, &lala, false), []);
-    let fence = Duty::Fence { server: kiki, incarnation: Incarnation(1) };
+    let fence = FencingTask::Fence { server: kiki, incarnation: Incarnation(1) };
     assert_eq!(duties(&play.state, &lala, true), [fence]);
     play.ok(failed(1));
-    assert!(matches!(duties(&play.state, &lala, true)[..], [Duty::AskAgain { .. }]));
+    assert!(matches!(duties(&play.state, &lala, true)[..], [FencingTask::AskAgain { .. }]));
 }
 
 /// R5, R10: only what the guard of the present incarnation told counts.
@@ -177,16 +177,16 @@ fn r10_a_watchdog_confirms_only_for_the_incarnation_whose_guard_has_armed_it() {
         incarnation: Incarnation(incarnation),
         timeout: Duration::from_secs(2),
     };
-    assert_eq!(reset_by(&play.state, &kiki, until), Err(NoReset::NoWatchdog(kiki.clone())));
+    assert_eq!(reset_by(&play.state, &kiki, until), Err(WatchdogFenceError::NoWatchdog(kiki.clone())));
     assert!(matches!(play.refused(armed(2)), Refusal::OtherIncarnation { .. }));
     play.ok(armed(1));
     let timing = with_watchdog(&play.state.settings.as_ref().unwrap().value.timing, Duration::from_secs(2));
     let by = Timestamp(5_000_000_000) + (timing.takeover_wait() - timing.lease);
     assert_eq!(reset_by(&play.state, &kiki, until), Ok(by));
-    assert_eq!(reset_by(&play.state, &kiki, None), Err(NoReset::StillGranted(kiki.clone())));
+    assert_eq!(reset_by(&play.state, &kiki, None), Err(WatchdogFenceError::StillGranted(kiki.clone())));
     // The next incarnation may have another guard, without one.
     play.start("kiki", 2, "boot-1");
-    assert_eq!(reset_by(&play.state, &kiki, until), Err(NoReset::NoWatchdog(kiki)));
+    assert_eq!(reset_by(&play.state, &kiki, until), Err(WatchdogFenceError::NoWatchdog(kiki)));
     play.ok(gone("kiki", 2));
     assert_eq!(play.refused(armed(2)), Refusal::ServerDown("kiki".into()));
 }

@@ -1,10 +1,10 @@
 //! R23, R24: joining, Raft ids and the cluster ID.
 
 use super::*;
-use crate::registry::{admission::Knock, state::Joiner};
+use crate::registry::{admission::JoinCredentials, state::Joiner};
 
 #[test]
-fn r23_whoever_joins_again_gets_a_new_raft_id() {
+fn r23_a_rejoining_server_gets_a_new_raft_id() {
     let mut play = Play::all_up();
     let ids = |play: &Play| {
         play.state.servers.values().map(|s| s.presence.as_ref().unwrap().value.raft_id).collect::<Vec<_>>()
@@ -52,7 +52,7 @@ fn place(reply: &Reply) -> RaftId {
 }
 
 #[test]
-fn r23_whoever_asks_again_gets_the_same_place_and_whoever_begins_anew_another() {
+fn r23_a_repeated_join_gets_the_same_slot_and_a_fresh_one_another() {
     let mut play = Play::all_up();
     play.read_all_words();
     play.ok(gone("lala", 1));
@@ -82,7 +82,7 @@ fn the_place_of_a_server_that_is_up_is_not_given_away() {
     let mut play = Play::all_up();
     play.issue("t", None, 1000);
     let up = Refusal::StillUp("kiki".into());
-    let knock = Knock { token: "t", digest: "secret", server: &"kiki".into(), by: None };
+    let knock = JoinCredentials { token: "t", digest: "secret", server: &"kiki".into(), by: None };
     assert_eq!(play.state.lets_in(&knock, WallTime(100)), Err(up.clone()));
     play.read_all_words();
     assert_eq!(play.refused(join("t", "secret", "kiki")), up);
@@ -111,12 +111,12 @@ fn the_place_of_a_witness_is_given_away_by_a_token_for_it_alone() {
 }
 
 #[test]
-fn who_has_no_token_learns_nothing_of_the_servers() {
+fn a_caller_without_a_token_learns_nothing_of_the_servers() {
     let mut play = Play::all_up();
     play.issue("t", None, 1000);
     for (token, digest) in [("t", "guessed"), ("other", "secret")] {
         for server in ["kiki", "nobody"] {
-            let knock = Knock { token, digest, server: &server.into(), by: None };
+            let knock = JoinCredentials { token, digest, server: &server.into(), by: None };
             let refused = play.state.lets_in(&knock, WallTime(100));
             assert_eq!(refused, Err(Refusal::Token(TokenRefusal::Unknown)), "{server}");
         }
@@ -124,7 +124,7 @@ fn who_has_no_token_learns_nothing_of_the_servers() {
 }
 
 #[test]
-fn r23_a_used_token_cannot_be_issued_anew() {
+fn r23_a_used_token_cannot_be_reissued() {
     let mut play = Play::empty();
     play.issue("t", None, 1000);
     play.ok(join("t", "secret", "lala"));
@@ -211,16 +211,16 @@ fn a_removal_takes_no_other_member_out() {
 
 #[test]
 fn a_server_that_is_needed_stays() {
-    use crate::config::removal::Needs;
+    use crate::config::removal::RemovalBlocker;
     let play = Play::all_up();
     let mut config = play.state.config().unwrap();
     for group in config.groups.values_mut() {
         group.servers = vec!["kiki".into()];
     }
     let needs = config.without_server(&"kiki".into()).unwrap_err();
-    assert!(needs.contains(&Needs::Group(web())), "{needs:?}");
+    assert!(needs.contains(&RemovalBlocker::Group(web())), "{needs:?}");
     config.servers.retain(|name, _| name.as_str() == "kiki");
-    assert!(config.without_server(&"kiki".into()).unwrap_err().contains(&Needs::Cluster));
+    assert!(config.without_server(&"kiki".into()).unwrap_err().contains(&RemovalBlocker::Cluster));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     ids::Fingerprint,
-    registry::keys::{Held, KeysCommand, Next, Stage},
+    registry::keys::{KeysCommand, MemberKeySets, RotationStep, Stage},
 };
 
 const MEMBERS: [&str; 3] = ["kiki", "lala", "momo"];
@@ -31,7 +31,7 @@ fn ready() -> Play {
 }
 
 #[test]
-fn nobody_uses_new_keys_before_all_trust_them() {
+fn no_member_uses_new_keys_before_all_trust_them() {
     let mut play = ready();
     assert_eq!(play.state.stage_of_keys(), None);
     play.ok(begin("new", "kiki"));
@@ -46,7 +46,7 @@ fn nobody_uses_new_keys_before_all_trust_them() {
 }
 
 #[test]
-fn the_old_ones_are_good_until_nobody_uses_them() {
+fn old_keys_are_valid_until_no_member_uses_them() {
     let mut play = ready();
     play.ok(begin("new", "kiki"));
     for server in MEMBERS {
@@ -99,7 +99,7 @@ proptest! {
     #[test]
     fn whatever_a_member_uses_the_others_trust(all in proptest::collection::vec(happens(), 0..120)) {
         let mut play = ready();
-        let mut held = [(); 3].map(|()| Held::<Fingerprint> { first: "old".into(), second: None });
+        let mut held = [(); 3].map(|()| MemberKeySets::<Fingerprint> { first: "old".into(), second: None });
         let mut copies = [(); 3].map(|()| play.state.clone());
         for (number, happening) in all.into_iter().enumerate() {
             match happening {
@@ -118,10 +118,10 @@ proptest! {
                 Happens::Acts(one) => {
                     let Some(keys) = copies[one].new_keys().cloned() else { continue };
                     match copies[one].next_with_keys(&MEMBERS[one].into(), &held[one]) {
-                        Next::Nothing => {}
-                        Next::Take => held[one] = held[one].take(keys.authority),
-                        Next::Go(stage) => held[one] = held[one].go(stage),
-                        Next::Say(stage) => {
+                        RotationStep::Nothing => {}
+                        RotationStep::Take => held[one] = held[one].take(keys.authority),
+                        RotationStep::Go(stage) => held[one] = held[one].go(stage),
+                        RotationStep::Say(stage) => {
                             play.say(have(keys.authority.as_str(), MEMBERS[one], stage));
                         }
                     }

@@ -8,7 +8,7 @@ use crate::{
     membership::{
         lease::{Grantor, GrantorAction, GrantorEvent, Request},
         reset::reset_by,
-        times::Present,
+        times::EffectiveTiming,
     },
     registry::lease_bounds::LeaseBound,
     time::Timestamp,
@@ -165,7 +165,7 @@ impl Walk {
     }
 
     fn follow(&mut self) {
-        self.grantor.set_times(Present::settled(self.timing()));
+        self.grantor.set_times(EffectiveTiming::settled(self.timing()));
         self.grantor.set_bounds(&self.play.state, self.now);
         let members = BTreeMap::from([("kiki".into(), Incarnation(self.incarnation))]);
         self.grantor.on(GrantorEvent::Members(members), self.now);
@@ -195,7 +195,7 @@ impl Walk {
     fn renew(&mut self, long: bool) {
         if long {
             let granted = Duration::from_secs(24);
-            self.grantor.set_times(Present { granted, ..Present::settled(self.timing()) });
+            self.grantor.set_times(EffectiveTiming { granted, ..EffectiveTiming::settled(self.timing()) });
         }
         self.grantor.on(GrantorEvent::Confirmed { sent: self.now }, self.now);
         let request =

@@ -3,13 +3,13 @@
 use super::*;
 #[cfg(not(feature = "level-1"))]
 use crate::config::TypedConfig;
-use crate::registry::level::{KNOWN, Level, Spoken, needs, next_level};
+use crate::registry::level::{KNOWN, Level, SupportedVersion, needs, next_level};
 
 const NEWER: Level = Level(2);
 
 fn announce(play: &mut Play, server: &str, level: u32) -> Reply {
     let incarnation = play.state.presence(&server.into()).unwrap().incarnation;
-    let speaks = Spoken { level: Level(level), version: format!("0.{level}.0") };
+    let speaks = SupportedVersion { level: Level(level), version: format!("0.{level}.0") };
     play.say(Command::Announce { server: server.into(), incarnation, speaks })
 }
 
@@ -37,7 +37,7 @@ fn stop_with_words() -> Proposal {
 }
 
 #[test]
-fn a_registry_that_says_nothing_is_at_the_first_level() {
+fn a_registry_without_a_level_is_at_the_first_level() {
     let play = Play::all_up();
     assert_eq!(play.state.level(), Level::BASE);
     assert_eq!(next_level(&play.state), None, "nobody has said what they read");
@@ -95,7 +95,7 @@ fn a_server_that_has_not_joined_does_not_hold_it() {
 
 /// What it said before its restart, another version may have said.
 #[test]
-fn a_new_start_makes_what_was_said_void() {
+fn a_restart_voids_the_announced_level() {
     let mut play = announced([("kiki", 2), ("lala", 2), ("momo", 2)]);
     let (level, read) = next_level(&play.state).unwrap();
     play.start("lala", 2, "boot-1");
@@ -103,7 +103,7 @@ fn a_new_start_makes_what_was_said_void() {
     // R12: the leader decided before it knew.
     let late = Proposal { read, ..proposal(&play.state, Command::RaiseLevel { level }) };
     assert!(matches!(refusal(&apply(&mut play.state, &late)), Refusal::MovedOn { .. }));
-    let speaks = Spoken { level: NEWER, version: "0.2.0".into() };
+    let speaks = SupportedVersion { level: NEWER, version: "0.2.0".into() };
     let older = Command::Announce { server: "lala".into(), incarnation: Incarnation(1), speaks };
     assert!(matches!(play.refused(older), Refusal::OtherIncarnation { .. }));
 }
@@ -122,7 +122,7 @@ fn a_program_that_became_too_old_is_refused_and_the_level_never_falls() {
 
 #[cfg(not(feature = "level-1"))]
 #[test]
-fn what_needs_a_level_is_refused_until_the_registry_has_it() {
+fn a_command_is_refused_until_the_registry_has_its_level() {
     let mut play = Play::web_on_kiki();
     let stop = stop_with_words();
     let before = play.state.clone();
@@ -192,7 +192,7 @@ fn an_operators_own_text_needs_the_sixth_level() {
 
 #[cfg(not(feature = "level-1"))]
 #[test]
-fn what_an_owner_gave_up_on_is_said_in_words_that_all_members_read() {
+fn giving_up_is_recorded_in_a_form_that_all_members_read() {
     let said = |kind: FailureKind| {
         let failed = Some(FailedResource { resource: "db".into(), kind, monitor: None });
         let report = GroupReport {
@@ -211,7 +211,7 @@ fn what_an_owner_gave_up_on_is_said_in_words_that_all_members_read() {
 
 #[cfg(not(feature = "level-1"))]
 #[test]
-fn who_joins_has_to_read_the_first_configuration() {
+fn a_joining_server_must_support_the_first_configuration() {
     let (lineage, founder) = (Lineage::new("one"), ServerName::from("kiki"));
     let first = |text| {
         let (lineage, founder) = (lineage.clone(), founder.clone());
@@ -234,7 +234,7 @@ fn a_program_of_the_first_level_has_no_words_of_the_second() {
 
 #[test]
 #[cfg(not(feature = "level-1"))]
-fn parts_are_no_change_and_what_nobody_has_put_together_is_refused() {
+fn parts_are_no_change_and_unassembled_parts_are_refused() {
     let mut play = announced([("kiki", KNOWN.0), ("lala", KNOWN.0), ("momo", KNOWN.0)]);
     raise(&mut play);
     let (of, before) = (ProposalId(7), play.state.clone());

@@ -45,7 +45,7 @@ impl Play {
 }
 
 #[test]
-fn each_server_tells_what_it_finds() {
+fn each_server_reports_its_monitor_results() {
     let mut play = Play::watched();
     let first = play.ok(found("kiki", MonitorState::Normal));
     play.ok(found("lala", MonitorState::Error));
@@ -71,7 +71,7 @@ fn each_server_tells_what_it_finds() {
 }
 
 #[test]
-fn nobody_knows_what_a_server_that_is_down_would_find() {
+fn monitor_results_of_a_down_server_are_unknown() {
     for end in [gone("kiki", 1), stopped("kiki", 1)] {
         let mut play = Play::watched();
         play.ok(found("kiki", MonitorState::Error));
@@ -152,7 +152,7 @@ fn r12_a_suspension_ends_by_its_time_unless_it_was_prolonged() {
 }
 
 #[test]
-fn a_monitor_can_be_said_to_fail_where_it_looks() {
+fn a_monitor_failure_can_be_injected_where_it_probes() {
     let mut play = Play::in_hand();
     let nowhere = Refusal::DoesNotLook { monitor: "watch".into(), server: "kiki".into() };
     assert_eq!(play.refused(fail("kiki")), nowhere);

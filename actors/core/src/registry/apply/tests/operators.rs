@@ -93,7 +93,7 @@ fn counters_count_and_are_reset() {
 }
 
 #[test]
-fn the_last_rung_sends_the_owner_away() {
+fn the_last_escalation_step_sends_the_owner_away() {
     for (action, mode) in [
         (FinalAction::None, ServerMode::Active),
         (FinalAction::Stop, ServerMode::Leaving(AfterStop::Nothing)),
@@ -121,7 +121,7 @@ fn a_report_is_kept_as_its_owner_gave_it() {
 // --- the leader in an operator's place --------------------------------------------------------
 
 #[test]
-fn the_leader_says_why_and_forgives_nothing() {
+fn the_leader_gives_a_reason_and_clears_no_failures() {
     let mut play = Play::web_on_kiki();
     play.ok(Command::CountRetry {
         group: web(),
@@ -197,7 +197,7 @@ impl Play {
                 if mail_on_lala { vec!["kiki".into(), "lala".into()] } else { vec!["kiki".into()] };
             mail.resources.insert("smtp".into(), program());
             mail.stop = vec![StopDependency {
-                on: Named::Resource("db".into()),
+                on: DependencyTarget::Resource("db".into()),
                 intermediate: false,
                 global: false,
                 shutdown: false,
@@ -223,7 +223,7 @@ impl Play {
 }
 
 #[test]
-fn what_would_stop_others_asks_first() {
+fn a_command_that_would_stop_others_asks_first() {
     let others = Refusal::StopsOthers { group: web(), dependents: vec!["mail".into()] };
     let stop = |force| Command::StopGroup { group: web(), force };
     let to = |to: Option<&str>, force| Command::MoveGroup { group: web(), to: to.map(Into::into), force };
@@ -252,7 +252,8 @@ fn a_move_asks_only_when_others_cannot_follow() {
     play.configure(|config| {
         let mail = config.groups.get_mut(&"mail".into()).unwrap();
         let kind = crate::config::StartKind::Hard { intermediate: false, global: false };
-        mail.start = vec![crate::config::StartDependency { on: Named::Resource("db".into()), kind }];
+        mail.start =
+            vec![crate::config::StartDependency { on: DependencyTarget::Resource("db".into()), kind }];
         // lala, where both can be, is not the first choice.
         config.groups.get_mut(&web()).unwrap().servers = vec!["kiki".into(), "momo".into(), "lala".into()];
     });

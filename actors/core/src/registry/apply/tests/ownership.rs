@@ -32,7 +32,7 @@ fn r13_or_after_the_old_one_is_gone() {
 }
 
 #[test]
-fn r13_or_after_it_said_that_it_stopped() {
+fn r13_or_after_it_reported_its_stop() {
     let mut play = Play::web_on_kiki();
     play.ok(stopped("kiki", 1));
     let vacated = play.ownership().vacated.clone().unwrap();

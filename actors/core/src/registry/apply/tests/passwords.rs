@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::registry::{
-    access::{Role, Which},
+    access::{RevocationScope, Role},
     passwords::PasswordCommand,
 };
 
@@ -25,7 +25,7 @@ fn a_password_waits_until_every_member_reads_of_it() {
 }
 
 #[test]
-fn it_goes_with_everything_that_somebody_has_and_alone() {
+fn a_password_is_removed_with_all_access_of_its_user_or_alone() {
     let mut play = Play::all_up();
     play.read_all_words();
     for name in ["mei", "aoi"] {
@@ -33,7 +33,7 @@ fn it_goes_with_everything_that_somebody_has_and_alone() {
     }
     play.ok(set("mei", Role::Admin, "b"));
     assert_eq!(play.state.password("mei").unwrap().digest, "b");
-    play.ok(Command::Revoke { which: Which::Of("mei".into()) });
+    play.ok(Command::Revoke { which: RevocationScope::Of("mei".into()) });
     assert!(play.state.password("mei").is_none() && play.state.has_passwords());
     play.ok(Command::Password { command: PasswordCommand::Withdraw { name: "aoi".into() } });
     assert!(!play.state.has_passwords());

@@ -48,7 +48,7 @@ fn pools_have_the_servers_that_their_rules_allow() {
 }
 
 #[test]
-fn what_is_named_in_generic_is_there_and_nowhere_else() {
+fn servers_named_in_generic_are_in_no_other_pool() {
     let mut play = Play::pooled();
     play.configure_web(|web| web.pools = vec!["Generic".into()]);
     let not = |pool: &str| Refusal::NotForPool { pool: pool.into(), server: "lala".into() };
@@ -77,7 +77,7 @@ fn a_group_runs_only_in_its_pools() {
 }
 
 #[test]
-fn who_is_in_no_pool_is_in_free_and_local_resources_do_not_mind() {
+fn unpooled_servers_are_in_free_and_local_resources_are_unaffected() {
     let mut play = Play::pooled();
     play.configure(|config| {
         config.groups.get_mut(&web()).unwrap().pools = vec!["Free".into()];
@@ -95,7 +95,7 @@ fn who_is_in_no_pool_is_in_free_and_local_resources_do_not_mind() {
 }
 
 #[test]
-fn a_configuration_moves_nobody_out_of_a_pool() {
+fn a_configuration_moves_no_server_out_of_a_pool() {
     let mut play = Play::pooled();
     play.ok(fill(&[("kiki", "front")]));
     let members = play.state.pool_members.clone();

@@ -54,7 +54,7 @@ fn r12_apply_checks_the_chosen_server_again() {
 }
 
 #[test]
-fn r12_saying_the_same_again_moves_no_revision() {
+fn r12_a_repeated_report_moves_no_revision() {
     let mut play = Play::web_on_kiki();
     play.ok(report(1, "kiki", GroupState::Online));
     play.ok(Command::ServerLeave { server: "lala".into(), after: AfterStop::Nothing });

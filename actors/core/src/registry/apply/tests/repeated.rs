@@ -32,7 +32,7 @@ fn r13_a_repeated_proposal_changes_once_and_is_answered_as_the_first_time() {
 }
 
 #[test]
-fn r13_what_was_refused_stays_refused_when_it_is_repeated() {
+fn r13_a_refused_command_stays_refused_when_repeated() {
     let mut play = Play::web_on_kiki();
     let mail = Command::MoveGroup { group: "mail".into(), to: None, force: false };
     let early = named(&play, 8, mail.clone());

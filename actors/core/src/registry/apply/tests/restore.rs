@@ -1,7 +1,7 @@
 //! R35: a restore changes desired state, but no runtime state.
 
 use super::*;
-use crate::registry::wishes::Wishes;
+use crate::registry::wishes::DesiredState;
 
 fn restore(kept: &State) -> Command {
     Command::Restore { config: kept.config().unwrap(), text: "# of then".into(), wishes: kept.wishes() }
@@ -14,7 +14,7 @@ fn ready() -> Play {
 }
 
 #[test]
-fn r35_wishes_come_back_and_facts_do_not() {
+fn r35_desired_state_is_restored_and_runtime_state_is_not() {
     let mut play = ready();
     play.ok(Command::StopGroup { group: "mail".into(), force: false });
     let kept = play.state.clone();
@@ -50,7 +50,7 @@ fn r35_wishes_come_back_and_facts_do_not() {
 }
 
 #[test]
-fn what_was_stopped_then_stops_and_what_ran_then_starts() {
+fn a_restore_stops_and_starts_groups_as_in_the_backup() {
     let mut play = ready();
     play.ok(Command::StopGroup { group: "mail".into(), force: false });
     let kept = play.state.clone();
@@ -71,7 +71,7 @@ fn what_was_stopped_then_stops_and_what_ran_then_starts() {
 #[test]
 fn r35_no_epoch_comes_again() {
     let mut play = ready();
-    let mut wishes = Wishes { epoch: Epoch(70), ..play.state.wishes() };
+    let mut wishes = DesiredState { epoch: Epoch(70), ..play.state.wishes() };
     let mut config = play.state.config().unwrap();
     config.groups.insert("old".into(), group(&["lala"]));
     play.ok(Command::Restore { config: config.clone(), text: String::new(), wishes: wishes.clone() });
@@ -85,7 +85,7 @@ fn r35_no_epoch_comes_again() {
 }
 
 #[test]
-fn members_stay_and_so_does_whoever_reads_less() {
+fn members_and_lower_feature_levels_survive_a_restore() {
     let mut play = ready();
     let kept = play.state.clone();
     let mut without = kept.config().unwrap();

@@ -22,7 +22,7 @@ fn r5_gone_and_stopped_are_refused_for_any_but_the_current_incarnation() {
 }
 
 #[test]
-fn r5_gone_is_said_once() {
+fn r5_gone_is_recorded_once() {
     let mut play = Play::all_up();
     play.ok(gone("kiki", 1));
     assert_eq!(play.refused(gone("kiki", 1)), Refusal::ServerDown("kiki".into()));
@@ -102,7 +102,7 @@ fn r36_a_lost_server_may_still_have_its_addresses_until_it_is_back_and_one_that_
 }
 
 #[test]
-fn who_was_lost_is_known_when_it_is_back() {
+fn a_lost_server_is_recognised_when_it_returns() {
     let mut play = Play::all_up();
     let after_loss = |play: &Play| play.state.presence(&"kiki".into()).unwrap().after_loss;
     play.start("kiki", 2, "boot-2");

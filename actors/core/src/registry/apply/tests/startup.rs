@@ -101,7 +101,7 @@ fn so_does_the_end_of_a_shutdown() {
 }
 
 #[test]
-fn what_is_bound_to_a_server_follows_that_server() {
+fn a_group_bound_to_a_server_follows_that_server() {
     for (down, boot, starts) in [(true, "boot-1", true), (false, "boot-2", true), (false, "boot-1", false)] {
         let mut play = Play::with_startups();
         for number in [1, 2] {
@@ -127,7 +127,7 @@ fn what_is_bound_to_a_server_follows_that_server() {
 }
 
 #[test]
-fn what_is_disabled_is_left_alone() {
+fn disabled_groups_are_left_alone() {
     let mut play = Play::with_startups();
     play.set_targets("", 1, Offline);
     play.set_targets("local_", 2, Offline);
@@ -141,7 +141,7 @@ fn what_is_disabled_is_left_alone() {
 }
 
 #[test]
-fn what_somebody_owns_is_left_alone() {
+fn owned_groups_are_left_alone() {
     let mut play = Play::with_startups();
     play.set_targets("", 1, Online);
     play.assign("never#1", "kiki", 1);

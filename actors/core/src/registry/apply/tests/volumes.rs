@@ -132,7 +132,7 @@ fn r25_up_to_date_adds_only_what_a_good_copy_was_copied_to() {
 }
 
 #[test]
-fn t2_only_a_good_copy_is_opened_or_given_the_group() {
+fn only_a_good_replica_is_opened_or_given_the_group() {
     let mut play = Play::data_on_kiki();
     play.volume(outdate(&["lala"])).unwrap();
     play.ok(gone("kiki", 1));
@@ -141,7 +141,7 @@ fn t2_only_a_good_copy_is_opened_or_given_the_group() {
 }
 
 #[test]
-fn c20_force_needs_a_volume_that_nobody_can_have_open() {
+fn force_needs_a_volume_that_no_server_can_have_open() {
     let mut play = Play::data_on_kiki();
     play.volume(outdate(&["lala"])).unwrap();
     let force = Command::Volume { volume: data(), command: VolumeCommand::Force { server: "lala".into() } };
@@ -168,7 +168,7 @@ fn facts_are_forgotten_when_the_volume_is_configured_no_more_and_is_closed() {
 }
 
 #[test]
-fn a_configuration_does_not_take_the_only_good_copy_away() {
+fn a_configuration_does_not_remove_the_only_good_replica() {
     let mut play = Play::data_on_kiki();
     play.volume(outdate(&["lala"])).unwrap();
     let mut config = play.state.config().unwrap();

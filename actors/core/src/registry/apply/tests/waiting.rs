@@ -34,7 +34,7 @@ fn anew(epoch: u64) -> Command {
 }
 
 #[test]
-fn a_ladder_that_is_climbed_anew_forgets_its_counters_and_not_how_often_that_was() {
+fn restarting_escalation_resets_the_counters_but_counts_the_round() {
     let mut play = at_level(Level::PATIENCE);
     failed(&mut play);
     assert!(matches!(play.refused(anew(2)), Refusal::OtherEpoch { .. }));

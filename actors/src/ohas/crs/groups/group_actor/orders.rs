@@ -6,7 +6,7 @@ use tasuki_core::{
     group::{
         cleanup::NEEDS,
         end_points::EndPointsFile,
-        environment::{ADDRESSES, Situation, in_words, variables},
+        environment::{ADDRESSES, CallContext, address_list, variables},
         lifecycle::Event,
     },
     ids::ResourceName,
@@ -18,11 +18,11 @@ use tasuki_core::{
 use super::State;
 use crate::{
     ohas::crs::agents::{Role, resource_actor::ResourceMsg},
-    ports::ResourceOrder,
+    ports::ResourceRequest,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ask {
+pub(super) enum RequestKind {
     Probe,
     Start,
     Reload,
@@ -31,8 +31,8 @@ pub(super) enum Ask {
 
 /// An unanswered request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asked {
-    pub ask: Ask,
+pub(super) struct PendingRequest {
+    pub ask: RequestKind,
     pub at: Timestamp,
     /// The answer was inconclusive: repeat at the next tick.
     pub again: bool,
@@ -44,22 +44,22 @@ const LOST: Duration = Duration::from_millis(500);
 const LONG: Duration = Duration::from_secs(60);
 
 impl State {
-    pub(super) fn ask(&mut self, resource: &ResourceName, ask: Ask) {
-        let Some(order) = self.order(resource, ask) else { return };
-        if matches!(ask, Ask::Start | Ask::Reload) {
+    pub(super) fn ask(&mut self, resource: &ResourceName, ask: RequestKind) {
+        let Some(order) = self.resource_request(resource, ask) else { return };
+        if matches!(ask, RequestKind::Start | RequestKind::Reload) {
             let addresses = order.environment.get(ADDRESSES).cloned().unwrap_or_default();
             self.addresses.insert(resource.clone(), addresses);
         }
         let at = self.context.ports.clock.now();
-        self.asked.insert(resource.clone(), Asked { ask, at, again: false });
+        self.asked.insert(resource.clone(), PendingRequest { ask, at, again: false });
         let key = (self.group.clone(), resource.clone());
         let agent = self.shared.agents.ensure(&self.context, &key, Role::of(&order.kind), &self.tell);
         // If the actor has not started yet, the request is repeated once it has.
         agent.cast(match ask {
-            Ask::Probe => ResourceMsg::Probe(order),
-            Ask::Start => ResourceMsg::Start(order),
-            Ask::Reload => ResourceMsg::Reload(order),
-            Ask::Stop => ResourceMsg::Stop(order),
+            RequestKind::Probe => ResourceMsg::Probe(order),
+            RequestKind::Start => ResourceMsg::Start(order),
+            RequestKind::Reload => ResourceMsg::Reload(order),
+            RequestKind::Stop => ResourceMsg::Stop(order),
         });
     }
 
@@ -69,14 +69,14 @@ impl State {
         let now = self.context.ports.clock.now();
         // A start that waits for a link has no timeout.
         let waits = |resource: &ResourceName| self.life.lack().is_some_and(|(name, _)| name == resource);
-        let is_lost = |(resource, asked): &(&ResourceName, &Asked)| {
+        let is_lost = |(resource, asked): &(&ResourceName, &PendingRequest)| {
             let key = (self.group.clone(), (*resource).clone());
-            let patience = self.patience(resource, asked.ask);
+            let patience = self.answer_timeout(resource, asked.ask);
             let since = now.since(asked.at);
             let overdue = since > patience && !waits(resource);
             asked.again || overdue || since > LOST && self.shared.agents.actor(&key).is_none()
         };
-        let lost: Vec<(ResourceName, Ask)> = self
+        let lost: Vec<(ResourceName, RequestKind)> = self
             .asked
             .iter()
             .filter(is_lost)
@@ -99,36 +99,36 @@ impl State {
         if told.is_empty() {
             return;
         }
-        let now = in_words(&addresses_of(&self.context.state(), &self.group, self.context.me()));
+        let now = address_list(&addresses_of(&self.context.state(), &self.group, self.context.me()));
         for resource in told {
             // Also when the last addresses are unknown, after a restart of this actor.
             if !self.asked.contains_key(&resource) && self.addresses.get(&resource) != Some(&now) {
-                self.on(Event::OtherAddresses(resource));
+                self.on_event(Event::OtherAddresses(resource));
             }
         }
     }
 
     /// When an answer is overdue: the operation's timeout, the same again for killing it, and a margin.
-    fn patience(&self, resource: &ResourceName, ask: Ask) -> Duration {
+    fn answer_timeout(&self, resource: &ResourceName, ask: RequestKind) -> Duration {
         let config = self.life.config().resources.get(resource);
         let (start, stop) = config.map(|config| config.kind.limits()).unwrap_or_default();
         let limit = match ask {
-            Ask::Probe => Duration::ZERO,
-            Ask::Start | Ask::Reload => start,
-            Ask::Stop => stop,
+            RequestKind::Probe => Duration::ZERO,
+            RequestKind::Start | RequestKind::Reload => start,
+            RequestKind::Stop => stop,
         };
         limit * 2 + LONG
     }
 
-    fn order(&self, resource: &ResourceName, ask: Ask) -> Option<ResourceOrder> {
-        let config = if ask == Ask::Reload { self.life.wanted() } else { self.life.config() };
+    fn resource_request(&self, resource: &ResourceName, ask: RequestKind) -> Option<ResourceRequest> {
+        let config = if ask == RequestKind::Reload { self.life.wanted() } else { self.life.config() };
         let (registry, me) = (self.context.state(), self.context.me());
         let of = config.resources.get(resource)?;
         // Apart from its end points, such a program keeps the configuration that it was started with.
         let runs = self.life.config().resources.get(resource).filter(|_| EndPointsFile::of(of).is_some());
         let kind = registry.as_run(runs.unwrap_or(of).kind.on(me), me);
         let previous = registry.groups.get(&self.group).and_then(|g| g.ownership.value.previous.clone());
-        let mut environment = variables(&Situation {
+        let mut environment = variables(&CallContext {
             group: &self.group,
             config,
             resource,
@@ -151,7 +151,7 @@ impl State {
         let at_lease_end = config.on_quorum_loss.of(kind.only_reads());
         let after_loss = registry.is_after_loss(self.event);
         let (group, resource) = (self.group.clone(), resource.clone());
-        Some(ResourceOrder {
+        Some(ResourceRequest {
             group,
             resource,
             epoch: self.epoch,

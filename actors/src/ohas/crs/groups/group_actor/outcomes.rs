@@ -10,20 +10,20 @@ use tasuki_core::{
 
 use super::{
     State,
-    orders::{Ask, Asked},
+    orders::{PendingRequest, RequestKind},
 };
 use crate::{
-    ohas::crs::agents::{check::Checked, resource_actor::Outcome},
+    ohas::crs::agents::{check::CheckResult, resource_actor::Outcome},
     ports::Reload,
 };
 
 impl State {
     pub(super) fn outcome(&mut self, resource: ResourceName, outcome: Outcome) {
         let answers = match outcome {
-            Outcome::Probed(_) => Some(Ask::Probe),
-            Outcome::Started(_) | Outcome::Unfit(_) | Outcome::Misconfigured(_) => Some(Ask::Start),
-            Outcome::Reloaded(..) => Some(Ask::Reload),
-            Outcome::Stopped(_) => Some(Ask::Stop),
+            Outcome::Probed(_) => Some(RequestKind::Probe),
+            Outcome::Started(_) | Outcome::Unfit(_) | Outcome::Misconfigured(_) => Some(RequestKind::Start),
+            Outcome::Reloaded(..) => Some(RequestKind::Reload),
+            Outcome::Stopped(_) => Some(RequestKind::Stop),
             Outcome::Ended(_) | Outcome::Checked(_) | Outcome::Missing(_) => None,
         };
         if let Some(ask) = answers {
@@ -37,7 +37,7 @@ impl State {
                 // Unknown does not mean stopped: probe again, and begin nothing until the state is known.
                 tracing::warn!(%resource, error, "the probe failed; probing again");
                 let at = self.context.ports.clock.now();
-                self.asked.insert(resource, Asked { ask: Ask::Probe, at, again: true });
+                self.asked.insert(resource, PendingRequest { ask: RequestKind::Probe, at, again: true });
             }
             Outcome::Probed(Ok(true)) if self.begun => {}
             Outcome::Probed(Ok(false)) if self.begun => {
@@ -47,49 +47,54 @@ impl State {
                 self.found.insert(resource, runs);
                 self.begin();
             }
-            Outcome::Started(Ok(())) => self.on(Event::Started(resource)),
-            Outcome::Started(Err(why)) => self.on(Event::StartFailed(resource, why)),
+            Outcome::Started(Ok(())) => self.on_event(Event::Started(resource)),
+            Outcome::Started(Err(why)) => self.on_event(Event::StartFailed(resource, why)),
             Outcome::Reloaded(taken, kind) => {
                 if taken == Reload::Taken {
-                    self.tell("resource-changed", format!("{resource} was reloaded with its new parameters"));
+                    self.emit_event(
+                        "resource-changed",
+                        format!("{resource} was reloaded with its new parameters"),
+                    );
                 }
                 match taken {
-                    Reload::Taken | Reload::Known => self.on(Event::Reloaded(resource.clone(), kind)),
-                    Reload::ByAStart => self.on(Event::LearnsByAStart(resource.clone())),
+                    Reload::Taken | Reload::Known => self.on_event(Event::Reloaded(resource.clone(), kind)),
+                    Reload::ByAStart => self.on_event(Event::LearnsByAStart(resource.clone())),
                     Reload::NotTaken => {}
                 }
                 if !self.asked.contains_key(&resource) {
-                    self.ask(&resource, Ask::Probe); // restores the watch, with the new parameters
+                    self.ask(&resource, RequestKind::Probe); // restores the watch, with the new parameters
                 }
             }
             Outcome::Stopped(Ok(())) => {
-                self.on(Event::Stopped(resource.clone()));
+                self.on_event(Event::Stopped(resource.clone()));
                 if !self.life.config().resources.contains_key(&resource) {
                     self.shared.agents.forget(&(self.group.clone(), resource)); // it has left the group
                 }
             }
-            Outcome::Unfit(why) => self.on(Event::Unfit(resource, why)),
-            Outcome::Misconfigured(why) => self.on(Event::Misconfigured(resource, why)),
-            Outcome::Stopped(Err(why)) => self.on(Event::StopFailed(resource, why)),
+            Outcome::Unfit(why) => self.on_event(Event::Unfit(resource, why)),
+            Outcome::Misconfigured(why) => self.on_event(Event::Misconfigured(resource, why)),
+            Outcome::Stopped(Err(why)) => self.on_event(Event::StopFailed(resource, why)),
             // It was running when probed, but exited before the group began: treat it as stopped.
             Outcome::Ended(_) if !self.begun => {
                 self.found.entry(resource).and_modify(|runs| *runs = false);
             }
             Outcome::Ended(how) if self.is_suspended() => self.unwatched.push((resource, how)),
             Outcome::Ended(how) => {
-                self.tell("resource-ended", format!("{resource} ended: {how}"));
+                self.emit_event("resource-ended", format!("{resource} ended: {how}"));
                 self.ended(resource, how);
             }
-            Outcome::Missing(what) => self.on(Event::Missing(resource, what)),
+            Outcome::Missing(what) => self.on_event(Event::Missing(resource, what)),
             // Checks are ignored before the group has begun, during its release, and while the cluster is
             // suspended.
             Outcome::Checked(_) if !self.begun || self.releasing.is_some() || self.is_suspended() => {}
-            Outcome::Checked(Checked::Is(state, detail)) => self.on(Event::Checked(resource, state, detail)),
-            // A resource that is still starting was not stopped intentionally.
-            Outcome::Checked(Checked::StoppedOnPurpose(why)) if self.life.settles(&resource) => {
-                self.on(Event::Checked(resource, CheckedState::Failed(why), String::new()));
+            Outcome::Checked(CheckResult::Is(state, detail)) => {
+                self.on_event(Event::Checked(resource, state, detail))
             }
-            Outcome::Checked(Checked::StoppedOnPurpose(why)) => self.stopped_on_purpose(resource, why),
+            // A resource that is still starting was not stopped intentionally.
+            Outcome::Checked(CheckResult::StoppedOnPurpose(why)) if self.life.settles(&resource) => {
+                self.on_event(Event::Checked(resource, CheckedState::Failed(why), String::new()));
+            }
+            Outcome::Checked(CheckResult::StoppedOnPurpose(why)) => self.stopped_on_purpose(resource, why),
         }
     }
 
@@ -111,7 +116,7 @@ impl State {
         let unwatched = matches!(kind, Some(ResourceKind::Exec(exec)) if !exec.wait && !exec.watch);
         // Monitors cover running resources, not starting ones.
         if (!by_a_monitor || self.life.settles(&resource)) && !unwatched {
-            self.on(Event::Ended(resource, how));
+            self.on_event(Event::Ended(resource, how));
         }
     }
 
@@ -119,10 +124,10 @@ impl State {
     /// resources to keep running, that is an ordinary failure.
     fn stopped_on_purpose(&mut self, resource: ResourceName, why: String) {
         if self.life.config().instance.is_none() {
-            self.on(Event::Checked(resource, CheckedState::Failed(why.clone()), why));
+            self.on_event(Event::Checked(resource, CheckedState::Failed(why.clone()), why));
             return;
         }
-        self.tell("resource-stopped", format!("{resource}: {why}"));
-        self.tell_registry(Command::StopGroup { group: self.group.clone(), force: true }, None);
+        self.emit_event("resource-stopped", format!("{resource}: {why}"));
+        self.propose_in_background(Command::StopGroup { group: self.group.clone(), force: true }, None);
     }
 }

@@ -14,7 +14,7 @@ use super::{GroupMsg, State};
 use crate::{context::Context, ports::AgentError, propose::propose, said::RegistryError};
 
 /// Maximum characters of failure detail, because the history holds thousands of changes.
-const MOST_WORDS: usize = 300;
+const MAX_DETAIL_CHARS: usize = 300;
 
 /// Reports are ordered: each names the revision that it replaces, so a delayed one cannot overwrite a newer
 /// one.
@@ -34,14 +34,14 @@ pub(super) struct Reporting {
 
 /// The missing prerequisite as reported to the registry.
 #[derive(Default)]
-pub(super) struct Lacking {
+pub(super) struct PrerequisiteReporting {
     /// `None` while the registry's value is unknown.
-    pub said: Option<Lack>,
+    pub said: Option<MissingPrerequisite>,
     pub under_way: bool,
 }
 
 /// A resource and its missing prerequisite.
-pub(super) type Lack = Option<(ResourceName, String)>;
+pub(super) type MissingPrerequisite = Option<(ResourceName, String)>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Release {
@@ -70,7 +70,7 @@ impl State {
                 GroupState::Error => "has failed",
                 GroupState::Unknown => "is being probed",
             };
-            self.tell(kind_of(report.state), format!("{} {text}", self.group));
+            self.emit_event(kind_of(report.state), format!("{} {text}", self.group));
         }
         let failed = |name: &&ResourceName| {
             let is_bad =
@@ -119,19 +119,19 @@ impl State {
     }
 
     /// Reports the missing prerequisite. One proposal is in flight at a time, and the latest value wins.
-    pub(super) fn tell_lack(&mut self) {
-        let lack: Lack = self.life.lack().map(|(name, what)| (name.clone(), what.clone()));
+    pub(super) fn report_missing_prerequisite(&mut self) {
+        let lack: MissingPrerequisite = self.life.lack().map(|(name, what)| (name.clone(), what.clone()));
         let is_known = self.lacking.said.as_ref() == Some(&lack);
         let knows_the_word = self.context.state().level() >= Level::PATIENCE;
         if is_known || self.lacking.under_way || self.releasing.is_some() || !knows_the_word {
             return;
         }
-        let of = |lack: &Lack| lack.as_ref().map(|(name, _)| name.clone());
+        let of = |lack: &MissingPrerequisite| lack.as_ref().map(|(name, _)| name.clone());
         let before = self.lacking.said.as_ref().and_then(of);
         let any = || self.life.resources().next().map(|(name, ..)| name.clone());
         let Some(resource) = of(&lack).or(before).or_else(any) else { return };
         if let Some((name, what)) = &lack {
-            self.tell("resource-waits", format!("{name} waits: {what}"));
+            self.emit_event("resource-waits", format!("{name} waits: {what}"));
         }
         self.lacking.under_way = true;
         let (context, me) = (self.context.clone(), self.me.clone());
@@ -144,12 +144,12 @@ impl State {
         });
     }
 
-    pub(super) fn lack_told(&mut self, said: Option<Lack>) {
+    pub(super) fn on_prerequisite_reported(&mut self, said: Option<MissingPrerequisite>) {
         self.lacking.under_way = false;
         let got_through = said.is_some();
         self.lacking.said = said;
         if got_through {
-            self.tell_lack(); // otherwise again at the next tick
+            self.report_missing_prerequisite(); // otherwise again at the next tick
         }
     }
 
@@ -167,7 +167,7 @@ impl State {
             (!detail.is_empty()).then(|| format!("{name}: {}", detail.join(" ")))
         };
         let said: Vec<String> = resources.into_iter().filter_map(said).collect();
-        let said: String = said.join("; ").chars().take(MOST_WORDS).collect();
+        let said: String = said.join("; ").chars().take(MAX_DETAIL_CHARS).collect();
         if said.is_empty() { None } else { Reason::said(said) }
     }
 
