@@ -14,8 +14,8 @@ use tasuki_core::{
     config::{ClusterConfig, Role, profile::Profile},
     ids::{BootId, Incarnation, Lineage, RaftId, ServerName, Term},
     membership::{
-        knob,
-        respite::{Wanted, workers},
+        adaptive_detect,
+        flap_damping::{Wanted, workers},
         view::View,
     },
     registry::{State, alerts::Alert, level::SupportedVersion},
@@ -30,11 +30,11 @@ use tokio::{
 
 use crate::{
     journal::Journal,
-    ohas::registry::{raft_node::RaftNode, signs::RaftHeartbeats},
+    ohas::registry::{raft_heartbeats::RaftHeartbeats, raft_node::RaftNode},
     ports::Ports,
-    said::{Event, RaftStatus, TieBreakReading},
+    proposal_limiter::ProposalLimiter,
+    status::{Event, RaftStatus, TieBreakReading},
     threads::Threads,
-    turns::ProposalLimiter,
 };
 
 /// Events that a slow subscriber may lag behind.
@@ -286,8 +286,12 @@ impl Context {
         if !timing.automatic {
             return timing;
         }
-        let allowed = self.options.role.runs_groups().then(|| knob::allowed(&self.config().settings));
-        Timing::automatic(allowed.map_or(knob::LEAST, |least| least.min(knob::LEAST)), timing.watchdog)
+        let allowed =
+            self.options.role.runs_groups().then(|| adaptive_detect::allowed(&self.config().settings));
+        Timing::automatic(
+            allowed.map_or(adaptive_detect::LEAST, |least| least.min(adaptive_detect::LEAST)),
+            timing.watchdog,
+        )
     }
 
     /// Sets the lease expiry; `None` releases the lease.

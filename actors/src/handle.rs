@@ -16,8 +16,6 @@ use tasuki_core::{
 };
 use tokio::sync::{broadcast, watch};
 
-pub use crate::ohas::crs::claims::{ClaimSession, ClaimUpdate, ConfineError, JobProcess, Jobs};
-pub use crate::said::{Accepted, Event, NodeStatus, RaftStatus, RegistryError, TieBreakReading};
 use crate::{
     context::Context,
     node::Inner,
@@ -29,6 +27,10 @@ use crate::{
     },
     ports::{PeerError, PeerMethod},
     supervise::TreeNode,
+};
+pub use crate::{
+    ohas::crs::claims::{ClaimSession, ClaimUpdate, ConfineError, JobProcess, Jobs},
+    status::{Accepted, Event, NodeStatus, RaftStatus, RegistryError, TieBreakReading},
 };
 
 /// Handle to a node's actor tree. Cheap to clone.

@@ -27,17 +27,17 @@ pub mod directory;
 mod follow;
 pub mod handle;
 pub mod journal;
-mod keeper;
 #[cfg(test)]
 mod mock;
 pub mod node;
 pub mod ohas;
 pub mod ports;
+mod proposal_limiter;
 mod propose;
-mod said;
+mod reconciler;
+mod status;
 pub mod supervise;
 pub mod threads;
-mod turns;
 
 pub use context::{NodeOptions, StoreLocation};
 pub use handle::NodeHandle;

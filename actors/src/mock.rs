@@ -34,7 +34,7 @@ use crate::{
     ohas::registry::raft_actor::RaftActor,
     ports::*,
     propose::propose,
-    said::{Accepted, RegistryError},
+    status::{Accepted, RegistryError},
     threads::Threads,
 };
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ractor::{Actor, ActorRef, SpawnErr};
 use tasuki_core::{
     ids::{Revision, ServerName},
-    membership::{lease::roll::QuorumCheckEvent, view::View},
+    membership::{lease::quorum_check::QuorumCheckEvent, view::View},
     reason::Reason,
     registry::{Author, Command, Key, State, state::AfterStop},
 };
@@ -33,7 +33,7 @@ use crate::{
     },
     ports::{Datagram, PeerError, PeerMethod, Ports},
     propose,
-    said::{Accepted, Event, NodeStatus, RegistryError},
+    status::{Accepted, Event, NodeStatus, RegistryError},
     supervise::{Supervisor, SupervisorMsg, TreeNode},
     threads::Threads,
 };

@@ -22,10 +22,10 @@ use tasuki_core::{
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub mod looks;
+pub mod probes;
 pub mod volumes;
 
-pub use looks::Prober;
+pub use probes::Prober;
 pub use volumes::{NoVolumes, Volumes};
 
 /// The clocks of this machine.
@@ -425,5 +425,5 @@ pub struct Ports {
 #[doc(hidden)]
 pub use self::{
     FenceAttempt as FenceOrder, ProfileStore as ProfileKeeper, RegisterLocation as RegisterPlace,
-    ResourceRequest as ResourceOrder, RunStatus as Probe,
+    ResourceRequest as ResourceOrder, RunStatus as Probe, probes as looks,
 };

@@ -20,7 +20,7 @@ use crate::{
     context::Context,
     ohas::registry::raft_node::{FromLeader, LIMIT, RaftNode, ToLeader},
     ports::{PeerError, PeerMethod},
-    said::{Accepted, RegistryError},
+    status::{Accepted, RegistryError},
 };
 
 /// Retry interval while there is no leader, as during an election.

@@ -3,7 +3,7 @@
 pub use tasuki_app::{
     self as app,
     local::{backups, profile, recover, registry as local_registry},
-    stand_in,
+    shim as stand_in,
 };
 pub use tasuki_cli::lab;
 pub use tasuki_identity as identity;

@@ -7,7 +7,7 @@ use serde_json::json;
 use tasuki_agents::ocf_catalog::told_here;
 use tasuki_app::AppError;
 use tasuki_cli::output::Output;
-use tasuki_web::builder::alone::StandaloneBuilder;
+use tasuki_web::builder::standalone::StandaloneBuilder;
 
 /// Prints the link to the builder, and serves it until the program ends.
 #[must_use]

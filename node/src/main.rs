@@ -9,7 +9,7 @@ use std::{
 
 use clap::Parser as _;
 use tasuki::{config_builder, wiring, witness};
-use tasuki_app::stand_in;
+use tasuki_app::shim;
 use tasuki_cli::{
     args::{CommandLine, TopCommand},
     lab,
@@ -17,9 +17,9 @@ use tasuki_cli::{
 use tasuki_probes::HELPER_COMMAND;
 use tasuki_system::{
     exec::{TRAMPOLINE_COMMAND, trampoline},
-    held::{HELD_COMMAND, exec_tethered},
     job::{SUPERVISOR_COMMAND, supervise},
     log,
+    tethered::{HELD_COMMAND, exec_tethered},
 };
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 
@@ -64,7 +64,7 @@ fn words() -> Vec<OsString> {
     let name = words.first().map(Path::new).and_then(Path::file_name);
     if name == Some(OsStr::new("clp_ora10mon")) {
         words.insert(1, "watch-database".into());
-    } else if let Some(name) = name.and_then(OsStr::to_str).filter(|name| stand_in::NAMES.contains(name)) {
+    } else if let Some(name) = name.and_then(OsStr::to_str).filter(|name| shim::NAMES.contains(name)) {
         let stands_in = ["__stand-in", name, "--"].map(OsString::from);
         words.splice(1..1, stands_in);
     } else if let Some(name) = name.and_then(OsStr::to_str).filter(|name| tasuki_cli::compat::knows(name)) {

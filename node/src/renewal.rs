@@ -1,22 +1,22 @@
 //! Follows the cluster's key rotation on this member, and renews its certificate before it expires. The
-//! registry decides the next step ([`tasuki_core::registry::keys`], [`tasuki_core::registry::certified`]),
+//! registry decides the next step ([`tasuki_core::registry::keys`], [`tasuki_core::registry::member_certificates`]),
 //! and missing keys are fetched from a server that has them.
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use tasuki_app::{AppError, certified::Certificates, keys::KeyUpdate, wall_now};
+use tasuki_app::{AppError, keys::KeyUpdate, member_certificates::Certificates, wall_now};
 use tasuki_core::{
     config::ClusterConfig,
     ids::ServerName,
     registry::{
         State,
-        certified::CertificateStep,
         keys::{RotationStep, Stage},
+        member_certificates::CertificateStep,
     },
 };
 use tasuki_identity::{Identity, NextKey, explain_tls};
 use tasuki_rpc::client::Client;
-use tasuki_system::printed::chain;
+use tasuki_system::sanitise::chain;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout, timeout_at},

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, env, fmt::Write as _, fs, path::PathBuf};
 
-use tasuki_app::intentions;
+use tasuki_app::operations;
 use tasuki_rpc::server::calls;
 
 use crate::grpc::{
@@ -94,7 +94,7 @@ fn services(package: &Package) -> String {
 fn one_service(text: &mut String, file: &File, links: &BTreeMap<String, String>) {
     let service = file.service.as_deref().unwrap();
     writeln!(text, "\n### {service}\n\n`tasuki.v1.{service}`: {}\n", file.about).unwrap();
-    let intentions = intentions::all(&calls());
+    let intentions = operations::all(&calls());
     text.push_str("| call | request | answer | role | as a command | |\n|---|---|---|---|---|---|\n");
     for call in &file.calls {
         let Call { name, about, role, request, answer } = call;

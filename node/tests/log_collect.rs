@@ -8,8 +8,8 @@ use futures::{
 };
 use tasuki_app::{
     App, Caller, Role,
-    collected::{CollectRequest, FileChunk},
     ports::Machine,
+    support_bundle::{CollectRequest, FileChunk},
 };
 use tasuki_core::{
     config::ResourceKind,

@@ -8,7 +8,7 @@ use tasuki_core::{
     config::{GroupConfig, Role as MemberRole, TieBreak},
     ids::{Epoch, Incarnation, RaftId},
     membership::{
-        punctuality::JitterWarning,
+        jitter::JitterWarning,
         tie_break::{Mode, Record},
         view::PathState,
     },

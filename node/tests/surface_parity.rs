@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::CommandFactory as _;
 use prost::Message;
-use tasuki_app::intentions::{self, Operation};
+use tasuki_app::operations::{self, Operation};
 use tasuki_cli::args::CommandLine;
 use tasuki_rpc::server::calls;
 
@@ -17,7 +17,7 @@ const OTHER_SERVICES: &[&str] = &["TieBreak", "Peer", "Mirror"];
 const SHORTCUTS: &[&str] = &["status"];
 
 fn all() -> Vec<Operation> {
-    intentions::all(&calls())
+    operations::all(&calls())
 }
 
 #[test]

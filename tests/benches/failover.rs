@@ -22,12 +22,12 @@ use std::{
 
 use tasuki_tests::{
     hosts::{
-        Cluster, ClusterOptions, NAMES, SERVERS, beside,
+        Cluster, ClusterOptions, NAMES, SERVERS, baselines,
         budget::{self, PARTS},
         cost::{self, Alarms, Busy},
         fault::Fault,
+        probe_target::ProbeTarget,
         sizes::{self, Idle, Size},
-        watched::ProbeTarget,
     },
     network::Lab,
     numbers::{Times, ms},
@@ -231,11 +231,11 @@ fn by_itself(make: ClusterOptions, rounds: u64, busy: Duration, advert: Duration
 
 fn keepalived(advert: Duration, rounds: u64) -> io::Result<()> {
     println!("\n### Power lost under keepalived, advert_int = {advert:?}, ms, {rounds} rounds\n");
-    if !beside::has_keepalived() {
+    if !baselines::has_keepalived() {
         println!("skipped, because keepalived is not installed");
         return Ok(());
     }
-    let all = (0..rounds).map(|_| beside::keepalived(advert)).collect::<io::Result<_>>()?;
+    let all = (0..rounds).map(|_| baselines::keepalived(advert)).collect::<io::Result<_>>()?;
     println!("| min | median | max |\n|---|---|---|\n| {} |", Times::new(all));
     Ok(())
 }

@@ -1,22 +1,22 @@
 //! A complete cluster in the lab: the real guard and node on each machine, and one group with a floating IP
 //! address and a service. The harness acts as init: it starts only the guards.
 
-pub mod beside;
+pub mod baselines;
 pub mod budget;
 pub mod calls;
 mod config;
 pub mod cost;
 pub mod fault;
+mod health;
 mod make;
 pub mod mirrored;
-pub mod parted;
+pub mod partition_patterns;
+pub mod partition_run;
 pub mod pgbench;
-pub mod pictures;
+pub mod probe_target;
 pub mod round;
 pub mod shared_disk;
 pub mod sizes;
-pub mod watched;
-mod whole;
 pub mod witness;
 
 use std::{
@@ -32,11 +32,11 @@ use std::{
 use tasuki_core::timing::Timing;
 use tasuki_proto::v1 as wire;
 
+pub(crate) use self::health::missing;
 pub use self::make::{ClusterOptions, Groups, Version, program, programs};
-pub(crate) use self::whole::missing;
 use self::{
     calls::Calls,
-    whole::{missing_servers, not_at_home, online, unheard},
+    health::{missing_servers, not_at_home, online, unheard},
 };
 use crate::network::{Lab, Network, Process, floating_v4};
 
@@ -445,4 +445,7 @@ fn read(path: &Path) -> String {
 
 // Former names.
 #[doc(hidden)]
-pub use self::ClusterOptions as Make;
+pub use self::{
+    ClusterOptions as Make, baselines as beside, partition_patterns as pictures, partition_run as parted,
+    probe_target as watched,
+};

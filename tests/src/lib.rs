@@ -1,6 +1,5 @@
 //! Tasuki's test harness.
 
-pub mod booted;
 pub mod browser;
 pub mod client;
 pub mod hosts;
@@ -8,5 +7,10 @@ pub mod ledger;
 pub mod network;
 pub mod numbers;
 pub mod process;
+pub mod systemd_container;
 pub mod turn;
 pub mod vm;
+
+// Former names.
+#[doc(hidden)]
+pub use self::systemd_container as booted;

@@ -7,7 +7,7 @@
 pub mod holders;
 pub mod line;
 pub mod machine;
-pub mod parting;
+pub mod partition;
 pub mod pause;
 pub mod presence;
 
@@ -26,7 +26,7 @@ use std::{
 
 pub use self::{
     machine::{Machine, Process},
-    parting::{DropRule, Frames},
+    partition::{DropRule, Frames},
 };
 
 /// One of the two switches. Its name is also the interface's name in every server.
@@ -207,7 +207,7 @@ impl Lab {
             self.hub.ip(&format!(
                 "link add {port} type veth peer name {interface} address {} netns {}\n\
                  link set {port} master {interface} up\n",
-                parting::hardware_address(server, network),
+                partition::hardware_address(server, network),
                 machine.init(),
             ))?;
             machine.ip(&format!(
@@ -384,4 +384,4 @@ fn await_true(what: &str, mut condition: impl FnMut() -> io::Result<bool>) -> io
 
 // Former names.
 #[doc(hidden)]
-pub use self::DropRule as Unheard;
+pub use self::{DropRule as Unheard, partition as parting};

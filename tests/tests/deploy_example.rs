@@ -11,9 +11,9 @@ use std::{
 };
 
 use tasuki_tests::{
-    booted::{SystemdContainer, debian},
     hosts::program,
     network::Machine,
+    systemd_container::{SystemdContainer, debian},
     turn,
 };
 

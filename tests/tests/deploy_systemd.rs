@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::signal::Signal;
 use tasuki_tests::{
-    booted::{SystemdContainer, debian},
     hosts::programs,
+    systemd_container::{SystemdContainer, debian},
     turn,
 };
 

@@ -14,8 +14,8 @@ use std::{
 use tasuki_proto::v1 as wire;
 use tasuki_tests::{
     hosts::{
-        Cluster, ClusterOptions, Groups, await_true, parted::PartitionResult, pictures::PartitionPattern,
-        shared_disk::SharedDisk, witness::Witness,
+        Cluster, ClusterOptions, Groups, await_true, partition_patterns::PartitionPattern,
+        partition_run::PartitionResult, shared_disk::SharedDisk, witness::Witness,
     },
     network::{Lab, presence::control_group},
     turn,

@@ -18,7 +18,7 @@ const SOURCES: [&str; 7] = [
     "config",
     "ids.rs",
     "timing.rs",
-    "membership/knob.rs",
+    "membership/adaptive_detect.rs",
     "membership/tie_break.rs",
 ];
 

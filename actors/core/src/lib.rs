@@ -19,7 +19,7 @@
 //! | [`recovery`] | escalation after a failure |
 //! | [`names`] | the cluster's DNS names and their addresses |
 //! | [`alerts`] | alerts and notifications |
-//! | [`guesses`] | login throttling |
+//! | [`login_throttle`] | login throttling |
 //! | [`leaving`] | graceful shutdown of servers |
 //! | [`config`] | the parsed configuration |
 //! | [`types`] | the resource types, one table each |
@@ -31,9 +31,9 @@ pub mod alerts;
 pub mod config;
 pub mod format;
 pub mod group;
-pub mod guesses;
 pub mod ids;
 pub mod leaving;
+pub mod login_throttle;
 pub mod membership;
 pub mod mirror;
 pub mod monitor;
@@ -47,3 +47,7 @@ pub mod time;
 pub mod timing;
 pub mod types;
 pub mod wall_clock;
+
+// Former names.
+#[doc(hidden)]
+pub use self::login_throttle as guesses;

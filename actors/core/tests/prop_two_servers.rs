@@ -11,11 +11,11 @@ use proptest::{prelude::*, strategy::ValueTree};
 use tasuki_core::{
     ids::{Lineage, RaftId},
     membership::{
-        alone::{in_every_quorum, other_of_two},
         fencing::may_break_tie,
-        gate::{MembershipPosition, RaftAdmission, RaftCallKind},
+        raft_admission::{MembershipPosition, RaftAdmission, RaftCallKind},
         roster::{Input, RecordReading, Step as Roster, next_step},
         tie_break::{Mode, OwnLog, Record, claim},
+        two_node::{in_every_quorum, other_of_two},
     },
     registry::fencing::TieBreakNote,
 };

@@ -20,7 +20,7 @@ use self::{
 };
 use crate::{
     context::Context,
-    keeper::reconciler,
+    reconciler::reconciler,
     supervise::{Child, Intensity, Slot, Strategy, SupervisorSpec},
 };
 

@@ -5,14 +5,14 @@
 
 mod child;
 mod intensity;
-mod life;
 mod slot;
+mod start_stats;
 mod supervisor;
 
 pub use child::{Child, Started};
 pub use intensity::{Intensity, Window};
-pub use life::StartStats;
 pub use slot::Slot;
+pub use start_stats::StartStats;
 pub use supervisor::{Strategy, Supervisor, SupervisorMsg, SupervisorSpec, TreeNode};
 
 // Former names.

@@ -4,7 +4,6 @@
 mod disk;
 mod end_points;
 mod exec;
-mod fit;
 mod floating_ip;
 mod instance;
 mod leftovers;
@@ -14,6 +13,7 @@ mod mounted;
 mod network;
 mod ocf;
 pub mod ocf_catalog;
+mod preflight;
 mod promoted;
 mod route;
 mod script;
@@ -278,7 +278,7 @@ impl ResourceCheck for SystemAgent {
     async fn lacks(&self, brought: NewRequirements) -> Vec<String> {
         let ours = self.addresses.all_held();
         // User lookups may block on a directory service.
-        let looked = tokio::task::spawn_blocking(move || fit::lacks(&brought, &ours));
+        let looked = tokio::task::spawn_blocking(move || preflight::lacks(&brought, &ours));
         timeout(LACKS_WITHIN, looked).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 

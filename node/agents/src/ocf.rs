@@ -12,7 +12,7 @@ use std::{
 
 use async_trait::async_trait;
 use tasuki_actors::ports::{AgentError, Reload, ResourceRequest, RunStatus};
-use tasuki_app::stand_in::ALONE;
+use tasuki_app::shim::ALONE;
 use tasuki_core::{
     config::{AtLeaseEnd, ExecConfig},
     group::cleanup::{AgentStop, monitor_command},

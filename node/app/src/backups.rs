@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tasuki_core::registry::{Key, Level, wishes::DesiredState};
+use tasuki_core::registry::{Key, Level, desired_state::DesiredState};
 
 use super::{
     App, AppError, Caller, Role,

@@ -4,7 +4,7 @@
 use prost::Message;
 use tasuki_identity::explain_tls;
 use tasuki_proto::v1 as wire;
-use tasuki_system::printed::chain;
+use tasuki_system::sanitise::chain;
 use tonic::{Code, Status};
 
 use crate::{

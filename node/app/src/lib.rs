@@ -10,11 +10,9 @@ pub mod alerts;
 mod backups;
 pub mod bootstrap;
 pub mod caller;
-pub mod certified;
 pub mod claims;
 pub mod clocks;
 pub mod clusters;
-pub mod collected;
 pub mod config;
 pub mod consequences;
 pub mod difference;
@@ -27,16 +25,16 @@ pub mod groups;
 mod grpc_status;
 pub mod health;
 pub mod history;
-pub mod intentions;
 pub mod joins;
 pub mod keys;
 pub mod local;
+pub mod member_certificates;
 pub mod membership;
 pub mod mirrors;
 pub mod monitors;
 pub mod notes;
 pub mod ocf_parameters;
-pub mod old;
+pub mod operations;
 mod passwords;
 pub mod plan;
 pub mod pools;
@@ -47,9 +45,11 @@ pub mod replay;
 pub mod resources;
 pub mod secrets;
 pub mod servers;
+pub mod shim;
 pub mod stack;
-pub mod stand_in;
+pub mod stale_reads;
 pub mod status;
+pub mod support_bundle;
 pub mod times;
 pub mod types;
 mod user_space;
@@ -249,3 +249,10 @@ impl App {
 fn wall_after(span: Duration) -> WallTime {
     WallTime(wall_now().0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    member_certificates as certified, operations as intentions, shim as stand_in, stale_reads as old,
+    support_bundle as collected,
+};

@@ -5,8 +5,8 @@
 //! them.
 
 mod differences;
-mod orders;
 mod remedies;
+mod requests;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -27,11 +27,10 @@ use tasuki_core::{
     time::WallTime,
 };
 
-pub use self::orders::{already_in_sync, not_open};
 pub use self::{
     differences::{Difference, FileFinder, FileSearch, FilesFound},
-    orders::{CONFIRM, MirrorRequest, MirrorRequestResult},
     remedies::remedy,
+    requests::{CONFIRM, MirrorRequest, MirrorRequestResult, already_in_sync, not_open},
 };
 use super::{App, AppError, Caller, Role, error::Exit, joins::addresses_of};
 

@@ -11,9 +11,9 @@ use tasuki_core::{
     placement::{
         forecast::{self, Change, ClusterSnapshot, Forecast, ForecastError, ForecastOutcome, Interruption},
         matrix::{self, Loss},
-        spared::spared,
+        survivors::spared,
     },
-    registry::{State, wishes::DesiredState},
+    registry::{State, desired_state::DesiredState},
 };
 
 use super::{

@@ -39,10 +39,10 @@ use tokio::sync::{broadcast, watch};
 use super::{
     caller::Caller,
     clocks::ClockSample,
-    collected::{BundleChunk, CollectRequest, FileChunk},
     error::AppError,
     mirrors::{Difference, LocalReplica, MirrorRequest, MirrorRequestResult},
     resources::log::{OutputRequest, ResourceOutput},
+    support_bundle::{BundleChunk, CollectRequest, FileChunk},
     types::AttributeView,
     votes::VoteView,
 };

@@ -12,7 +12,7 @@ use tasuki_app::{
 };
 use tasuki_core::{
     ids::{GroupName, ServerName},
-    registry::anew::floor,
+    registry::forced_recovery::floor,
 };
 use tasuki_identity::Identity;
 

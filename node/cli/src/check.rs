@@ -6,7 +6,7 @@ use tasuki_app::{
     AppError,
     health::{Health, HealthLevel, health},
 };
-use tasuki_render::{group_because, words};
+use tasuki_render::{group_because, stored_text};
 use tokio::time::timeout;
 
 use super::{Context, output::Style};
@@ -18,7 +18,7 @@ pub(super) async fn perform(context: &Context) -> Result<ExitCode, AppError> {
     let asked = timeout(WITHIN, async { context.connect().await?.cluster_status().await });
     let health = match asked.await {
         Ok(Ok(mut status)) => {
-            status.warnings = words::warnings(&status.warnings);
+            status.warnings = stored_text::warnings(&status.warnings);
             for group in &mut status.groups {
                 group.reason = group.reason.is_some().then(|| group_because(group));
             }

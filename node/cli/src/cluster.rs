@@ -34,8 +34,8 @@ use super::{
     Context,
     args::WaitOptions,
     certificate::{self, CertificateArgs},
-    leaving::{ShutdownTarget, ShutdownWatch},
     recover::{self, RecoverArgs},
+    shutdown::{ShutdownTarget, ShutdownWatch},
 };
 /// `tasuki cluster …`
 #[derive(Debug, Subcommand)]

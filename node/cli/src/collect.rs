@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use tasuki_app::{
     AppError,
-    collected::{
+    support_bundle::{
         BundleChunk, CollectRequest, MISSING,
         archive::{Archive, name_of},
     },

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tasuki_app::{AppError, registry::HISTORY_SHOWN, wall_now};
 use tasuki_core::registry::{Change, Key, state::HISTORY_LIMIT};
 pub use tasuki_render::spans::Since;
-use tasuki_render::{spans::since, words};
+use tasuki_render::{spans::since, stored_text};
 
 use super::{
     Context,
@@ -46,7 +46,7 @@ pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result
         changes.retain(|change| since.covers(change.at, now));
     }
     if people {
-        changes.retain(|change| !words::is_passing(change));
+        changes.retain(|change| !stored_text::is_passing(change));
     }
     changes.drain(..changes.len().saturating_sub(shown));
     context.out.show(&WithPaths(&changes), |WithPaths(changes)| match changes.is_empty() {
@@ -84,7 +84,7 @@ fn add_paths(value: &mut Value) {
 /// Renders one row per change, reworded for people.
 #[must_use]
 pub fn render(changes: &[Change], color: bool) -> String {
-    kept(&words::changes(changes), color)
+    kept(&stored_text::changes(changes), color)
 }
 
 fn kept(changes: &[Change], color: bool) -> String {

@@ -23,7 +23,6 @@ pub mod guard;
 pub mod history;
 mod keys;
 pub mod lab;
-mod leaving;
 mod local;
 mod lock;
 mod manual;
@@ -31,6 +30,7 @@ pub mod mirror;
 mod monitor;
 mod names;
 pub mod output;
+mod password_prompt;
 pub mod plan;
 pub mod pool;
 mod profile;
@@ -39,12 +39,12 @@ mod registry;
 pub mod replay;
 mod resource;
 mod server;
+mod shim_command;
+mod shutdown;
 mod single;
 mod stack;
-mod stand_in;
 mod standby;
 pub mod type_;
-mod typed;
 mod versions;
 mod vote;
 mod wait;
@@ -178,7 +178,7 @@ async fn perform(context: &Context, noun: AdminCommand) -> Result<ExitCode, AppE
         AdminCommand::Faces(verb) => return compat::perform(context, verb).await,
         AdminCommand::Completion { shell } => completion::perform(shell)?,
         AdminCommand::Manual { to } => manual::perform(&to)?,
-        AdminCommand::StandIn { name, words } => return stand_in::perform(context, &name, &words).await,
+        AdminCommand::StandIn { name, words } => return shim_command::perform(context, &name, &words).await,
         AdminCommand::Names { words } => names::perform(context, &words).await,
         AdminCommand::DemoHttp(arguments) => demo_http::serve(&arguments)?,
     }

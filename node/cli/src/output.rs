@@ -9,7 +9,7 @@ use serde::Serialize;
 use tasuki_app::{AppError, error::Problem};
 use tasuki_config::MOST_SHOWN;
 pub use tasuki_render::table::{Cell, Style, table};
-use tasuki_system::printed::harmless;
+use tasuki_system::sanitise::harmless;
 
 use super::args::Color;
 

@@ -19,7 +19,7 @@ use tasuki_core::{
     ids::{Epoch, ServerName, VolumeName},
     registry::{
         Author,
-        anew::{ReplicaFitness, floor},
+        forced_recovery::{ReplicaFitness, floor},
     },
 };
 

@@ -21,7 +21,7 @@ use tasuki_core::{
 };
 use tasuki_render::{resources, spans::since};
 use tasuki_rpc::client::{Client, Goal};
-use tasuki_system::printed::harmless;
+use tasuki_system::sanitise::harmless;
 
 use super::{
     Context,

@@ -14,7 +14,7 @@ use super::{
     args::{EditOptions, WaitOptions},
     cluster::{PowerOptions, accepted_as, show_token},
     config,
-    leaving::{ShutdownTarget, ShutdownWatch},
+    shutdown::{ShutdownTarget, ShutdownWatch},
     standby,
 };
 /// `tasuki server …`

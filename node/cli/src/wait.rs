@@ -9,7 +9,7 @@ use std::{
 use tasuki_app::{AppError, status::GroupStatus, wall_now};
 use tasuki_core::ids::GroupName;
 use tasuki_rpc::client::Goal;
-use tasuki_system::printed::harmless;
+use tasuki_system::sanitise::harmless;
 use tokio::time::timeout;
 
 use super::Context;

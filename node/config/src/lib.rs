@@ -10,7 +10,7 @@
 //! | `check` | checks across sections: names, references, addresses, dependencies |
 //! | `assemble` | converts the validated draft into a [`ClusterConfig`] |
 //! | `warn` | warns of valid but risky settings |
-//! | `alone` | completes a single-server configuration |
+//! | `single_server` | completes a single-server configuration |
 //! | `scripts` | checks that programs exist and are executable |
 //! | `interpreter` | checks the `#!` line of scripts |
 //! | `shell` | detects shell syntax in commands |
@@ -23,7 +23,6 @@
 //! | `origin` | the comment that records a file's base revision |
 #![forbid(unsafe_code)]
 
-mod alone;
 mod assemble;
 mod check;
 mod draft;
@@ -40,6 +39,7 @@ mod rewrite;
 mod scripts;
 mod section;
 mod shell;
+mod single_server;
 mod source;
 mod spell;
 mod syntax;
@@ -117,7 +117,7 @@ pub fn load(path: impl AsRef<Path>) -> Result<Loaded, ConfigErrors> {
 /// # Errors
 /// Every problem in the file.
 pub fn load_alone(path: impl AsRef<Path>, server: &str) -> Result<Loaded, ConfigErrors> {
-    load_as(path.as_ref(), |text| alone::complete(&text, server))
+    load_as(path.as_ref(), |text| single_server::complete(&text, server))
 }
 
 fn load_as(path: &Path, means: impl FnOnce(String) -> String) -> Result<Loaded, ConfigErrors> {
@@ -181,10 +181,10 @@ fn read(text: &str, source: Source, running: BTreeSet<Vec<String>>) -> Result<Lo
         check::check(&reading, draft);
         warnings = warn::warnings(&reading, draft);
     }
-    let places = draft.as_ref().map(check::whole::ConfigSpans::of);
+    let places = draft.as_ref().map(check::assembled::ConfigSpans::of);
     let assembled = draft.and_then(assemble::assemble);
     if let (Some(places), Some((config, _))) = (places, &assembled) {
-        warnings.extend(check::whole::check(&reading, &places, config));
+        warnings.extend(check::assembled::check(&reading, &places, config));
     }
     let (source, problems) = reading.into_problems();
     let (noted, mut problems): (Vec<_>, Vec<_>) =

@@ -30,9 +30,9 @@ use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use super::{
     Caller, IdentityError, RevocationCheck, Token,
-    answering::MemberVerifier,
     caller::names_of,
     dates::in_any_year,
+    member_verifier::MemberVerifier,
     pki,
     tls::{explain_tls, server_domain},
 };

@@ -19,12 +19,12 @@ use tokio_rustls::rustls::{
 
 use super::{
     IdentityError, RevocationCheck,
-    answering::MemberVerifier,
     caller::{Caller, names_of},
     dates::in_any_year,
-    folder::IdentityDirectory,
-    next_certificate::PendingRenewal,
+    directory::IdentityDirectory,
+    member_verifier::MemberVerifier,
     pki::{self, Pki},
+    renewal::PendingRenewal,
     tls::choose_provider,
 };
 

@@ -26,26 +26,26 @@
 //! removing a server revokes its key. The CA certificate does not expire, because clients install it
 //! manually.
 
-mod answering;
 mod authority;
 mod caller;
-mod clients;
+mod client_verifier;
 mod dates;
+mod directory;
 mod error;
-mod folder;
-mod hand_out;
+mod join;
 mod keys;
-mod new_keys;
-mod next_certificate;
+mod member_verifier;
+mod operator_certificate;
 mod password;
 mod pki;
-mod registered;
+mod renewal;
+mod revocation;
+mod rotation;
 mod serve_error;
+mod signed_token;
 mod signing;
 mod tls;
 mod token;
-mod vouching;
-mod welcome;
 
 use std::{fmt, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
@@ -61,22 +61,22 @@ use tokio::sync::watch;
 pub use self::{
     authority::{Authority, verify_authority},
     caller::{Caller, Role, caller_from_certificates, caller_of, certificate_holder, key_of},
+    directory::{identity_folder, next_incarnation},
     error::IdentityError,
-    folder::{identity_folder, next_incarnation},
-    hand_out::replace,
+    join::{AdmittedIdentity, JoinGrant, KeyRequest},
     keys::{KeyChanges, LinkKeys},
-    new_keys::{GeneratedKeys, KeyOffer, NextKeys},
-    next_certificate::{NextKey, expiry_of},
+    operator_certificate::replace,
     password::{digest_of, verify_password},
     pki::{Credentials, key_sent},
-    registered::{RevocationCheck, check_certificate},
+    renewal::{NextKey, expiry_of},
+    revocation::{RevocationCheck, check_certificate},
+    rotation::{GeneratedKeys, KeyOffer, NextKeys},
     serve_error::ServeError,
+    signed_token::TokenSigner,
     tls::{explain_tls, server_domain},
     token::Token,
-    vouching::TokenSigner,
-    welcome::{AdmittedIdentity, JoinGrant, KeyRequest},
 };
-use self::{folder::IdentityDirectory, keys::Keys, pki::Pki};
+use self::{directory::IdentityDirectory, keys::Keys, pki::Pki};
 
 /// The Raft id of the server that founds a cluster.
 pub const FOUNDER: RaftId = RaftId(1);

@@ -16,7 +16,7 @@ use rcgen::{
 use ring::rand::{SecureRandom, SystemRandom};
 use tasuki_core::{
     ids::{Fingerprint, Lineage, ServerName},
-    registry::certified::GOOD_FOR,
+    registry::member_certificates::GOOD_FOR,
     time::WallTime,
 };
 use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};

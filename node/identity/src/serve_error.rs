@@ -3,7 +3,7 @@
 
 use std::io;
 
-use tasuki_system::printed::chain;
+use tasuki_system::sanitise::chain;
 
 /// Why the node cannot listen.
 #[derive(Debug, thiserror::Error)]

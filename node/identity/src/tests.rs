@@ -15,7 +15,7 @@ use tokio_rustls::rustls::{
 use tokio_stream::wrappers::TcpListenerStream;
 
 use super::{
-    clients::{ClientVerifier, ExportAccess},
+    client_verifier::{ClientVerifier, ExportAccess},
     *,
 };
 

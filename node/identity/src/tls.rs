@@ -14,7 +14,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity as PemId
 
 use super::{
     Credentials, Identity, IdentityError, RevocationCheck,
-    clients::{ClientVerifier, ExportAccess},
+    client_verifier::{ClientVerifier, ExportAccess},
     pki::{certificates, fingerprint},
 };
 

@@ -35,7 +35,7 @@ use tonic::{
 };
 
 use super::listen::connection::ConnectionAcceptor;
-use crate::places::{ConnectionLimits, ConnectionSlots, pause_after_error};
+use crate::connection_limits::{ConnectionLimits, ConnectionSlots, pause_after_error};
 
 /// A dead connection is noticed after about this: two keepalives.
 const KEEPALIVE: Duration = Duration::from_secs(10);

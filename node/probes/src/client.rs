@@ -11,7 +11,7 @@ use std::{
 
 use tasuki_core::monitor::ProbeError;
 
-use crate::places::BlockingSlots;
+use crate::slots::BlockingSlots;
 
 /// Maximum bytes of output that are read.
 const MOST: u64 = 1 << 16;
@@ -84,7 +84,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::talk::mock::{LIMIT, SHORT};
+    use crate::dialogue::mock::{LIMIT, SHORT};
 
     async fn run(
         program: &str,

@@ -7,10 +7,10 @@ use tasuki_core::{
 };
 
 use crate::{
+    dialogue::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port},
     password::PASSWORD_FILE,
-    places::BlockingSlots,
+    slots::BlockingSlots,
     table::{Fault, TEXT, key},
-    talk::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port},
 };
 
 /// The user name that is sent when no `user` is configured.
@@ -59,7 +59,7 @@ pub(crate) async fn run_probe<T: Future<Output = Result<(), ProbeError>>>(
     ports: Ports,
     converse: impl FnOnce(Dialogue, Option<Login>) -> T,
 ) -> Result<ProbeOutput, ProbeError> {
-    talk::with(order, places, ports, |talk| converse(talk, Login::of(&order.what))).await
+    dialogue::with(order, places, ports, |talk| converse(talk, Login::of(&order.what))).await
 }
 
 /// Credentials and query. Holds the password: never print it.
@@ -85,7 +85,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::talk::mock::{LIMIT, order, text};
+    use crate::dialogue::mock::{LIMIT, order, text};
 
     #[test]
     fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {

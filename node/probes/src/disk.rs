@@ -17,8 +17,8 @@ use tasuki_core::{
 use tasuki_system::scsi;
 
 use crate::{
-    places::BlockingSlots,
     rights::Rights,
+    slots::BlockingSlots,
     table::{ProbeType, key},
 };
 
@@ -109,8 +109,8 @@ mod tests {
 
     use super::*;
     use crate::{
+        dialogue::mock::{LIMIT, SHORT, settings, text},
         table,
-        talk::mock::{LIMIT, SHORT, settings, text},
     };
 
     async fn seen(

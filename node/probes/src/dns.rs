@@ -12,14 +12,14 @@ use tasuki_core::{
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn, Preset},
 };
-use tasuki_system::patience::within;
+use tasuki_system::running_timeout::within;
 use tokio::net::{UdpSocket, lookup_host};
 
 use crate::{
-    doing::CurrentStep,
+    current_step::CurrentStep,
+    dialogue::{REMOTE, ReceiveBuffer, Server, port, unusable},
     rights::Rights,
     table::{Fault, ProbeType, TEXT, key},
-    talk::{REMOTE, ReceiveBuffer, Server, port, unusable},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {

@@ -6,7 +6,7 @@ use std::env;
 use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
 use tasuki_system::exec::{CheckProgram as Program, ExecError, run_check};
 
-use crate::{places::BlockingSlots, rights::Rights, table::ProbeType};
+use crate::{rights::Rights, slots::BlockingSlots, table::ProbeType};
 
 pub(crate) const PROBE: ProbeType = ProbeType {
     name: "exec",

@@ -9,10 +9,10 @@ use tasuki_core::{
 use tasuki_system::address;
 
 use crate::{
-    places::BlockingSlots,
+    dialogue::unusable,
     rights::Rights,
+    slots::BlockingSlots,
     table::{Fault, ProbeType, TEXT, key},
-    talk::unusable,
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -47,8 +47,8 @@ mod tests {
 
     use super::*;
     use crate::{
+        dialogue::mock::{LIMIT, settings, text},
         table,
-        talk::mock::{LIMIT, settings, text},
     };
 
     #[tokio::test]

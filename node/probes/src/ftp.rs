@@ -1,21 +1,21 @@
 //! The `ftp` probe: checks that an FTP server accepts commands.
 
 use crate::{
+    dialogue::{self, Ports, Server},
     rights::Rights,
     table::ProbeType,
-    talk::{self, Ports, Server},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
     name: "ftp",
     doc: "an FTP server sends its greeting and answers `NOOP`, without a login",
-    keys: &talk::keys("Its port; by default 21, or 990 with `tls`."),
+    keys: &dialogue::keys("Its port; by default 21, or 990 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
     run: |order, places| {
         // 530: the server requires a login first.
         let well = |line: &str| line.starts_with('2') || line.starts_with("530");
-        Box::pin(async move { talk::with(&order, &places, PORTS, |talk| talk.converse(well)).await })
+        Box::pin(async move { dialogue::with(&order, &places, PORTS, |talk| talk.converse(well)).await })
     },
 };
 
@@ -25,7 +25,7 @@ const PORTS: Ports = (21, 990);
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use crate::talk::mock::{self, LIMIT, seen, serve};
+    use crate::dialogue::mock::{self, LIMIT, seen, serve};
 
     #[tokio::test]
     async fn a_file_server_may_want_a_log_in_first() {

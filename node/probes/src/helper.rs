@@ -18,8 +18,8 @@ use tasuki_system::scheduling;
 use tokio::{net::UnixStream, sync::mpsc, task::AbortHandle};
 
 use crate::{
-    places::BlockingSlots,
     rights::{self, Rights},
+    slots::BlockingSlots,
     table,
     wire::{self, Frame, HelperReply, HelperRequest, Inbox},
 };

@@ -18,7 +18,7 @@ use tasuki_core::{
     monitor::{ProbeError, ProbeOutput, ProbeRequest},
     types::{AttributeKind, BuiltIn, Preset},
 };
-use tasuki_system::patience::within;
+use tasuki_system::running_timeout::within;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::lookup_host,
@@ -26,9 +26,9 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use crate::{
-    doing::CurrentStep,
-    places::BlockingSlots,
+    current_step::CurrentStep,
     rights::Rights,
+    slots::BlockingSlots,
     sockets::Connection,
     table::{Fault, ProbeType, TEXT, key},
     tls,

@@ -3,18 +3,18 @@
 use tasuki_core::monitor::ProbeError;
 
 use crate::{
+    dialogue::{self, Dialogue, Ports, ReplySyntax, Server},
     rights::Rights,
     table::ProbeType,
-    talk::{self, Dialogue, Ports, ReplySyntax, Server},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
     name: "imap4",
     doc: "an IMAP server sends its greeting and answers `NOOP`, without a login",
-    keys: &talk::keys("Its port; by default 143, or 993 with `tls`."),
+    keys: &dialogue::keys("Its port; by default 143, or 993 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { talk::with(&order, &places, PORTS, converse).await }),
+    run: |order, places| Box::pin(async move { dialogue::with(&order, &places, PORTS, converse).await }),
 };
 
 const PORTS: Ports = (143, 993);
@@ -44,7 +44,7 @@ async fn converse(talk: Dialogue) -> Result<(), ProbeError> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use crate::talk::mock::{self, LIMIT, seen, serve};
+    use crate::dialogue::mock::{self, LIMIT, seen, serve};
 
     #[tokio::test]
     async fn a_server_may_have_news_before_its_answer() {

@@ -6,11 +6,11 @@ use tasuki_core::{
 };
 
 use crate::{
+    dialogue::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
     password::PASSWORD_FILE,
-    places::BlockingSlots,
     rights::Rights,
+    slots::BlockingSlots,
     table::{Fault, ProbeType, TEXT, key},
-    talk::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -71,7 +71,7 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
 
 async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let (user, password) = (order.what.text("user"), order.what.text("password"));
-    talk::with(&order, &places, PORTS, |talk| converse(talk, user, password)).await
+    dialogue::with(&order, &places, PORTS, |talk| converse(talk, user, password)).await
 }
 
 async fn converse(talk: Dialogue, user: &str, password: &str) -> Result<(), ProbeError> {
@@ -174,7 +174,7 @@ mod tests {
     use tasuki_core::config::Value;
 
     use super::*;
-    use crate::talk::mock::{self, LIMIT, order, seen, serve, text};
+    use crate::dialogue::mock::{self, LIMIT, order, seen, serve, text};
 
     fn answer(code: u8, words: &str) -> Vec<u8> {
         let parts = [part(is::WORD, &[code]), part(is::TEXT, b""), part(is::TEXT, words.as_bytes())];

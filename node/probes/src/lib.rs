@@ -9,21 +9,22 @@
 //! |---|---|
 //! | [`table`] | the probe types: **a new one needs a file, and a line there** |
 //! | [`ip`], [`exec`], [`http`], [`disk`], [`process`] … | one type each |
-//! | [`talk`] | connections and dialogues with network services |
+//! | [`dialogue`] | connections and dialogues with network services |
 //! | [`client`] | third-party client programs |
 //! | [`sockets`] | cheap short-lived TCP connections |
-//! | [`keeper`] | the node's side: starts, calls and replaces helpers |
+//! | [`pool`] | the node's side: starts, calls and replaces helpers |
 //! | [`password`] | reads passwords for the unprivileged helper |
 //! | [`mail`], [`post`] | not health checks: alert delivery over the same protocols |
 //! | [`helper`] | the helper's side |
-//! | [`places`] | limits work that may hang in uninterruptible I/O |
-//! | [`doing`] | the current step of a probe, for its timeout message |
+//! | [`slots`] | limits work that may hang in uninterruptible I/O |
+//! | [`current_step`] | the current step of a probe, for its timeout message |
 
 mod client;
+mod current_step;
 mod database;
+mod dialogue;
 mod disk;
 mod dns;
-mod doing;
 mod exec;
 mod floating_ip;
 mod ftp;
@@ -31,7 +32,6 @@ pub mod helper;
 mod http;
 mod imap4;
 mod ip;
-pub mod keeper;
 mod ldap;
 mod mail;
 mod multi;
@@ -40,31 +40,31 @@ mod nfs;
 mod nic;
 mod oracle;
 mod password;
-pub mod places;
+pub mod pool;
 mod pop3;
 mod post;
 mod postgresql;
 mod process;
 mod rights;
 mod samba;
+pub mod slots;
 mod smtp;
 mod sockets;
 pub mod table;
-mod talk;
 mod tcp;
 mod tls;
 mod wire;
 
 pub use helper::{HELPER_COMMAND, run_helper};
-pub use keeper::ProbePool;
 pub use nic::NIC;
-pub use places::BlockingSlots;
+pub use pool::ProbePool;
 pub use rights::Rights;
+pub use slots::BlockingSlots;
 pub use table::{Fault, PROBE_TYPES, ProbeType, probe_in_process, probe_type};
 
 // Former names.
 #[doc(hidden)]
 pub use self::{
-    BlockingSlots as Places, PROBE_TYPES as LOOKS, ProbePool as Looks, ProbeType as Look,
-    probe_in_process as look_here, probe_type as look, run_helper as play,
+    BlockingSlots as Places, PROBE_TYPES as LOOKS, ProbePool as Looks, ProbeType as Look, pool as keeper,
+    probe_in_process as look_here, probe_type as look, run_helper as play, slots as places,
 };

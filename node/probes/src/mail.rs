@@ -9,10 +9,10 @@ use tasuki_core::{
 };
 
 use crate::{
-    places::BlockingSlots,
+    dialogue::{self, Dialogue, Ports, ReplySyntax, coded},
     rights::Rights,
+    slots::BlockingSlots,
     table::ProbeType,
-    talk::{self, Dialogue, Ports, ReplySyntax, coded},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -36,7 +36,7 @@ const MONTHS: [&str; 12] =
 async fn send(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     let said = Arc::new(Mutex::new(String::new()));
     let (mail, say) = (order.what.clone(), said.clone());
-    talk::with(&order, &places, PORTS, |talk| async move {
+    dialogue::with(&order, &places, PORTS, |talk| async move {
         let answer = hand_over(talk, &mail).await?;
         *say.lock().unwrap_or_else(PoisonError::into_inner) = answer;
         Ok(())
@@ -161,8 +161,8 @@ mod tests {
 
     use super::*;
     use crate::{
+        dialogue::mock::{LIMIT, order, serve, text},
         table::probe_in_process,
-        talk::mock::{LIMIT, order, serve, text},
     };
 
     fn mail(more: &[(&'static str, Value)]) -> Vec<(&'static str, Value)> {

@@ -57,7 +57,7 @@ mod tests {
     use tasuki_core::config::Value;
 
     use super::*;
-    use crate::talk::mock::{LIMIT, settings, text};
+    use crate::dialogue::mock::{LIMIT, settings, text};
 
     #[test]
     fn no_more_can_be_bad_than_there_are() {

@@ -5,9 +5,9 @@ use tasuki_core::monitor::ProbeError;
 
 use crate::{
     database::{self, ENOUGH, Login, NOBODY},
+    dialogue::{Dialogue, Ports, quote_reply},
     rights::Rights,
     table::ProbeType,
-    talk::{Dialogue, Ports, quote_reply},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {

@@ -3,9 +3,9 @@
 use tasuki_core::monitor::ProbeError;
 
 use crate::{
+    dialogue::{self, Dialogue, Ports, REMOTE, Server, port},
     rights::Rights,
     table::ProbeType,
-    talk::{self, Dialogue, Ports, REMOTE, Server, port},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -14,7 +14,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     keys: &[REMOTE, port("Its port; by default 2049.")],
     check: |given| Server::remote(given, PORTS).map(drop),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { talk::with(&order, &places, PORTS, converse).await }),
+    run: |order, places| Box::pin(async move { dialogue::with(&order, &places, PORTS, converse).await }),
 };
 
 const PORTS: Ports = (2049, 2049);
@@ -65,7 +65,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::talk::mock::{self, LIMIT, seen, serve};
+    use crate::dialogue::mock::{self, LIMIT, seen, serve};
 
     fn answer(numbers: &[u32]) -> Vec<u8> {
         let length = LAST | size_of_val(numbers) as u32;

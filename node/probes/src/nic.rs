@@ -7,8 +7,8 @@ use tasuki_core::{
 use tasuki_system::address;
 
 use crate::{
-    places::BlockingSlots,
     rights::Rights,
+    slots::BlockingSlots,
     table::{Fault, ProbeType, TEXT, key},
 };
 
@@ -47,8 +47,8 @@ mod tests {
 
     use super::*;
     use crate::{
+        dialogue::mock::{LIMIT, settings, text},
         table,
-        talk::mock::{LIMIT, settings, text},
     };
 
     #[tokio::test]

@@ -11,11 +11,11 @@ use tasuki_core::{
 use crate::{
     client::{Client, ClientOutput},
     database::NOBODY,
+    dialogue::quote_reply,
     password::PASSWORD_FILE,
-    places::BlockingSlots,
     rights::Rights,
+    slots::BlockingSlots,
     table::{Fault, ProbeType, TEXT, key},
-    talk::quote_reply,
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -139,8 +139,8 @@ mod tests {
 
     use super::*;
     use crate::{
+        dialogue::mock::{LIMIT, settings, text},
         table,
-        talk::mock::{LIMIT, settings, text},
     };
 
     /// Probes through a fake `sqlplus` that records its input and prints `says`.

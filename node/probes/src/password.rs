@@ -11,8 +11,8 @@ use tasuki_core::{
 };
 
 use crate::{
-    places::BlockingSlots,
     rights::Rights,
+    slots::BlockingSlots,
     table::{ProbeType, key},
 };
 
@@ -74,8 +74,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        keeper::ProbePool,
-        talk::mock::{LIMIT, order, serve, text},
+        dialogue::mock::{LIMIT, order, serve, text},
+        pool::ProbePool,
     };
 
     /// Not a test: the helper process for the last test. Its rights are the argument after the marker.

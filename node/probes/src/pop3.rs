@@ -3,18 +3,18 @@
 use tasuki_core::monitor::ProbeError;
 
 use crate::{
+    dialogue::{self, Dialogue, Ports, ReplySyntax, Server},
     rights::Rights,
     table::ProbeType,
-    talk::{self, Dialogue, Ports, ReplySyntax, Server},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
     name: "pop3",
     doc: "a POP3 server sends its greeting and answers `QUIT`, without a login",
-    keys: &talk::keys("Its port; by default 110, or 995 with `tls`."),
+    keys: &dialogue::keys("Its port; by default 110, or 995 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { talk::with(&order, &places, PORTS, converse).await }),
+    run: |order, places| Box::pin(async move { dialogue::with(&order, &places, PORTS, converse).await }),
 };
 
 const PORTS: Ports = (110, 995);
@@ -32,7 +32,7 @@ async fn converse(talk: Dialogue) -> Result<(), ProbeError> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use crate::talk::mock::{self, LIMIT, seen, serve};
+    use crate::dialogue::mock::{self, LIMIT, seen, serve};
 
     #[tokio::test]
     async fn what_is_not_well_is_told_in_its_own_words() {

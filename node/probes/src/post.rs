@@ -26,9 +26,9 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use crate::{
-        places::BlockingSlots,
+        dialogue::mock::{LIMIT, serve, settings, text},
+        slots::BlockingSlots,
         table::probe_in_process,
-        talk::mock::{LIMIT, serve, settings, text},
     };
 
     #[tokio::test]

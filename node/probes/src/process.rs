@@ -10,8 +10,8 @@ use tasuki_core::{
 use tasuki_system::process;
 
 use crate::{
-    places::BlockingSlots,
     rights::Rights,
+    slots::BlockingSlots,
     table::{Fault, ProbeType, TEXT, key},
 };
 
@@ -112,7 +112,7 @@ fn fits(pattern: &str, text: &str) -> bool {
 }
 
 async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let wanted = ProcessCriteria::of(&order.what).map_err(crate::talk::unusable)?;
+    let wanted = ProcessCriteria::of(&order.what).map_err(crate::dialogue::unusable)?;
     let counted = places.run("counting processes", order.limit, move || {
         let found = count(&wanted)?;
         io::Result::Ok(wanted.check_count(found))
@@ -144,8 +144,8 @@ mod tests {
 
     use super::*;
     use crate::{
+        dialogue::mock::{LIMIT, settings, text},
         table,
-        talk::mock::{LIMIT, settings, text},
     };
 
     /// Killed on drop.

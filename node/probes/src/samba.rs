@@ -9,11 +9,11 @@ use tasuki_core::{
 
 use crate::{
     client::Client,
+    dialogue::{self, Dialogue, Ports, REMOTE, Server, port, quote_reply, unusable},
     password::PASSWORD_FILE,
-    places::BlockingSlots,
     rights::Rights,
+    slots::BlockingSlots,
     table::{Fault, ProbeType, TEXT, key},
-    talk::{self, Dialogue, Ports, REMOTE, Server, port, quote_reply, unusable},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -65,7 +65,7 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
 
 async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
     match order.what.text("share") {
-        "" => talk::with(&order, &places, PORTS, converse).await,
+        "" => dialogue::with(&order, &places, PORTS, converse).await,
         share => enter(share, &order, &places).await,
     }
 }
@@ -125,7 +125,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::talk::mock::{self, LIMIT, order, seen, serve, text};
+    use crate::dialogue::mock::{self, LIMIT, order, seen, serve, text};
 
     fn answer(status: u32) -> Vec<u8> {
         let head = [&[0, 0, 0, 64][..], MARK, &[64, 0, 0, 0], &status.to_le_bytes(), &[0; 52]];

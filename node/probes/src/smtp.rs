@@ -1,20 +1,20 @@
 //! The `smtp` probe: checks that a mail server accepts commands.
 
 use crate::{
+    dialogue::{self, Ports, Server},
     rights::Rights,
     table::ProbeType,
-    talk::{self, Ports, Server},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
     name: "smtp",
     doc: "a mail server sends its greeting and answers `NOOP`; nothing is sent",
-    keys: &talk::keys("Its port; by default 25, or 465 with `tls`."),
+    keys: &dialogue::keys("Its port; by default 25, or 465 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
     run: |order, places| {
         let well = |line: &str| line.starts_with("250");
-        Box::pin(async move { talk::with(&order, &places, PORTS, |talk| talk.converse(well)).await })
+        Box::pin(async move { dialogue::with(&order, &places, PORTS, |talk| talk.converse(well)).await })
     },
 };
 
@@ -24,7 +24,7 @@ const PORTS: Ports = (25, 465);
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use crate::talk::mock::{self, LIMIT, seen, serve};
+    use crate::dialogue::mock::{self, LIMIT, seen, serve};
 
     #[tokio::test]
     async fn a_mail_server_is_asked_and_left_as_it_wants() {

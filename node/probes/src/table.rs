@@ -11,7 +11,7 @@ use tasuki_core::{
 
 use crate::{
     disk, dns, exec, floating_ip, ftp, http, imap4, ip, ldap, mail, multi, mysql, nfs, nic, oracle, password,
-    places::BlockingSlots, pop3, post, postgresql, process, rights::Rights, samba, smtp, tcp,
+    pop3, post, postgresql, process, rights::Rights, samba, slots::BlockingSlots, smtp, tcp,
 };
 
 /// All probe types.

@@ -3,10 +3,10 @@
 use tasuki_core::monitor::{ProbeError, ProbeOutput, ProbeRequest};
 
 use crate::{
-    places::BlockingSlots,
+    dialogue::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
     rights::Rights,
+    slots::BlockingSlots,
     table::{ProbeType, TEXT, key},
-    talk::{self, ADDRESS, CA, Dialogue, HOST, Ports, Server, TLS, port, quote_reply},
 };
 
 pub(crate) const PROBE: ProbeType = ProbeType {
@@ -36,7 +36,7 @@ async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOu
         let what = format!("the response from {}", talk.at());
         talk.step(what, |talk| answer(talk, send, contains)).await
     };
-    talk::with(&order, &places, PORTS, converse).await
+    dialogue::with(&order, &places, PORTS, converse).await
 }
 
 async fn answer(talk: &mut Dialogue, send: &str, contains: &str) -> Result<(), String> {
@@ -60,7 +60,7 @@ async fn answer(talk: &mut Dialogue, send: &str, contains: &str) -> Result<(), S
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use crate::talk::mock::{self, LIMIT, SHORT, seen, serve, text};
+    use crate::dialogue::mock::{self, LIMIT, SHORT, seen, serve, text};
 
     #[tokio::test]
     async fn the_tcp_response_is_shown_to_the_operator() {

@@ -18,7 +18,7 @@ use tokio_rustls::{
     },
 };
 
-use crate::places::BlockingSlots;
+use crate::slots::BlockingSlots;
 
 /// Reads the CA certificates again for each probe, since they can be replaced while Tasuki runs.
 pub(crate) async fn connector(

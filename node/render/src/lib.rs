@@ -5,9 +5,9 @@ pub mod forecast;
 pub mod mirror;
 pub mod resources;
 pub mod spans;
+pub mod stored_text;
 pub mod table;
 pub mod times;
-pub mod words;
 
 use tasuki_app::{
     explain::Explanation,
@@ -57,7 +57,7 @@ pub fn cluster(status: &ClusterStatus, now: WallTime, color: bool) -> String {
     let style = if status.survival.keeps_all() { Style::Good } else { Style::Warn };
     text.push_str(&format!("Can the cluster lose one more server? {}\n\n", style.paint(&survival, color)));
     text.push_str(&servers(&status.servers, &status.seen_from, color));
-    for warning in words::warnings(&status.warnings) {
+    for warning in stored_text::warnings(&status.warnings) {
         text.push_str(&format!("{}\n", Style::Warn.paint(&warning, color)));
     }
     if !status.groups.is_empty() {
@@ -208,7 +208,7 @@ pub fn group_because(group: &GroupStatus) -> String {
     if group.releasing {
         reason.to_owned()
     } else {
-        words::because(reason, group.server.is_some()).into_owned()
+        stored_text::because(reason, group.server.is_some()).into_owned()
     }
 }
 
@@ -219,7 +219,7 @@ fn with_failures(because: String, group: &GroupStatus, now: WallTime) -> String 
     if lately == 0 {
         return because;
     }
-    let failed = format!("failed {} in 24 h", words::times(&lately.to_string()));
+    let failed = format!("failed {} in 24 h", stored_text::times(&lately.to_string()));
     if because.is_empty() { failed } else { format!("{because}; {failed}") }
 }
 
@@ -345,7 +345,7 @@ pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> Str
     let heading = |words: &str| format!("\n{}\n", Style::Bold.paint(words, color));
     text.push_str(&heading("Reasons"));
     for sentence in &explanation.because {
-        text.push_str(&format!("  {}\n", words::explained(sentence)));
+        text.push_str(&format!("  {}\n", stored_text::explained(sentence)));
     }
     if !explanation.not_there.is_empty() {
         text.push_str(&heading("Other servers"));
@@ -355,7 +355,7 @@ pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> Str
             if not.available { ("could take it", Style::Good) } else { ("cannot take it", Style::Warn) };
         text.push_str(&format!("  {}: {}\n", not.server, style.paint(word, color)));
         for sentence in &not.because {
-            text.push_str(&format!("    {}\n", words::explained(sentence)));
+            text.push_str(&format!("    {}\n", stored_text::explained(sentence)));
         }
     }
     if !explanation.failures.is_empty() {
@@ -365,7 +365,7 @@ pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> Str
         text.push_str(&format!("  {failure}\n"));
     }
     let lately: Vec<Change> =
-        explanation.history.iter().filter(|change| !words::is_passing(change)).cloned().collect();
+        explanation.history.iter().filter(|change| !stored_text::is_passing(change)).cloned().collect();
     if !lately.is_empty() {
         text.push_str(&heading("Recent changes"));
     }
@@ -383,9 +383,9 @@ pub fn changes(all: &[Change], color: bool) -> Vec<String> {
         let line = format!("{:>6}  {}  {}{why}", change.revision, change.at, change.what);
         format!("{line}  {}", Style::Dim.paint(&format!("({})", change.author), color))
     };
-    words::changes(all).iter().map(line).collect()
+    stored_text::changes(all).iter().map(line).collect()
 }
 
 // Former names.
 #[doc(hidden)]
-pub use self::STALE_WARNING as OLD;
+pub use self::{STALE_WARNING as OLD, stored_text as words};

@@ -1,7 +1,7 @@
 //! Collects this machine's logs and the output of standard diagnostic commands, one file each, for a support
 //! bundle.
 
-mod chosen;
+mod custom;
 mod named_secrets;
 
 use std::{
@@ -17,8 +17,8 @@ use nix::{
     unistd::Pid,
 };
 use tasuki_app::{
-    collected::FileChunk,
     ports::{Machine, WallClock},
+    support_bundle::FileChunk,
 };
 use tasuki_core::time::WallTime;
 use tasuki_system::wall_clock;
@@ -126,7 +126,7 @@ async fn all(since_then: WallTime, to: &Reader) -> SendResult {
     for (name, words) in REPORTS {
         run(&format!("machine/{name}.txt"), words, REPORT_WITHIN, to).await?;
     }
-    chosen::all(Path::new(chosen::CONFIG_PATH), since_then, to).await
+    custom::all(Path::new(custom::CONFIG_PATH), since_then, to).await
 }
 
 /// This process's log file, if its stderr is redirected to one.

@@ -20,7 +20,7 @@ use rustix::{
 };
 use tokio::{io::unix::AsyncFd, time::Instant};
 
-use crate::{clock, patience::within, readable::readable};
+use crate::{clock, readable::readable, running_timeout::within};
 
 /// Requests spread over the timeout, so that one lost packet does not fail the check.
 const REQUESTS: u16 = 3;

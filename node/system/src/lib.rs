@@ -12,15 +12,15 @@
 //! | [`scheduling`] | real-time priority and locked memory, as far as permitted |
 //! | [`confinement`] | tracking a resource's processes, so that all can be killed |
 //! | [`exec`] | starting and stopping programs in their confinement |
-//! | [`printed`] | sanitising untrusted text for terminals |
-//! | [`held`] | a command that dies with its parent |
+//! | [`sanitise`] | sanitising untrusted text for terminals |
+//! | [`tethered`] | a command that dies with its parent |
 //! | [`job`] | the process tree of `tasuki lock` |
 //! | [`fence`] | fencing devices |
 //! | [`records`] | records of running resources, for a restarted node |
 //! | [`scsi`] | SCSI commands |
 //! | [`address`] | floating IP addresses |
 //! | [`echo`] | ICMP ping |
-//! | [`patience`] | timeouts that count only while this process runs |
+//! | [`running_timeout`] | timeouts that count only while this process runs |
 //! | [`guard`] | the process that enforces lease expiry |
 //! | [`log`] | logging for the long-running processes |
 
@@ -31,15 +31,19 @@ pub mod echo;
 pub mod exec;
 pub mod fence;
 pub mod guard;
-pub mod held;
 pub mod job;
 pub mod layout;
 pub mod log;
-pub mod patience;
-pub mod printed;
 pub mod process;
 pub mod readable;
 pub mod records;
+pub mod running_timeout;
+pub mod sanitise;
 pub mod scheduling;
 pub mod scsi;
+pub mod tethered;
 pub mod wall_clock;
+
+// Former names.
+#[doc(hidden)]
+pub use self::{running_timeout as patience, sanitise as printed, tethered as held};

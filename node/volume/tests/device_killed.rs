@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use tasuki_volume::device::apart;
+use tasuki_volume::device::isolated;
 use tempfile::TempDir;
 
 use crate::served::{FOLDER, Running, attach, child, clean, folder, mount_apart, until};
@@ -62,5 +62,5 @@ fn killed(folder: &TempDir, test: &str) {
 fn is_waiting(child: &Child) -> bool {
     let threads = fs::read_dir(format!("/proc/{}/task", child.id())).into_iter().flatten().flatten();
     let mut names = threads.filter_map(|thread| fs::read_to_string(thread.path().join("comm")).ok());
-    names.any(|name| name.trim() == apart::NAME)
+    names.any(|name| name.trim() == isolated::NAME)
 }

@@ -6,7 +6,7 @@ use tasuki_core::{
     registry::{Change, state::HISTORY_LIMIT},
     time::WallTime,
 };
-use tasuki_render::{spans::since, words};
+use tasuki_render::{spans::since, stored_text};
 
 use super::{
     page::{Page, PageContext, Part, at},
@@ -54,8 +54,9 @@ fn changes_until(seen: &PageContext<'_>, about: &str, until: WallTime) -> Result
 
 /// Drops transitional states and words the rest for display.
 pub fn told(changes: &[Change]) -> Vec<Change> {
-    let changes: Vec<Change> = changes.iter().filter(|change| !words::is_passing(change)).cloned().collect();
-    words::changes(&changes)
+    let changes: Vec<Change> =
+        changes.iter().filter(|change| !stored_text::is_passing(change)).cloned().collect();
+    stored_text::changes(&changes)
 }
 
 pub fn table(changes: &[Change]) -> Markup {

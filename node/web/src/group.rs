@@ -12,7 +12,7 @@ use tasuki_core::{
     group::order::GroupOrder,
     ids::{GroupName, ResourceName},
 };
-use tasuki_render::words;
+use tasuki_render::stored_text;
 
 use super::{
     events,
@@ -52,7 +52,7 @@ fn how(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
 fn because(seen: &PageContext<'_>, why: &Explanation) -> Markup {
     html! {
         h2 { "Why here" }
-        ul { @for sentence in &why.because { li { (words::explained(sentence)) } } }
+        ul { @for sentence in &why.because { li { (stored_text::explained(sentence)) } } }
         @if !why.not_there.is_empty() {
             h2 { "Why not elsewhere" }
             table.cards {
@@ -88,7 +88,7 @@ fn not_there(seen: &PageContext<'_>, group: &GroupStatus, other: &OtherServer) -
             th scope="row" { (server_link(&other.server)) }
             td data-label="Eligible" { (look.says(word)) }
             td data-label="Reason" {
-                @for sentence in &other.because { div { (words::explained(sentence)) } }
+                @for sentence in &other.because { div { (stored_text::explained(sentence)) } }
             }
             @if seen.may_act() {
                 td { @if other.available && group.server.is_some() {

@@ -7,19 +7,19 @@
 //! | `requests.rs` | request parsing; host, origin and size checks |
 //! | `sessions.rs`, `login.rs`, `passwords.rs` | authentication |
 //! | `page.rs` | the common layout and state badges |
-//! | `now.rs`, `server.rs`, `group.rs`, `resource.rs`, `monitors.rs`, `mirrors.rs`, `alerts.rs`, `events.rs`, `whatif.rs`, `config.rs`, `history.rs` | one page each |
-//! | `deeds/` | actions and their confirmation page |
-//! | `follows.rs` | forecast rendering |
+//! | `overview.rs`, `server.rs`, `group.rs`, `resource.rs`, `monitors.rs`, `mirrors.rs`, `alerts.rs`, `events.rs`, `whatif.rs`, `config.rs`, `history.rs` | one page each |
+//! | `actions/` | actions and their confirmation page |
+//! | `forecast.rs` | forecast rendering |
 //! | `builder/` | `/config/build`: the configuration editor, which also runs standalone |
 //! | `logs.rs` | the log archive of all servers |
 //! | `live.rs`, `live.js` | live updates |
 
+mod actions;
 mod alerts;
 pub mod builder;
 mod config;
-mod deeds;
 mod events;
-mod follows;
+mod forecast;
 mod group;
 mod history;
 mod listen;
@@ -28,7 +28,7 @@ mod login;
 mod logs;
 mod mirrors;
 mod monitors;
-mod now;
+mod overview;
 mod page;
 mod passwords;
 mod requests;
@@ -49,7 +49,7 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use maud::{Markup, html};
-use tasuki_app::{App, AppError, Caller, error::Exit, old::answered, wall_now, web::LoginLinks};
+use tasuki_app::{App, AppError, Caller, error::Exit, stale_reads::answered, wall_now, web::LoginLinks};
 use tasuki_core::{
     config::NetworkUse,
     ids::{NetworkName, ServerName},
@@ -57,7 +57,7 @@ use tasuki_core::{
 use tasuki_identity::{Identity, IdentityError};
 
 use self::{
-    deeds::Outcome,
+    actions::Outcome,
     page::{Page, PageContext, Part, PeerUrls, document, failure, frame},
     passwords::LoginAttempts,
     requests::{HttpRejection, fields, segments},
@@ -277,7 +277,7 @@ impl Web {
             let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
             let fields = fields(query);
             let made = match segments[..] {
-                [] => now::page(&seen)?,
+                [] => overview::page(&seen)?,
                 ["server", name] => server::page(&seen, name)?,
                 ["group", name] => group::page(&seen, name)?,
                 ["resource", name] => resource::page(&seen, name, is_open).await?,
@@ -292,10 +292,10 @@ impl Web {
                 ["plan" | "do" | "whatif" | "history"] | ["config", "build"] if is_open => {
                     Page::new("", Vec::new())
                 }
-                ["plan"] => deeds::plan(&seen, &fields).await?,
+                ["plan"] => actions::plan(&seen, &fields).await?,
                 ["config"] => config::page(&seen).await?,
                 ["history"] => history::page(&seen, &fields).await?,
-                ["config", "build"] => builder::deliver::begin(&seen).await?,
+                ["config", "build"] => builder::push::begin(&seen).await?,
                 ["whatif"] => whatif::page(&seen, &fields).await?,
                 _ => {
                     return Err(AppError::Coded {
@@ -389,7 +389,7 @@ impl Web {
     async fn perform(&self, by: &Caller, fields: &requests::Fields, host: &str) -> Response<Body> {
         let acting = async {
             let seen = PageContext::now(self.app(), by).await?;
-            let outcome = deeds::perform(&seen, fields).await?;
+            let outcome = actions::perform(&seen, fields).await?;
             Ok::<_, AppError>((seen, outcome))
         };
         match acting.await {

@@ -16,8 +16,8 @@ use hyper_util::{
 };
 use socket2::SockRef;
 use tasuki_net::{
+    connection_limits::{ConnectionLimits, ConnectionSlots, LimitedConnection},
     listen::bind_tcp,
-    places::{ConnectionLimits, ConnectionSlots, LimitedConnection},
 };
 use tokio::{
     net::TcpListener,

@@ -13,7 +13,7 @@ use futures::{
 };
 use tasuki_app::{
     App, AppError, Caller,
-    collected::{
+    support_bundle::{
         BundleChunk, CollectRequest,
         archive::{Archive, name_of},
     },

@@ -12,7 +12,7 @@ use tasuki_core::{
 use tasuki_render::mirror::{bytes, verdict};
 
 use super::{
-    deeds::open_on,
+    actions::open_on,
     page::{Badge, Page, PageContext, Part, action_link, at, group_actions, group_link, server_link},
     requests::quoted,
 };

@@ -13,7 +13,7 @@ use axum::{
     http::{Response, StatusCode, request::Parts as Head},
 };
 use tasuki_app::wall_now;
-use tasuki_core::{guesses::LoginThrottle, time::Timestamp};
+use tasuki_core::{login_throttle::LoginThrottle, time::Timestamp};
 use tokio::sync::Semaphore;
 
 use super::{Web, goes_to, own_path, page, requests::Fields, sessions::Session};

@@ -17,8 +17,8 @@ use tasuki_core::{
     registry::state::{ResourceState, Target},
     time::WallTime,
 };
-use tasuki_render::words;
-use tasuki_system::printed::harmless;
+use tasuki_render::stored_text;
+use tasuki_system::sanitise::harmless;
 
 use super::{
     group::forget,
@@ -188,7 +188,7 @@ fn because(seen: &PageContext<'_>, view: &ResourceView) -> Result<Markup, AppErr
         h2 { "Why" }
         @for (unit, because, failures) in &sentences {
             @if sentences.len() > 1 { h3 { (unit) } }
-            ul { @for sentence in because { li { (words::explained(sentence)) } } }
+            ul { @for sentence in because { li { (stored_text::explained(sentence)) } } }
             @if !failures.is_empty() {
                 p { "Failures:" }
                 ul { @for failure in failures { li { (failure) } } }

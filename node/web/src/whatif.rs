@@ -10,7 +10,7 @@ use tasuki_core::ids::ServerName;
 use tasuki_render::forecast::happens;
 
 use super::{
-    follows::{outcome, steps},
+    forecast::{outcome, steps},
     page::{Badge, Page, PageContext, Part, group_link},
     requests::Fields,
 };

@@ -11,10 +11,10 @@
 //! after a failed sync. No acknowledged write is lost. To recover, shut Raft down, drop the
 //! [`RegistryStore`], await [`RegistryStore::closing`], and retry [`open`] until there is space.
 
-mod anew;
 mod check;
 mod engine;
 mod flusher;
+mod forced_recovery;
 mod identity;
 pub mod keys;
 mod log_store;
@@ -27,13 +27,13 @@ use std::{io, path::Path, sync::Arc, time::Duration};
 use tasuki_core::registry::State;
 use tokio::{sync::watch, task::spawn_blocking};
 
+use self::{engine::Engine, flusher::Flusher};
 pub use self::{
-    anew::{SurvivingRegistry, begin_with, left_over},
+    forced_recovery::{SurvivingRegistry, begin_with, left_over},
     identity::{ExpectedIdentity, Identity},
     log_store::LogStore,
     state_machine::{SnapshotBuilder, StateMachine},
 };
-use self::{engine::Engine, flusher::Flusher};
 pub(crate) use self::{log_store::indexes, snapshot::SnapshotStore};
 use crate::StoreError;
 

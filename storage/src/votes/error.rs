@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::sealed::PAYLOAD;
+use super::block::PAYLOAD;
 
 /// Why a voting file cannot be used.
 #[derive(Debug, thiserror::Error)]

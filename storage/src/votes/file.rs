@@ -1,16 +1,21 @@
 //! Operations on one voting file. All of them block; [`super::Worker`] gives each file its own thread.
 
-use std::{collections::BTreeMap, fs, io::Read as _, path::Path, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
 
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{ids::Lineage, time::WallTime};
 
 use super::{
+    block::{DecodedVoteBlock, Kind, open, seal},
     direct::{Direct, mirrored},
     error::VoteError,
     layout::{BLOCK, BLOCKS, FORMAT, FileId, Header, LEAST, beat, register},
     paxos::{Block, Blocks, SLOTS},
-    sealed::{DecodedVoteBlock, Kind, open, seal},
 };
 
 /// The state of a file before it is used.

@@ -7,17 +7,17 @@
 //! blocks 65..=192  two for each slot: its register block, written alternately
 //! ```
 //!
-//! A block has 4096 bytes and a checksum ([`sealed`]). Each server writes only its own slot, with direct I/O
+//! A block has 4096 bytes and a checksum ([`block`]). Each server writes only its own slot, with direct I/O
 //! and one operation at a time per file ([`worker`]). The tie-break record is decided by a majority of the
 //! files ([`paxos`], [`register`]); a single file is its own majority.
 
+pub mod block;
 pub mod direct;
 pub mod error;
 pub mod file;
 pub mod layout;
 pub mod paxos;
 pub mod register;
-pub mod sealed;
 pub mod worker;
 
 pub use error::VoteError;
@@ -28,4 +28,4 @@ pub use worker::Worker;
 
 // Former names.
 #[doc(hidden)]
-pub use self::{FileInspection as Examined, RegisterValue as Kept, SwapResult as Swapped};
+pub use self::{FileInspection as Examined, RegisterValue as Kept, SwapResult as Swapped, block as sealed};

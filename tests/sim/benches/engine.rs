@@ -22,7 +22,7 @@ use tasuki_core::{
         state::{GroupState, Target},
     },
 };
-use tasuki_sim::twin::{self, TestCluster};
+use tasuki_sim::fake::{self, TestCluster};
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use self::numbers::Times;
@@ -49,7 +49,7 @@ fn number(name: &str, default: usize) -> usize {
 
 /// `count` independent groups. Their home is the first server if `one_home`; otherwise homes are spread.
 fn many(count: usize, one_home: bool) -> ClusterConfig {
-    let mut config = twin::config(3, Duration::from_secs(1));
+    let mut config = fake::config(3, Duration::from_secs(1));
     let one: GroupConfig = config.groups.values().next().unwrap().clone();
     let resource: ResourceConfig = one.resources.values().next().unwrap().clone();
     config.groups.clear();

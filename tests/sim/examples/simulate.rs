@@ -18,7 +18,7 @@ use std::{
 };
 
 use tasuki_sim::{
-    bites::{MUTATIONS, Mutation},
+    mutations::{MUTATIONS, Mutation},
     profile::PROFILES,
     run::{OUTSIDE, Options, Report, run, tie_breaks, watch_panics},
 };

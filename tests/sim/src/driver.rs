@@ -61,7 +61,7 @@ impl Driver {
         let all = all.iter().filter(|(_, server)| server.role.may_vote());
         let servers: Vec<ServerName> = all.map(|(name, _)| (*name).clone()).collect();
         let paces: Vec<DiskPace> = servers.iter().map(|_| DiskPace::default()).collect();
-        let mut dice = super::dice::SeededRng::new(seed ^ 0x5eed);
+        let mut dice = super::rng::SeededRng::new(seed ^ 0x5eed);
         let machines = servers.iter().zip(&paces).zip(1..).map(|((name, pace), number)| {
             let disk = tasuki_storage::MemoryDisk::paced(Arc::new(pace.clone()));
             let clock = dice.between(1, 1_000_000) * 1_000_000;

@@ -12,12 +12,12 @@ use tasuki_core::{
 };
 
 use super::{
-    aside::Hangs,
-    dice::SeededRng,
     driver::Driver,
     machine::Freeze,
     members,
     network::{GOOD, Quality, between},
+    out_of_band::Hangs,
+    rng::SeededRng,
 };
 
 /// The largest injected clock drift, in ppm.

@@ -9,40 +9,40 @@
 //! | [`machine`], [`guard`], [`host`] | a machine, its guard (with the real decider), its node process |
 //! | [`cleanup`] | how the guard stops resources, including those that refuse to stop |
 //! | [`watchdog`] | guard crashes, and the watchdog that resets the machine |
-//! | [`network`], [`aside`], [`disk`], [`votes`] | networks, out-of-band heartbeats, disks, tie-breaks and fencing |
+//! | [`network`], [`out_of_band`], [`disk`], [`votes`] | networks, out-of-band heartbeats, disks, tie-breaks and fencing |
 //! | [`faults`], [`members`] | random faults and operator actions |
 //! | [`scripts`], [`profile`] | combinations of faults that each target a safety rule |
 //! | [`client`] | registry clients |
-//! | [`bites`] | mutation tests of the safety rules |
+//! | [`mutations`] | mutation tests of the safety rules |
 //! | [`fact`], [`trace`] | events for the invariants, and the readable trace |
 //! | [`invariants`] | properties checked after every step |
-//! | [`twin`] | a separate in-process cluster on one runtime, for scripted tests |
+//! | [`fake`] | a separate in-process cluster on one runtime, for scripted tests |
 //!
 //! Each node has its own runtime with paused time. The driver advances it in steps of a millisecond, scaled
 //! by the machine's clock rate, so a machine can be frozen at any point, or killed by dropping its runtime.
 //! The `simulate` program also derives the libraries' randomness (`getrandom`) from the seed, and runs each
 //! seed in its own process because libraries keep counters in statics.
 
-pub mod aside;
-pub mod bites;
 pub mod cleanup;
 pub mod client;
-pub mod dice;
 pub mod disk;
 pub mod driver;
 pub mod fact;
+pub mod fake;
 pub mod faults;
 pub mod guard;
 pub mod host;
 pub mod invariants;
 pub mod machine;
 pub mod members;
+pub mod mutations;
 pub mod network;
+pub mod out_of_band;
 pub mod profile;
+pub mod rng;
 pub mod run;
 pub mod scripts;
 pub mod trace;
-pub mod twin;
 pub mod votes;
 pub mod watchdog;
 pub mod world;
@@ -71,3 +71,7 @@ pub fn program() -> PathBuf {
     assert!(newer.is_none(), "{} is newer than {}; {BUILD}", newer.unwrap_or_default(), program.display());
     program
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{fake as twin, mutations as bites, out_of_band as aside, rng as dice};

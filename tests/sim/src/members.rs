@@ -4,9 +4,9 @@
 use tasuki_core::registry::{Author, Command, Key, state::AfterStop};
 
 use super::{
-    dice::SeededRng,
     driver::Driver,
     faults::{machine, say, tell},
+    rng::SeededRng,
     scripts::stores::{is_whole, join_anew, store_lost},
 };
 

@@ -17,7 +17,7 @@ use tasuki_core::ids::{NetworkName, ServerName};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    aside::{OutOfBandPaths, is_aside},
+    out_of_band::{OutOfBandPaths, is_aside},
     world::{STEP, State, World},
 };
 

@@ -2,7 +2,7 @@
 
 use tasuki_core::config::TieBreak;
 
-use super::{dice::SeededRng, scripts};
+use super::{rng::SeededRng, scripts};
 
 /// The kind of faults in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

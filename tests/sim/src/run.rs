@@ -10,7 +10,7 @@ use tasuki_actors::handle::RegistryError;
 use tasuki_core::{
     config::{ClusterConfig, FenceConfig, FenceKind, Role, ServerConfig, TieBreak},
     ids::{Epoch, Revision, ServerName},
-    membership::knob,
+    membership::adaptive_detect,
     registry::{
         Author, Command, Key, State as Registry,
         state::{ClusterMode, GroupState, Target},
@@ -20,16 +20,15 @@ use tasuki_core::{
 };
 
 use super::{
-    aside,
     client::{self, Kind, Op, Outcome},
-    dice::SeededRng,
     driver::Driver,
     fact::FactKind,
-    faults, members,
+    faults, members, out_of_band,
     profile::Profile,
+    rng::SeededRng,
     scripts::{detect, leftovers, one_way, stores, times},
 };
-use crate::{invariants::Violation, twin};
+use crate::{fake, invariants::Violation};
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -95,11 +94,11 @@ pub fn run(options: &Options) -> Report {
     let profile = Profile::named(&options.profile, options.seed, servers, &options.tie_break);
     // The other scripts cut only networks, and rely on that to silence a server.
     if matches!(profile, None | Some(Profile::Mixed | Profile::Members)) {
-        aside::add(&mut config, options.seed);
+        out_of_band::add(&mut config, options.seed);
     }
     // Only clusters that set `detect` themselves use quorum checks.
     if options.automatic || profile == Some(Profile::QuorumChecks) {
-        config.settings.timing = knob::timing(knob::LEAST, &config.settings);
+        config.settings.timing = adaptive_detect::timing(adaptive_detect::LEAST, &config.settings);
     }
     match profile {
         Some(Profile::Retimed) => {
@@ -136,7 +135,7 @@ pub fn run(options: &Options) -> Report {
 }
 
 fn configuration(servers: usize, tie_break: &TieBreak) -> ClusterConfig {
-    let mut config = twin::config(servers, Duration::from_secs(1));
+    let mut config = fake::config(servers, Duration::from_secs(1));
     config.settings.votes.tie_break = tie_break.clone();
     match tie_break {
         TieBreak::None | TieBreak::UnsafePing { .. } => {}

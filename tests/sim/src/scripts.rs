@@ -4,10 +4,10 @@
 //! A script may read the simulation's global state, but does only what could happen to real machines.
 
 pub(super) mod detect;
-mod halves;
 mod leases;
 pub(super) mod leftovers;
 pub(super) mod one_way;
+mod partial_hangs;
 mod quorum_checks;
 pub(super) mod stores;
 pub(super) mod times;
@@ -25,12 +25,12 @@ use tasuki_core::{
 };
 
 use super::{
-    dice::SeededRng,
     driver::Driver,
     faults::{self, machine, name, networks, operate, pair, say, tell, wires},
     members,
     network::{GOOD, Quality, between},
     profile::Profile,
+    rng::SeededRng,
     world::State,
 };
 
@@ -46,7 +46,7 @@ fn of(profile: Profile) -> &'static [Script] {
         Profile::Judged => &[judged],
         Profile::Restarts => &[restart],
         Profile::Farewells => &[farewell],
-        Profile::Behind => &[halves::behind, halves::hangs, halves::black_hole],
+        Profile::Behind => &[partial_hangs::behind, partial_hangs::hangs, partial_hangs::black_hole],
         Profile::Late => &[late_word],
         Profile::Moves => &[moves],
         Profile::Claims => &[claim_while_it_returns],

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tasuki_core::ids::ServerName;
 
 use super::{
-    dice::SeededRng,
     fact::{Fact, FactKind},
     machine::MachineState,
     network::NetworkState,
+    rng::SeededRng,
     trace::Trace,
     votes::VotesState,
 };

@@ -1,12 +1,12 @@
 //! Mutation tests of the simulator: disabling a rule must be detected within the number of runs that
-//! `tasuki_sim::bites` states. `docs/decisions/015-simulator.md` lists every rule and the extent of its
+//! `tasuki_sim::mutations` states. `docs/decisions/015-simulator.md` lists every rule and the extent of its
 //! search. Slow ones run only under `just bite`, which sets `TASUKI_BITE`.
 
 #![allow(clippy::unwrap_used)]
 
 use std::{process::Command, sync::Mutex, thread, time::Instant};
 
-use tasuki_sim::bites::{MUTATIONS, Mutation};
+use tasuki_sim::mutations::{MUTATIONS, Mutation};
 
 /// The run that detected the mutation and its violation, or why it was missed.
 fn search(bite: &Mutation, within: u64) -> Result<String, String> {

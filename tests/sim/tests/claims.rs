@@ -21,7 +21,7 @@ use tasuki_core::{
         level::KNOWN,
     },
 };
-use tasuki_sim::twin::{TestCluster, config, in_time, servers, until};
+use tasuki_sim::fake::{TestCluster, config, in_time, servers, until};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep, timeout_at},

@@ -7,7 +7,7 @@ use tasuki_core::{
     ids::{GroupName, ServerName},
     registry::{Level, State, state::GroupState},
 };
-use tasuki_sim::twin::{NAMES, TestCluster, config, online_on, program, servers};
+use tasuki_sim::fake::{NAMES, TestCluster, config, online_on, program, servers};
 
 const DETECT: Duration = Duration::from_secs(1);
 const ALL: [&str; 3] = ["kiki", "lala", "mimi"];

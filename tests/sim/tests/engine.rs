@@ -14,7 +14,7 @@ use tasuki_core::{
         state::{ClusterMode, FailureCount, MonitorState, ResourceState, Target},
     },
 };
-use tasuki_sim::twin::{
+use tasuki_sim::fake::{
     Machine, MachineEvent, TestCluster, config, monitor, online_on, program, servers, singleton, until,
 };
 

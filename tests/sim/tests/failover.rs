@@ -12,7 +12,7 @@ use tasuki_core::{
     },
     time::WallTime,
 };
-use tasuki_sim::twin::{MachineEvent, TestCluster, config, online_on, servers, until};
+use tasuki_sim::fake::{MachineEvent, TestCluster, config, online_on, servers, until};
 use tokio::time::Instant;
 
 const DETECT: Duration = Duration::from_secs(2);

@@ -7,7 +7,7 @@ use tasuki_core::{
     registry::{Author, Command},
     time::WallTime,
 };
-use tasuki_sim::twin::{Line, MachineEvent, TestCluster, config, servers, until};
+use tasuki_sim::fake::{Line, MachineEvent, TestCluster, config, servers, until};
 use tokio::task::JoinSet;
 
 const DETECT: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use tasuki_core::{
     },
     timing::Timing,
 };
-use tasuki_sim::twin::{MachineEvent, TestCluster, config, online_on, servers, until};
+use tasuki_sim::fake::{MachineEvent, TestCluster, config, online_on, servers, until};
 use tokio::time::Instant;
 
 const DETECT: Duration = Duration::from_secs(1);

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tasuki_core::{
     config::ClusterConfig,
-    membership::knob,
+    membership::adaptive_detect,
     registry::{Command, State},
     timing::Timing,
 };
-use tasuki_sim::twin::{TestCluster, config, servers};
+use tasuki_sim::fake::{TestCluster, config, servers};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const LEAST: Duration = Duration::from_millis(500);
@@ -183,7 +183,8 @@ async fn r9_a_new_leader_waits_for_leases_from_before_detect_was_lowered() {
 /// At the minimum `detect`, loses the leader or another server at every point of a round. Groups on other
 /// servers must keep running.
 pub async fn nothing_else_stops(mut config: ClusterConfig) {
-    config.settings.timing = knob::timing(knob::allowed(&config.settings), &config.settings);
+    config.settings.timing =
+        adaptive_detect::timing(adaptive_detect::allowed(&config.settings), &config.settings);
     let (kiki, lala) = ("kiki".into(), "lala".into());
     for (lost, stays) in [(&kiki, &lala), (&lala, &kiki)] {
         for moment in [1, 4, 30, 55, 99] {

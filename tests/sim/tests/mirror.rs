@@ -21,7 +21,7 @@ use tasuki_core::{
         mirror::{Volume, VolumeCommand},
     },
 };
-use tasuki_sim::twin::{TestCluster, config, online_on, servers, until, volumes::BLOCKS};
+use tasuki_sim::fake::{TestCluster, config, online_on, servers, until, volumes::BLOCKS};
 use tokio::task::JoinHandle;
 
 const DETECT: Duration = Duration::from_secs(2);

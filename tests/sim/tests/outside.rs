@@ -10,7 +10,7 @@ use tasuki_core::{
         state::{Failures, MonitorState},
     },
 };
-use tasuki_sim::twin::{TestCluster, config, monitor, servers};
+use tasuki_sim::fake::{TestCluster, config, monitor, servers};
 
 const ROUTERS: [&str; 2] = ["10.1.0.1", "10.1.0.2"];
 const DETECT: Duration = Duration::from_secs(1);

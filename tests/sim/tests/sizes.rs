@@ -8,7 +8,7 @@ use tasuki_core::{
     ids::{GroupName, ServerName},
     registry::{State, state::GroupState},
 };
-use tasuki_sim::twin::{self, TestCluster, TrafficCounters};
+use tasuki_sim::fake::{self, TestCluster, TrafficCounters};
 use tokio::time::Instant;
 
 /// How long idle traffic is measured.
@@ -34,7 +34,7 @@ impl Steps {
 }
 
 fn numbers(servers: usize) -> Vec<ServerName> {
-    (0..servers).map(twin::name).collect()
+    (0..servers).map(fake::name).collect()
 }
 
 /// Idle traffic per second: of the leader, and of the busiest other server.
@@ -59,7 +59,7 @@ async fn many_servers_join_are_lost_split_and_restarted_and_nothing_else_stops()
     let servers = size();
     let (all, mut steps) = (numbers(servers), Steps::begin());
     println!("{servers} servers");
-    let twin = TestCluster::form(twin::config(servers, Duration::from_secs(1))).await;
+    let twin = TestCluster::form(fake::config(servers, Duration::from_secs(1))).await;
     twin.until_online("web", &all).await;
     twin.until_whole().await;
     steps.done("all have joined");
@@ -133,12 +133,12 @@ fn voters(twin: &TestCluster) -> BTreeSet<ServerName> {
 
 /// A thousand groups of ten programs each, on three neighbours each, spread over all servers.
 fn ten_thousand_resources(servers: usize) -> ClusterConfig {
-    let mut config = twin::config(servers, Duration::from_secs(1));
+    let mut config = fake::config(servers, Duration::from_secs(1));
     let one: GroupConfig = config.groups.values().next().unwrap().clone();
     let resource: ResourceConfig = one.resources.values().next().unwrap().clone();
     config.groups.clear();
     for n in 0..1000 {
-        let on = (n..n + 3).map(|server| twin::name(server % servers)).collect();
+        let on = (n..n + 3).map(|server| fake::name(server % servers)).collect();
         let resources = (0..10).map(|r| (format!("s{n}-{r}").as_str().into(), resource.clone())).collect();
         let group = GroupConfig { servers: on, resources, ..one.clone() };
         config.groups.insert(GroupName::new(format!("g{n}")), group);

@@ -10,7 +10,7 @@ use std::{
 };
 
 use tasuki_core::config::{MirrorDiskConfig, MonitorKind, RecoveryTarget, ResourceConfig, ResourceKind};
-use tasuki_sim::twin::{TestCluster, config, monitor, servers};
+use tasuki_sim::fake::{TestCluster, config, monitor, servers};
 
 /// Actors that depend on configuration and ownership, and their source locations.
 const DYNAMIC: [(&str, &str); 8] = [

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 
 use tasuki_actors::handle::Event;
 use tasuki_core::ids::ServerName;
-use tasuki_sim::twin::{MachineEvent, TestCluster, config, in_time, until};
+use tasuki_sim::fake::{MachineEvent, TestCluster, config, in_time, until};
 use tokio::{sync::broadcast::Receiver, time::Instant};
 
 const DETECT: Duration = Duration::from_secs(3);

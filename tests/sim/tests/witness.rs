@@ -6,7 +6,7 @@ use tasuki_core::{
     config::{ClusterConfig, Role},
     ids::{Incarnation, RaftId, ServerName},
 };
-use tasuki_sim::twin::{TestCluster, config, in_time, servers, until};
+use tasuki_sim::fake::{TestCluster, config, in_time, servers, until};
 
 const DETECT: Duration = Duration::from_secs(2);
 
@@ -71,7 +71,7 @@ async fn a_witness_that_is_made_leader_hands_leadership_on_and_decides_nothing()
 async fn r20_of_two_servers_with_a_voting_witness_one_may_be_lost_or_the_witness() {
     let twin = formed().await;
     twin.kill_node(&witness()).await;
-    let online = || tasuki_sim::twin::online_on(&twin.node(&"kiki".into()).unwrap().state(), "web");
+    let online = || tasuki_sim::fake::online_on(&twin.node(&"kiki".into()).unwrap().state(), "web");
     until("kiki knows who runs the group", || online().is_some()).await;
     let owner = online().unwrap();
     tokio::time::sleep(DETECT * 2).await; // long enough for everything that must not happen

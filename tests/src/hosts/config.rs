@@ -1,6 +1,6 @@
 //! Generates the configuration of a lab cluster.
 
-use tasuki_core::membership::knob::LEAST;
+use tasuki_core::membership::adaptive_detect::LEAST;
 
 use super::{Cluster, GROUP, Groups, NAMES, floating};
 use crate::network::Network;

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, time::Duration};
 
-use tasuki_core::membership::knob::LEAST;
+use tasuki_core::membership::adaptive_detect::LEAST;
 
 use super::SERVERS;
 

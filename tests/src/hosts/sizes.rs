@@ -8,7 +8,7 @@ use std::{
 use tasuki_core::timing::Timing;
 
 use super::{
-    Cluster, ClusterOptions, await_true, beside,
+    Cluster, ClusterOptions, await_true, baselines,
     cost::{self, Usage},
     fault::Fault,
     round::boot_clock,
@@ -56,7 +56,7 @@ pub fn measure(servers: usize, rounds: u64) -> io::Result<Size> {
     let (cluster, joined, gap) = form(servers)?;
     let detect = cluster.await_least_detect()?;
     let (leader, other) = idle(&cluster)?;
-    let bare = beside::bare_beats(cluster.lab(), Timing::automatic(detect, Duration::ZERO).beat, 60)?;
+    let bare = baselines::bare_beats(cluster.lab(), Timing::automatic(detect, Duration::ZERO).beat, 60)?;
     let mut outages = Vec::new();
     for _ in 0..rounds {
         cluster.await_settled_times();

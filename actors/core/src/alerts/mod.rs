@@ -3,14 +3,18 @@
 //! | module | contents |
 //! |---|---|
 //! | [`kinds`] | the table of alert kinds: **add a new kind there** |
-//! | [`noted`] | derives alerts from registry changes and from one server's events |
+//! | [`derived`] | derives alerts from registry changes and from one server's events |
 //! | [`message`] | builds the next notification for a channel |
-//! | [`courier`] | schedules delivery and retries |
+//! | [`delivery`] | schedules delivery and retries |
 
-pub mod courier;
+pub mod delivery;
+pub mod derived;
 pub mod kinds;
 pub mod message;
-pub mod noted;
+
+// Former names.
+#[doc(hidden)]
+pub use self::{delivery as courier, derived as noted};
 
 #[cfg(test)]
 mod tests;

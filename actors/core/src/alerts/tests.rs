@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::{
-    courier::{Action, DeliveryQueue, Event, GATHER},
+    delivery::{Action, DeliveryQueue, Event, GATHER},
     kinds::{KINDS, Source, of_event},
     message::Message,
 };

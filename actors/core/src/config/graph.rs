@@ -18,7 +18,7 @@ use super::{
 };
 use crate::ids::{GroupName, PoolName, ResourceName, ServerName, TypeName};
 
-mod circle;
+mod cycle;
 mod dependents;
 mod fault;
 mod names;
@@ -81,7 +81,7 @@ pub fn problems(config: &ClusterConfig) -> Vec<GraphProblem> {
         graph.check_return(node, &mut problems);
     }
     graph.check_servers(&mut problems);
-    circle::check(&graph, &mut problems);
+    cycle::check(&graph, &mut problems);
     problems.sort_by(|a, b| a.place.cmp(&b.place));
     problems
 }
@@ -315,7 +315,7 @@ impl<'a> Graph<'a> {
     /// dependants in turn, so this iterates to a fixed point.
     fn check_servers(&self, problems: &mut Vec<GraphProblem>) {
         let mut left: Vec<BTreeSet<&ServerName>> = self.nodes.iter().map(|node| self.allowed(node)).collect();
-        let order = circle::order(self); // dependencies first, so one pass is usually enough
+        let order = cycle::order(self); // dependencies first, so one pass is usually enough
         loop {
             let mut changed = false;
             for (at, node) in order.iter().map(|at| (*at, &self.nodes[*at])) {

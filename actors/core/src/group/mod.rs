@@ -5,6 +5,10 @@ pub mod cleanup;
 pub mod end_points;
 pub mod environment;
 pub mod lifecycle;
-pub mod notices;
+pub mod notifications;
 pub mod order;
 pub mod returned;
+
+// Former names.
+#[doc(hidden)]
+pub use self::notifications as notices;

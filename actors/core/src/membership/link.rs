@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    pace::HeartbeatRate,
+    heartbeat_rate::HeartbeatRate,
     view::{PathState, PathView},
 };
 use crate::time::Timestamp;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{distance::RttWarning, punctuality::JitterWarning};
+use super::{jitter::JitterWarning, rtt::RttWarning};
 use crate::{
     config::HeartbeatPath,
     ids::{NetworkName, ServerName},

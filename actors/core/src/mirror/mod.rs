@@ -12,7 +12,7 @@
 //! | `history` | data generations: same, ahead, behind or diverged |
 //! | `dirty_map`, `activity` | the extents that differ, and those that may |
 //! | `resync` | the resync rate and time remaining |
-//! | `lapse` | rules that mutation tests disable |
+//! | `mutant` | rules that mutation tests disable |
 //! | `geometry` | extents and regions |
 //! | `events` | the data path's events and status |
 
@@ -22,13 +22,13 @@ pub mod events;
 pub mod geometry;
 pub mod handshake;
 pub mod history;
-pub(crate) mod lapse;
+pub(crate) mod mutant;
 pub mod resync;
 pub mod state;
+mod states;
 pub mod wire;
-mod words;
 
-pub use self::words::{Colour, DiskState, LinkState, Role};
+pub use self::states::{Colour, DiskState, LinkState, Role};
 
 #[cfg(test)]
 mod tests;

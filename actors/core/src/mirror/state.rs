@@ -28,17 +28,17 @@
 
 mod closing;
 mod disk;
+mod messages;
 mod opening;
 mod peers;
 mod proposals;
 #[cfg(test)]
 mod situation;
 mod view;
-mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::words::{Action, Event, Note, Outcome, PeerMode, PromoteError, ResyncRequest, Rules, Wake};
+pub use self::messages::{Action, Event, Note, Outcome, PeerMode, PromoteError, ResyncRequest, Rules, Wake};
 use self::{
     disk::OwnDisk,
     opening::Tenure,

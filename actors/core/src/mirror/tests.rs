@@ -49,7 +49,7 @@ mod windows;
 mod world;
 
 use self::{rest::NO_REST, settings::Gap, walk::Walk, world::Counts};
-use super::lapse::{self, MirrorMutant};
+use super::mutant::{self, MirrorMutant};
 
 /// A copy's number.
 pub type Side = usize;
@@ -63,7 +63,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 }
 
 fn walks(sides: usize, count: u64) {
-    lapse::take_out(None);
+    mutant::take_out(None);
     let mut all = Counts::default();
     let mut walked = 0;
     for seed in seeds(count) {
@@ -108,12 +108,12 @@ impl Counts {
 
 /// The walks until one notices that a rule is out; `None` when none of so many does.
 fn noticed(lapse: Option<MirrorMutant>, gap: Option<Gap>, sides: usize, count: u64) -> Option<(u64, String)> {
-    lapse::take_out(lapse);
+    mutant::take_out(lapse);
     let found = (0..count).find_map(|seed| {
         let why = Walk::new(seed, sides, gap).walk().err()?;
         let counts = !why.contains(NO_REST) || lapse == Some(MirrorMutant::NoneGood);
         counts.then_some((seed, why))
     });
-    lapse::take_out(None);
+    mutant::take_out(None);
     found
 }

@@ -5,24 +5,24 @@
 //! | [`watch`] | the state machine of one monitor on one server |
 //! | [`summary`] | a monitor's state over all servers |
 //! | [`concerns`] | the resources that a monitor recovers on a server |
-//! | [`elsewhere`] | the cross-check of an external failure on other servers |
+//! | [`cross_check`] | the cross-check of an external failure on other servers |
 //! | [`multi`] | monitors that combine other monitors |
-//! | [`by_hand`] | where an operator can inject a failure |
-//! | [`order`] | probe requests and results |
+//! | [`injection`] | where an operator can inject a failure |
+//! | [`probe`] | probe requests and results |
 
-mod by_hand;
 mod concerns;
-mod elsewhere;
+mod cross_check;
+mod injection;
 mod multi;
-mod order;
+mod probe;
 mod summary;
 pub mod watch;
 
-pub use by_hand::can_fail_on;
 pub use concerns::concerns;
-pub use elsewhere::{CrossCheck, asks, elsewhere, is_bad_for};
+pub use cross_check::{CrossCheck, asks, elsewhere, is_bad_for};
+pub use injection::can_fail_on;
 pub use multi::{MULTI, counted, last_member_report, together};
-pub use order::{ProbeError, ProbeOutput, ProbeRequest, Program, order};
+pub use probe::{ProbeError, ProbeOutput, ProbeRequest, Program, order};
 pub use summary::{summarise, summary};
 pub use watch::{Action, Event, Watch};
 

@@ -3,8 +3,8 @@
 
 use super::{
     concerns::{concerned, concerns},
-    elsewhere::{CrossCheck, elsewhere},
-    order::{ProbeError, ProbeOutput},
+    cross_check::{CrossCheck, elsewhere},
+    probe::{ProbeError, ProbeOutput},
 };
 use crate::{
     config::{MonitorConfig, MonitorKind, TypedConfig},

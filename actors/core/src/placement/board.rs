@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// The search budget of one round for related units ([`super::together`]), in steps; about 0.1 s.
+/// The search budget of one round for related units ([`super::related`]), in steps; about 0.1 s.
 const STEPS: u32 = 200_000;
 
 #[derive(Debug)]

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 pub use super::constraint::Rejection;
 use super::{
     board::Board,
+    related::RelatedUnits,
     snapshot::{Member, MemberState, ServerId, TargetId, UnitId},
-    together::RelatedUnits,
 };
 use crate::{
     config::{Exclusive, Placement, StartKind},

@@ -1,4 +1,4 @@
-//! Flap damping in placement: a server whose lease expired repeatedly ([`crate::membership::respite`]) is
+//! Flap damping in placement: a server whose lease expired repeatedly ([`crate::membership::flap_damping`]) is
 //! passed over when another server could run the unit just as well.
 //!
 //! Damping is a preference, never a constraint. It is applied after all constraints and after the rules that

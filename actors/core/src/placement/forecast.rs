@@ -14,12 +14,12 @@ use crate::{
     ids::{GroupName, NetworkName, ServerName},
     membership::voters,
     placement::matrix,
-    registry::{Refusal, State, wishes::DesiredState},
+    registry::{Refusal, State, desired_state::DesiredState},
     time::WallTime,
 };
 
 mod outage;
-mod play;
+mod simulation;
 mod step;
 
 pub use outage::Interruption;
@@ -187,7 +187,7 @@ pub(super) fn played(
     what_if: &[Change],
     by: &str,
 ) -> Result<Forecast, ForecastError> {
-    play::Simulation::new(picture, by).run(what_if)
+    simulation::Simulation::new(picture, by).run(what_if)
 }
 
 // Former names.

@@ -16,14 +16,18 @@ mod order;
 pub mod plan;
 pub mod pools;
 pub mod record;
+mod related;
 mod release;
 pub mod report;
 mod snapshot;
-pub mod spared;
 pub mod standby;
 mod start;
+pub mod survivors;
 pub mod suspension;
-mod together;
+
+// Former names.
+#[doc(hidden)]
+pub use self::survivors as spared;
 
 #[cfg(test)]
 mod tests;

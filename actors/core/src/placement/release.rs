@@ -16,7 +16,7 @@ use crate::{
     reason::Reason,
     recovery::{
         self,
-        ladder::{Escalation, escalate},
+        escalation::{Escalation, escalate},
     },
     registry::{
         Command, Key,

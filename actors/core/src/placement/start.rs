@@ -7,8 +7,8 @@ use super::{
     candidate::Rank,
     decision::Decision,
     dependency::{DependencyStart, Reach, StartBlocker},
+    related::RelatedUnits,
     snapshot::{ServerId, UnitId},
-    together::RelatedUnits,
 };
 use crate::{
     config::{DependencyTarget, GroupConfig, Placement},

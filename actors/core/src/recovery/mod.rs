@@ -12,10 +12,10 @@
 //! | the server | no | at once, uncounted, unless the group's failover is manual | – |
 //!
 //! The owner performs local retries ([`crate::group::lifecycle`]), and the leader the later steps
-//! ([`ladder::escalate`], called by placement). Retries and failovers are counted per server. They are reset
+//! ([`escalation::escalate`], called by placement). Retries and failovers are counted per server. They are reset
 //! when the resource has been up for UPTIME_THRESHOLD, or by an operator.
 //!
-//! If the final action is `none`, the owner retries after a back-off ([`pause`]), and the escalation starts
+//! If the final action is `none`, the owner retries after a back-off ([`backoff`]), and the escalation starts
 //! again. It does not after FAILURE_THRESHOLD, with which the operator asked for recovery to end, nor after a
 //! configuration error, which needs a new configuration.
 
@@ -30,8 +30,8 @@ use crate::{
     },
 };
 
-pub mod ladder;
-pub mod pause;
+pub mod backoff;
+pub mod escalation;
 
 /// The policy for a failure: that of the monitor that detected it, or else the resource's own.
 #[must_use]
@@ -88,6 +88,10 @@ pub fn reason(failed: &FailedResource, server: &ServerName) -> Reason {
         (_, None) => Reason::ResourceFailed { resource, server },
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{backoff as pause, escalation as ladder};
 
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,8 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Author, Command, Level, State, certified::MemberCertificate, keys::KeyRotation, passwords::Password,
+    Author, Command, Level, State, keys::KeyRotation, member_certificates::MemberCertificate,
+    passwords::Password,
 };
 use crate::{
     ids::{Fingerprint, ServerName},

@@ -6,18 +6,19 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
+pub use super::refusal::{ClusterModeLabel, Refusal, TokenRefusal};
 use super::{
     Author, Key,
     access::{RevocationScope, Role},
     alerts::AlertCommand,
     claims::ClaimCommand,
+    desired_state::DesiredState,
     keys::KeysCommand,
     leftovers::Leftovers,
     level::{Level, SupportedVersion},
     mirror::VolumeCommand,
     passwords::PasswordCommand,
     state::{AfterStop, ClusterMode, FailureKind, GroupReport, Joiner, MonitorReport, StartEvent},
-    wishes::DesiredState,
 };
 use crate::{
     config::{ClusterConfig, FinalAction},
@@ -25,12 +26,10 @@ use crate::{
         BootId, Epoch, FenceName, Fingerprint, GroupName, Incarnation, Lineage, MonitorName, PoolName,
         ProposalId, RaftId, ResourceName, Revision, ServerName, VolumeName,
     },
-    membership::{knob::DetectSetting, tie_break::Record},
+    membership::{adaptive_detect::DetectSetting, tie_break::Record},
     reason::Reason,
     time::{WallTime, millis},
 };
-
-pub use super::refusal::{ClusterModeLabel, Refusal, TokenRefusal};
 
 /// One registry log entry: a command with its author, its reason and the revisions that it read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,30 +6,30 @@
 pub mod access;
 pub mod admission;
 pub mod alerts;
-pub mod anew;
-pub mod answered;
 pub mod apply;
 pub mod backups;
-pub mod certified;
 pub mod claims;
 pub mod command;
+pub mod desired_state;
 pub mod fencing;
+pub mod forced_recovery;
 pub mod item;
 pub mod key;
 pub mod keys;
 pub mod lease_bounds;
 pub mod leftovers;
 pub mod level;
+pub mod member_certificates;
 pub mod mirror;
 pub mod parts;
 pub mod passwords;
 pub mod query;
 pub mod refusal;
+pub mod reply_cache;
 pub mod roles;
 pub mod shared;
 pub mod state;
 pub mod waiting;
-pub mod wishes;
 
 pub use apply::apply;
 pub use command::{Command, Proposal, Refusal, Reply};
@@ -38,3 +38,10 @@ pub use key::Key;
 pub use level::Level;
 pub use shared::Shared;
 pub use state::State;
+
+// Former names.
+#[doc(hidden)]
+pub use self::{
+    desired_state as wishes, forced_recovery as anew, member_certificates as certified,
+    reply_cache as answered,
+};

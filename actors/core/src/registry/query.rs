@@ -6,7 +6,7 @@ use super::{Item, Key, State, state::ConfigVersion};
 use crate::{
     config::{ClusterConfig, WEB_GROUP, web_address},
     ids::Revision,
-    membership::knob::{self, DetectSetting},
+    membership::adaptive_detect::{self, DetectSetting},
     timing::Timing,
 };
 
@@ -57,7 +57,7 @@ impl State {
     #[must_use]
     pub fn timing(&self) -> Option<Timing> {
         let settings = &self.settings.as_ref()?.value;
-        let set = |set: &Item<DetectSetting>| knob::timing(set.value.detect, settings);
+        let set = |set: &Item<DetectSetting>| adaptive_detect::timing(set.value.detect, settings);
         Some(self.knob.as_ref().filter(|_| self.sets_detect()).map_or_else(|| settings.timing.clone(), set))
     }
 

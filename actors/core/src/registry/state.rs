@@ -13,13 +13,13 @@ use super::{
     Author, Change, Item, Key, Shared,
     access::Access,
     alerts::Alerts,
-    answered::ReplyCache,
     claims::Claims,
     fencing::{Fencing, TieBreakNote},
     lease_bounds::EarlierBound,
     level::{Level, SupportedVersion},
     mirror::Volume,
     parts::Parts,
+    reply_cache::ReplyCache,
     roles::AgentAttribute,
     waiting::{ExclusiveHoldings, PrerequisiteReport},
 };
@@ -32,7 +32,7 @@ use crate::{
         BootId, Epoch, Fingerprint, GroupName, Incarnation, Lineage, MonitorName, PoolName, RaftId,
         ResourceName, Revision, ServerName, TypeName, VolumeName,
     },
-    membership::knob::DetectSetting,
+    membership::adaptive_detect::DetectSetting,
     reason::Reason,
     time::WallTime,
 };

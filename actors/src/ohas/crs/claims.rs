@@ -22,7 +22,7 @@ use super::claims_actor::ClaimsMsg;
 use crate::{
     context::Context,
     propose::propose,
-    said::{Accepted, RegistryError},
+    status::{Accepted, RegistryError},
     supervise::Slot,
 };
 

@@ -21,7 +21,7 @@ use self::{
 use super::mirrors::MirrorsHandle;
 use crate::{
     context::Context,
-    keeper::reconciler,
+    reconciler::reconciler,
     supervise::{Child, Intensity, Slot, Strategy, SupervisorSpec},
 };
 

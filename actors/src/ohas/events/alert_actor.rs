@@ -13,7 +13,7 @@ use std::{
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
-    alerts::noted::of_event,
+    alerts::derived::of_event,
     ids::ServerName,
     registry::{
         Author, Command, Level, Refusal,
@@ -26,7 +26,7 @@ use crate::{
     context::Context,
     follow::TaskGuard,
     propose::propose,
-    said::{Event, RegistryError},
+    status::{Event, RegistryError},
 };
 
 /// Retry interval while there is no quorum.

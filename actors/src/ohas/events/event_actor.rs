@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tasuki_core::{alerts::noted::noted, ids::Revision, registry::alerts::Alert};
+use tasuki_core::{alerts::derived::noted, ids::Revision, registry::alerts::Alert};
 
-use crate::{context::Context, follow::TaskGuard, said::Event};
+use crate::{context::Context, follow::TaskGuard, status::Event};
 
 /// The registry has changed.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     alerts::{
-        courier::{Action, DeliveryQueue, Event, GATHER},
+        delivery::{Action, DeliveryQueue, Event, GATHER},
         message::{Message, next},
     },
     config::{ClusterSettings, NotifyChannel},

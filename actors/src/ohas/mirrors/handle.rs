@@ -17,8 +17,8 @@ use tasuki_core::{
 use tokio::sync::oneshot;
 
 use super::{
-    desk::{Mirrors, VolumeSlot},
     mirror_actor::MirrorMsg,
+    volume_slot::{Mirrors, VolumeSlot},
     wiring::configured,
 };
 use crate::{

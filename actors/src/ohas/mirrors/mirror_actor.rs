@@ -9,8 +9,8 @@
 
 mod failed;
 mod opening;
+mod path_events;
 mod perform;
-mod said;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,15 +28,15 @@ use tasuki_core::{
 use tokio::task::JoinHandle;
 
 use super::{
-    desk::VolumeSlot,
     handle::MirrorError,
-    orders::PathQueue,
+    path_queue::PathQueue,
+    volume_slot::VolumeSlot,
     wiring::{ReplicaConfig, configured},
 };
 use crate::{
     context::Context,
-    keeper::Reconcile,
     ports::volumes::{OpenedVolume, VolumeError, VolumeEvent},
+    reconciler::Reconcile,
     supervise::Slot,
 };
 

@@ -3,11 +3,11 @@
 //! An actor makes no decisions and moves no data: it feeds events to the core's state machine and passes the
 //! actions to the volume's data path. The data path stays open while its actor restarts.
 
-mod desk;
+mod event_text;
 mod handle;
 pub mod mirror_actor;
-mod orders;
-mod told;
+mod path_queue;
+mod volume_slot;
 mod watch;
 mod wiring;
 
@@ -16,13 +16,13 @@ use std::sync::Arc;
 use tasuki_core::ids::VolumeName;
 
 pub use self::{
-    desk::Mirrors,
     handle::{MirrorError, MirrorView, MirrorsHandle, Promoted},
+    volume_slot::Mirrors,
     wiring::{ReplicaConfig, configured, listen_addresses, network_of},
 };
 use self::{
-    desk::VolumeSlot,
     mirror_actor::{MirrorActor, MirrorMsg},
+    volume_slot::VolumeSlot,
 };
 use crate::{
     context::Context,

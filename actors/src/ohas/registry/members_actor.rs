@@ -18,12 +18,12 @@ use tasuki_core::{
 use tokio::task::JoinHandle;
 
 use super::{
+    desired_voters::{joined, wanted},
     members_step::{Step, StepResult},
     raft_actor::member_of,
     raft_node::RaftNode,
     record::Reading,
     register,
-    wanted::{joined, wanted},
 };
 use crate::{
     context::Context,

@@ -1,19 +1,19 @@
 //! The cluster registry: Raft, its membership, and this server's registration.
 
 pub mod announce_actor;
-mod door;
-pub mod forge;
+mod desired_voters;
+pub mod forced_reconfiguration;
 pub mod members_actor;
 mod members_step;
 pub mod network;
 pub mod presence_actor;
 pub mod raft_actor;
+mod raft_gate;
+pub mod raft_heartbeats;
 pub mod raft_node;
 mod record;
 pub mod register;
 mod serve;
-pub mod signs;
-mod wanted;
 
 use std::sync::Arc;
 
@@ -52,3 +52,7 @@ pub fn children(
         slot: None,
     }
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{forced_reconfiguration as forge, raft_heartbeats as signs};

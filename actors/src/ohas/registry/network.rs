@@ -16,12 +16,12 @@ use openraft::{
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{
     ids::{RaftId, Term},
-    membership::gate::{MembershipPosition, RaftCallRejection},
+    membership::raft_admission::{MembershipPosition, RaftCallRejection},
     timing::Timing,
 };
 use tasuki_storage::raft_types::{Member, Registry, Snapshot, SnapshotMeta, Vote};
 
-use super::door::{Answer, Envelope, RaftGate};
+use super::raft_gate::{Answer, Envelope, RaftGate};
 use crate::ports::{Clock, PeerAddress, PeerError, PeerMethod, PeerTransport};
 
 /// Returns the timing currently in effect.

@@ -31,7 +31,7 @@ use crate::{
     follow::TaskGuard,
     ohas::sync::{lease_actor::LeaseMsg, lease_call},
     propose::propose,
-    said::{RaftStatus, RegistryError},
+    status::{RaftStatus, RegistryError},
     supervise::Slot,
 };
 

@@ -18,7 +18,9 @@ use tasuki_storage::{
 };
 use tokio::task::JoinHandle;
 
-use super::{announce_actor::readable, network::RaftPorts, raft_node::RaftNode, signs::DatagramTransport};
+use super::{
+    announce_actor::readable, network::RaftPorts, raft_heartbeats::DatagramTransport, raft_node::RaftNode,
+};
 use crate::{
     context::{Context, NodeOptions, StoreLocation},
     ohas::witness::raft_times,

@@ -3,7 +3,7 @@
 
 mod members;
 mod propose;
-mod roll;
+mod quorum_check;
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use openraft::{
 };
 use tasuki_core::{
     ids::{Lineage, RaftId, ServerName, Term},
-    membership::{alone::other_of_two, election::Electorate, lease::BEATS_A_ROUND},
+    membership::{election::Electorate, lease::BEATS_A_ROUND, two_node::other_of_two},
     planted::{self, Planted},
     registry::State,
     time::Timestamp,
@@ -25,16 +25,15 @@ use tasuki_storage::{
     OpenStore,
     raft_types::{Member, Raft},
 };
-
 use tokio::sync::watch;
 
 use self::propose::RecentProposals;
 pub use self::propose::{FromLeader, LIMIT, ToLeader};
 use super::{
-    door::RaftGate,
     network::{Network, RaftPorts, TimingSource, append_timeout},
+    raft_gate::RaftGate,
 };
-use crate::said::RaftStatus;
+use crate::status::RaftStatus;
 
 /// Timeouts that Raft fixes at start-up.
 #[derive(Clone, Copy, Debug)]

@@ -7,13 +7,13 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, V
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{
     ids::{RaftId, Term},
-    membership::gate::{MembershipPosition, RaftCallKind},
+    membership::raft_admission::{MembershipPosition, RaftCallKind},
 };
 use tasuki_storage::raft_types::Registry;
 
 use super::{
-    door::{Answer, Envelope},
     network::decode_snapshot,
+    raft_gate::{Answer, Envelope},
     raft_node::RaftNode,
 };
 use crate::ports::{PeerError, PeerMethod};

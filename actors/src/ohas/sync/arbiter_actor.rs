@@ -121,7 +121,7 @@ mod tests {
     use super::*;
     use crate::{
         mock::{self, Machine},
-        said::RaftStatus,
+        status::RaftStatus,
     };
 
     #[tokio::test(start_paused = true)]

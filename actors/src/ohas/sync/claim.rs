@@ -7,9 +7,9 @@ use tasuki_core::{
     config::TieBreak,
     ids::{FenceName, ServerName},
     membership::{
-        alone::other_of_two,
         fencing::may_break_tie,
         tie_break::{Mode, OwnLog, Refusal, claim},
+        two_node::other_of_two,
     },
     monitor::ProbeRequest,
     planted::{self, Planted},
@@ -19,7 +19,7 @@ use tasuki_core::{
 use super::{fencing_actor::fence_now, lease_actor::LeaseMsg};
 use crate::{
     context::Context,
-    ohas::registry::{forge::LogEnd, raft_node::RaftNode, register},
+    ohas::registry::{forced_reconfiguration::LogEnd, raft_node::RaftNode, register},
     ports::Swap,
     propose::propose,
     supervise::Slot,

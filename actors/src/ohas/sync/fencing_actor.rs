@@ -31,7 +31,7 @@ use crate::{
     follow::TaskGuard,
     ports::{FenceAction, FenceAttempt},
     propose::{propose, read},
-    said::RegistryError,
+    status::RegistryError,
     supervise::Slot,
 };
 

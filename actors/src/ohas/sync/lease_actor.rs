@@ -4,11 +4,11 @@
 //! new holder requests again while the guard still counts the old lease. The new grantor assumes that every
 //! server holds a full lease (R2).
 
+mod adaptive_detect;
 mod asking;
-mod judging;
+mod candidacy;
+mod expiry;
 mod rounds;
-mod setting;
-mod standing;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,16 +20,16 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 use tasuki_core::{
     ids::{Incarnation, NetworkName, ServerName, Term},
     membership::{
+        adaptive_detect::DetectController,
         boot::{self, NewBoot},
         fencing::Fences,
+        flap_damping::FlapDamping,
         hang::WatchedComponent,
-        knob::DetectController,
         lease::{
             Grant, Grantor, GrantorAction, GrantorEvent, Holder, HolderAction, HolderEvent, Request,
-            roll::{QuorumCheckEvent, QuorumChecker},
+            quorum_check::{QuorumCheckEvent, QuorumChecker},
         },
-        respite::FlapDamping,
-        times::{self, TimingTransition, not_followed},
+        timing_transition::{self, TimingTransition, not_followed},
         view::{GossipState, PeerView},
     },
     planted::{self, Planted},
@@ -45,7 +45,7 @@ use super::{
 use crate::{
     context::{Context, Leadership},
     follow::{Alarm, TaskGuard},
-    said::RegistryError,
+    status::RegistryError,
     supervise::Slot,
 };
 
@@ -317,7 +317,7 @@ impl State {
         self.times.set(&configured, now);
         self.grantor.set_bounds(&registry, now);
         let has_bounds = registry.level() >= Level::INCARNATIONS && !planted::is(Planted::ForgetsLongestWait);
-        let earlier = if has_bounds { None } else { times::before(&registry) };
+        let earlier = if has_bounds { None } else { timing_transition::before(&registry) };
         if std::mem::replace(&mut self.earlier, earlier.clone()) != earlier {
             earlier.into_iter().for_each(|before| self.times.wait_for(before, now));
         }

@@ -21,7 +21,7 @@ use tasuki_core::{
     ids::{RaftId, ServerName, Term},
     membership::{
         boot::NewBoot,
-        lease::{Grant, Request, answers},
+        lease::{Grant, Request, leader_contacts},
     },
     time::Timestamp,
 };
@@ -76,7 +76,7 @@ pub async fn youngest(context: Arc<Context>, term: Term, limit: Duration) -> Opt
         });
     }
     loop {
-        if let Some(sent) = answers::youngest(&configs, &said, context.ports.clock.now()) {
+        if let Some(sent) = leader_contacts::youngest(&configs, &said, context.ports.clock.now()) {
             return Some(sent);
         }
         said.extend(asked.join_next().await?.ok().flatten());

@@ -14,9 +14,9 @@ use tasuki_core::{
     config::{HeartbeatPath, Role},
     ids::{Incarnation, NetworkName, RaftId, ServerName},
     membership::{
-        exchange::LastGrant,
-        gate::MembershipPosition,
-        lease::{Grant, Request, roll::QuorumCheck},
+        lease::{Grant, Request, quorum_check::QuorumCheck},
+        lease_heartbeat::LastGrant,
+        raft_admission::MembershipPosition,
         view::{GossipState, PathView, PeerView},
     },
     planted::{self, Planted},

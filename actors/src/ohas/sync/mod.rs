@@ -8,8 +8,8 @@ pub mod lease_actor;
 pub mod lease_call;
 pub mod link_actor;
 pub mod links;
-mod named;
 mod reset_wait;
+mod startup_record;
 pub mod tie_break_watch_actor;
 pub mod vote_actor;
 pub mod voting_file_actor;
@@ -29,7 +29,7 @@ use self::{
 };
 use crate::{
     context::Context,
-    keeper::reconciler,
+    reconciler::reconciler,
     supervise::{Child, Intensity, Slot, Strategy, SupervisorMsg, SupervisorSpec},
 };
 

@@ -11,7 +11,7 @@ use tasuki_core::membership::tie_break::Record;
 
 use crate::{
     context::Context, follow::TaskGuard, ohas::registry::register, ports::RegisterError,
-    said::TieBreakReading,
+    status::TieBreakReading,
 };
 
 #[derive(Debug)]

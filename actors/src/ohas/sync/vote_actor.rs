@@ -11,8 +11,8 @@ use tasuki_core::{
     config::TieBreak,
     ids::{Lineage, RaftId, ServerName},
     membership::{
-        alone::{NodeStartKind, TieBreakRank, claim_delay, other_of_two, patience, time_to_come_up},
         tie_break::{OwnLog, Record},
+        two_node::{NodeStartKind, TieBreakRank, claim_delay, other_of_two, patience, time_to_come_up},
     },
     registry::{State as Registry, state::ServerMode},
     time::Timestamp,
@@ -21,7 +21,7 @@ use tasuki_core::{
 use super::{
     claim::{Claim, Outcome},
     lease_actor::LeaseMsg,
-    named::StartupRecord,
+    startup_record::StartupRecord,
 };
 use crate::{
     context::Context,

@@ -17,8 +17,8 @@ use tasuki_core::{
     config::{HeartbeatPath, Votes},
     ids::{Incarnation, NetworkName, ServerName},
     membership::{
+        heartbeat_rate::HeartbeatRate,
         link::{Link, LinkEvent},
-        pace::HeartbeatRate,
         view::PathState,
     },
     time::{Timestamp, millis},

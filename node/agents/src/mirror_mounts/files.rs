@@ -15,7 +15,7 @@ use std::{
 
 use async_trait::async_trait;
 use tasuki_app::mirrors::{FileFinder, FileSearch, FilesFound};
-use tasuki_volume::device::apart::run_isolated;
+use tasuki_volume::device::isolated::run_isolated;
 use tokio::{process::Command, task::spawn_blocking, time::timeout};
 
 /// Overall timeout.

@@ -9,7 +9,7 @@ use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags},
 };
-use tasuki_volume::device::apart::run_isolated;
+use tasuki_volume::device::isolated::run_isolated;
 
 use super::filesystem;
 

@@ -14,7 +14,7 @@ use std::{
 use futures::future::join_all;
 use tasuki_app::{
     ocf_parameters::{against, not_there},
-    stand_in,
+    shim,
     types::AttributeView,
 };
 use tasuki_core::{
@@ -75,7 +75,7 @@ impl AgentDirs {
     fn bring_commands(&self) -> io::Result<()> {
         fs::create_dir_all(&self.commands)?;
         let program = std::env::current_exe()?;
-        for name in stand_in::NAMES {
+        for name in shim::NAMES {
             let link = self.commands.join(name);
             if fs::read_link(&link).is_ok_and(|there| there == program) {
                 continue;

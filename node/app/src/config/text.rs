@@ -8,7 +8,7 @@ use tasuki_config::{MOST_KEPT, Origin, rewrite, to_toml};
 use tasuki_core::{
     config::ClusterConfig,
     ids::{Revision, ServerName},
-    registry::{Command, Key, Level, State, state::ConfigVersion, wishes::DesiredState},
+    registry::{Command, Key, Level, State, desired_state::DesiredState, state::ConfigVersion},
 };
 
 use crate::{AppError, Caller, Role, difference::unified, error::Exit, secrets, versions::difference};

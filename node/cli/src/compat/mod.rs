@@ -5,8 +5,8 @@
 mod clp;
 mod crs;
 mod links;
+mod parser;
 mod service;
-mod words;
 
 use std::{path::PathBuf, process::ExitCode};
 

@@ -18,10 +18,9 @@ use tokio::{
 };
 
 use super::{
-    cables,
+    directory::Lock,
     error::LabError,
-    folder::Lock,
-    form, power,
+    form, links, power,
     service::Service,
     state::{Lab, SERVERS, ServerPower, network},
 };
@@ -97,7 +96,7 @@ pub(super) fn perform(
         Request::Cut { server, network: name } => {
             let server = lab.server(server)?;
             let name = name.as_deref().map(network).transpose()?;
-            cables::cut(lab, &server, name.as_deref())?;
+            links::cut(lab, &server, name.as_deref())?;
             let what =
                 name.as_ref().map_or_else(|| "all networks".to_owned(), |name| format!("network {name}"));
             let mut cut = done("cut", &server, format!("{server} is cut off from {what}"));
@@ -111,7 +110,7 @@ pub(super) fn perform(
             };
             let mut healed = Vec::new();
             for server in servers {
-                if cables::heal(lab, &server)? {
+                if links::heal(lab, &server)? {
                     healed.push(server);
                 }
             }

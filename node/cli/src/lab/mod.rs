@@ -9,18 +9,18 @@
 //!     ▲
 //!     └─ lab.sock ── tasuki lab kill | start | cut | heal (control.rs, verbs.rs)
 //!                      power.rs   kills all processes of a server at once
-//!                      cables.rs  the file of cut links that a node reads
+//!                      links.rs  the file of cut links that a node reads
 //! ```
 //!
 //! The guards and everything below them are the real product. The lab does not restart a server that exited
 //! by itself, because that would hide the failure.
 
-mod cables;
+mod addresses;
 mod control;
+mod directory;
 mod error;
-mod folder;
 mod form;
-mod place;
+mod links;
 mod power;
 mod screen;
 mod service;
@@ -51,7 +51,7 @@ pub fn run(options: &Options, arguments: LabArgs) -> ExitCode {
 
 fn perform(out: Output, arguments: LabArgs) -> Result<(), AppError> {
     let LabArgs { dir, keep, verb } = arguments;
-    let folder = folder::choose(dir.as_deref())?;
+    let folder = directory::choose(dir.as_deref())?;
     let ask = |request| verbs::request(&folder, out, &request);
     match verb {
         None | Some(LabVerb::Up) => {

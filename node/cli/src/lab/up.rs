@@ -19,11 +19,11 @@ use tokio::{
 };
 
 use super::{
+    addresses::{self, Reservation},
     control::{self, Request, Response},
+    directory::{self, Lock},
     error::LabError,
-    folder::{self, Lock},
     form::{self, GuardEnded, step},
-    place::{self, Reservation},
     power,
     screen::{self, Screen},
     service::{self, Service},
@@ -68,7 +68,7 @@ pub(super) struct Hints {
 
 /// Prepares the directory for a new lab.
 fn open(folder: &Path, keep: bool) -> Result<(Lock, Reservation, Lab), LabError> {
-    folder::make(folder)?;
+    directory::make(folder)?;
     let taken = |what| LabError::Taken { what, place: folder.to_owned() };
     let lock = Lock::make(folder)?.ok_or_else(|| taken("a lab is already running"))?;
     if let Some(before) = Lab::load(folder)? {
@@ -82,19 +82,19 @@ fn open(folder: &Path, keep: bool) -> Result<(Lock, Reservation, Lab), LabError>
         for server in SERVERS {
             power::off(&before, server)?;
         }
-        folder::remove(folder)?;
+        directory::remove(folder)?;
         return open(folder, keep);
     }
     let process = i32::try_from(std::process::id()).ok().and_then(ProcessId::of);
     let process =
         process.ok_or_else(|| LabError::io("reading /proc")(io::Error::from(io::ErrorKind::NotFound)))?;
-    let prepared = place::reserve().and_then(|reservation| {
+    let prepared = addresses::reserve().and_then(|reservation| {
         let place = reservation.place;
         let servers = Default::default();
         let state = LabState { process, began: wall_now(), place, keep, kept: false, servers };
         let lab = Lab { folder: folder.to_owned(), state };
         lab.save()?;
-        let config = place::configuration(place, &power::program()?);
+        let config = addresses::configuration(place, &power::program()?);
         std::fs::write(folder.join("cluster.toml"), config)
             .map_err(LabError::io("writing the configuration"))?;
         Ok((reservation, lab))
@@ -102,7 +102,7 @@ fn open(folder: &Path, keep: bool) -> Result<(Lock, Reservation, Lab), LabError>
     match prepared {
         Ok((reservation, lab)) => Ok((lock, reservation, lab)),
         Err(error) => {
-            folder::remove(folder)?;
+            directory::remove(folder)?;
             Err(error)
         }
     }
@@ -120,7 +120,7 @@ pub(super) fn take_down(lab: &mut Lab, keep: bool) -> Result<(), LabError> {
         power.guard = None;
     }
     if !keep {
-        return folder::remove(&lab.folder);
+        return directory::remove(&lab.folder);
     }
     lab.state.kept = true;
     lab.save()

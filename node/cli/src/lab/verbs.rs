@@ -11,11 +11,10 @@ use serde_json::{Value, json};
 use tasuki_app::{AppError, wall_now};
 
 use super::{
-    cables,
     control::{self, Request, since_ms},
+    directory::Lock,
     error::LabError,
-    folder::Lock,
-    power, screen, service,
+    links, power, screen, service,
     state::{Lab, SERVERS},
     up,
 };
@@ -42,14 +41,14 @@ pub(super) fn status(folder: &Path, out: Output) -> Result<(), AppError> {
     let answer = service::ask(lab.state.place.service()).ok();
     // Prefer connected servers: one that is cut off has stale state.
     let mut servers: Vec<&str> = SERVERS.into_iter().filter(|server| lab.is_on(server)).collect();
-    servers.sort_by_key(|server| !cables::cut_networks(&lab, server).is_empty());
+    servers.sort_by_key(|server| !links::cut_networks(&lab, server).is_empty());
     let cluster = servers.iter().find_map(|server| cluster(&lab, server, out));
     let value = json!({
         "folder": lab.folder,
         "servers": SERVERS.map(|server| json!({
             "name": server,
             "on": lab.is_on(server),
-            "cut": cables::cut_networks(&lab, server),
+            "cut": links::cut_networks(&lab, server),
         })),
         "address": lab.state.place.service(),
         "answered_by": answer,
@@ -87,7 +86,7 @@ fn describe_fault(lab: &Lab, server: &str) -> Option<String> {
             Some(_) => format!("{server}: its guard has exited; see {}", lab.log(server).display()),
         });
     }
-    match &cables::cut_networks(lab, server)[..] {
+    match &links::cut_networks(lab, server)[..] {
         [] => None,
         cut if cut.iter().any(|network| network == "*") => {
             Some(format!("{server} is cut off from all networks"))

@@ -3,6 +3,7 @@
 //! A value that was already reported as invalid is absent from the draft, so it causes no second report.
 
 mod addresses;
+pub(crate) mod assembled;
 mod dependencies;
 pub(crate) mod fences;
 mod handovers;
@@ -13,7 +14,6 @@ mod names;
 mod references;
 pub(crate) mod typed;
 pub(crate) mod votes;
-pub(crate) mod whole;
 pub(crate) mod witnesses;
 
 use crate::{draft::Draft, source::Reading};

@@ -3,7 +3,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `place` | identifies a section: `server/1` is the second `[[server]]` |
+//! | `section_ref` | identifies a section: `server/1` is the second `[[server]]` |
 //! | `fields` | the fields of each section |
 //! | `choices` | the options of fields |
 //! | `manual` | descriptions of keys, from the manual |
@@ -16,8 +16,8 @@ pub(crate) mod choices;
 mod fields;
 mod input;
 mod manual;
-mod place;
 mod rename;
+mod section_ref;
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ use toml::{Spanned, de::DeTable};
 pub use self::{
     fields::{Field, FieldGroup, cluster_fields, exec_fields},
     input::{Choice, Input, listed, names, program},
-    place::{SectionKind, SectionRef},
+    section_ref::{SectionKind, SectionRef},
 };
 use crate::{
     layout::{Layout, Value, end, inside},

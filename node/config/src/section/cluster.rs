@@ -17,7 +17,7 @@ use std::{sync::LazyLock, time::Duration};
 
 use tasuki_core::{
     config::{ClusterSettings, OnHang},
-    membership::knob,
+    membership::adaptive_detect,
     timing::{Timing, TimingError},
 };
 use toml::Spanned;
@@ -188,11 +188,13 @@ fn least_fits(section: &Section<'_>, least: Duration, timing: Option<&Timing>) -
         problem("`least_detect` applies only when `detect` is automatic").remedy(format!(
             "remove it, or set detect = \"{AUTOMATIC}\" and override nothing but `watchdog` in `timing`"
         ))
-    } else if knob::values().all(|value| value != least) {
-        let next = knob::above(least).or(knob::values().next_back()).unwrap_or(knob::LEAST);
+    } else if adaptive_detect::values().all(|value| value != least) {
+        let next = adaptive_detect::above(least)
+            .or(adaptive_detect::values().next_back())
+            .unwrap_or(adaptive_detect::LEAST);
         problem("`least_detect` is not one of the steps of an automatic `detect`")
             .found(format!("`{}`", format_duration(least)))
-            .expected(knob::values().map(format_duration).collect::<Vec<_>>().join(", "))
+            .expected(adaptive_detect::values().map(format_duration).collect::<Vec<_>>().join(", "))
             .remedy(format!("use \"{}\"", format_duration(next)))
     } else {
         return true;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tasuki_core::{
-    membership::knob,
+    membership::adaptive_detect,
     timing::Timing,
     types::{OcfAgent, Rank},
 };
@@ -23,7 +23,7 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let cluster = draft.cluster.as_ref()?;
     let budget = match cluster.timing.as_ref()? {
         Timing { automatic: true, .. } => {
-            Timing::from_detect(cluster.settings.least_detect.unwrap_or(knob::LEAST)).guard_budget
+            Timing::from_detect(cluster.settings.least_detect.unwrap_or(adaptive_detect::LEAST)).guard_budget
         }
         set => set.guard_budget,
     };

@@ -11,7 +11,7 @@ use tonic::{body::Body, codegen::http::Request, service::Routes};
 use tower::util::MapRequestLayer;
 
 use super::{offload::OffloadLayer, server};
-use crate::places::{ConnectionSlots, LimitedConnection};
+use crate::connection_limits::{ConnectionSlots, LimitedConnection};
 
 /// The TLS handshake timeout, which stops a silent client from holding a connection.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);

@@ -2,7 +2,7 @@
 //!
 //! Every server has the same setting, and the one that holds the service's address answers.
 
-mod link;
+mod mdns;
 mod settings;
 mod wire;
 mod zone;
@@ -67,7 +67,7 @@ pub async fn serve(settings: NameSettings, registry: watch::Receiver<Arc<State>>
     let both = settings.sockets().flat_map(|socket| [(socket, true), (socket, false)]);
     let on_the_link = async {
         if settings.on_the_link {
-            link::publish(&settings, registry).await;
+            mdns::publish(&settings, registry).await;
         }
     };
     join(on_the_link, join_all(both.map(|(socket, over_udp)| serve_at(socket, over_udp, names.clone()))))

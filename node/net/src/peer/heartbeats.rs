@@ -18,9 +18,9 @@ use tokio::sync::mpsc;
 
 use super::{
     Cuts, LinkCounts, UdpLinks,
-    aside::{OutOfBand, OutOfBandLink},
     datagram::DatagramAuth,
     link_socket::add,
+    out_of_band::{OutOfBand, OutOfBandLink},
 };
 
 /// The heartbeat paths of this server. Closed when dropped.

@@ -3,7 +3,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`door`] | the listener, with a thread for each connection |
+//! | [`listener`] | the listener, with a thread for each connection |
 //! | [`dialer`] | the client, on the volume's own thread |
 //! | [`socket`] | the buffered connection below TLS |
 //! | [`cut_watch`] | simulated link failures |
@@ -11,7 +11,7 @@
 mod cut_watch;
 mod data_path;
 mod dialer;
-mod door;
+mod listener;
 mod socket;
 
 use std::{io, sync::Arc, time::Duration};
@@ -25,7 +25,7 @@ use tonic::{Status, Streaming};
 use self::cut_watch::CutWatch;
 pub use self::{
     dialer::MirrorDialer,
-    door::{Acceptor, IncomingStream, MirrorListener},
+    listener::{Acceptor, IncomingStream, MirrorListener},
 };
 use super::path::root_cause;
 

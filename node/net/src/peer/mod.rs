@@ -9,12 +9,12 @@
 //!        └──────────────┬── cuts.rs: simulated link cuts ┘
 //! ```
 
-mod aside;
 mod cuts;
 mod datagram;
 mod heartbeats;
 mod link_socket;
 mod mirror_stream;
+mod out_of_band;
 mod path;
 mod server;
 mod snapshot;

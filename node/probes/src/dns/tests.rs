@@ -3,7 +3,7 @@
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::*;
-use crate::talk::mock::{LIMIT, SHORT, order, seen, text};
+use crate::dialogue::mock::{LIMIT, SHORT, order, seen, text};
 
 const HEAD: usize = 12;
 

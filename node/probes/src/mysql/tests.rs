@@ -4,7 +4,7 @@
 use tasuki_core::config::Value;
 
 use super::*;
-use crate::talk::mock::{self, LIMIT, seen, serve, text};
+use crate::dialogue::mock::{self, LIMIT, seen, serve, text};
 
 const NUMBER: &[u8] = b"abcdefghijklmnopqrst";
 

@@ -4,7 +4,7 @@
 use tasuki_core::config::Value;
 
 use super::*;
-use crate::talk::mock::{self, LIMIT, seen, serve, text};
+use crate::dialogue::mock::{self, LIMIT, seen, serve, text};
 
 fn refusal(severity: &str, code: &str, words: &str) -> Vec<u8> {
     message(b'E', format!("S{severity}\0V{severity}\0C{code}\0M{words}\0\0").as_bytes())

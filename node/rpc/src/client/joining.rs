@@ -10,7 +10,7 @@ use tasuki_app::{
 };
 use tasuki_core::{ids::ServerName, registry::level, time::WallTime};
 use tasuki_identity::{Authority, KeyRequest, Token, explain_tls, verify_authority};
-use tasuki_system::printed::chain;
+use tasuki_system::sanitise::chain;
 use tokio::time::{Instant, sleep};
 use tonic::transport::Endpoint;
 

@@ -1,8 +1,8 @@
 //! The gRPC client of a node. It mirrors the methods of [`App`](tasuki_app::App), with the same names, values
 //! and errors. The methods are defined next to their handlers, in `edge/grpc`.
 
+mod endpoint;
 mod joining;
-mod place;
 mod wait;
 
 use std::sync::{
@@ -21,8 +21,8 @@ use tonic::{
 };
 
 pub use self::{
+    endpoint::{NodeEndpoint, PORT, certificate_in, credentials, resolve},
     joining::JoinAttempt,
-    place::{NodeEndpoint, PORT, certificate_in, credentials, resolve},
     wait::{Goal, NODE_GONE},
 };
 use crate::server::{

@@ -2,7 +2,7 @@
 
 use futures::{StreamExt as _, stream};
 use tasuki_app::{AppError, local::backups::Backup, versions::Rollback};
-use tasuki_core::registry::wishes::DesiredState;
+use tasuki_core::registry::desired_state::DesiredState;
 use tasuki_proto::v1::MakeBackupRequest;
 
 use super::calls::HandlerTable;

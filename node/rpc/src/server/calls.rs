@@ -20,7 +20,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use prost::Message as _;
-use tasuki_app::{App, AppError, Caller, Role, old::answered, wall_now};
+use tasuki_app::{App, AppError, Caller, Role, stale_reads::answered, wall_now};
 use tasuki_core::ids::{Fingerprint, Lineage};
 use tasuki_identity::key_of;
 use tasuki_proto::{Call, Watch, codec::BytesCodec};

@@ -11,10 +11,10 @@ use futures::{StreamExt as _, stream::BoxStream};
 use tasuki_app::{
     AppError, Caller, Fleet,
     clocks::{ClockSample, now_us},
-    collected::{BundleChunk, CollectRequest},
     mirrors::{Difference, LocalReplica, MirrorRequest, MirrorRequestResult},
     ports::LocalCheck,
     resources::log::{OutputRequest, ResourceOutput},
+    support_bundle::{BundleChunk, CollectRequest},
     votes::VoteView,
 };
 use tasuki_core::ids::{Revision, ServerName, VolumeName};
@@ -231,6 +231,6 @@ impl PeerFleet {
         let endpoint = self.identity.way_to(server, address, CONNECT_WITHIN);
         let endpoint = endpoint.map_err(|error| error.to_string())?;
         let connected = timeout(CONNECT_WITHIN * 2, endpoint.connect()).await;
-        connected.map_err(|_| "no answer".to_owned())?.map_err(|error| tasuki_system::printed::chain(&error))
+        connected.map_err(|_| "no answer".to_owned())?.map_err(|error| tasuki_system::sanitise::chain(&error))
     }
 }

@@ -2,8 +2,8 @@
 
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
-    certified::Certificates,
     keys::{KeyUpdate, KeysReport},
+    member_certificates::Certificates,
 };
 use tasuki_core::{ids::Fingerprint, registry::keys::Stage, time::WallTime};
 use tasuki_identity::KeyOffer;

@@ -2,7 +2,7 @@
 
 use tasuki_app::{
     AppError,
-    collected::{BundleChunk, CollectRequest},
+    support_bundle::{BundleChunk, CollectRequest},
 };
 use tasuki_proto::v1::CollectLogsRequest;
 

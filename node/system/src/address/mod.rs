@@ -22,12 +22,12 @@
 mod clones;
 mod error;
 mod frame;
-mod keep;
 mod netlink;
 mod network;
 mod packet;
 mod plan;
 mod probe;
+mod restore;
 mod route;
 mod subnet;
 mod watch;

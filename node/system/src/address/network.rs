@@ -17,16 +17,16 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::readable::readable;
-
 use super::{
     AddressSpec, HeldAddress,
     error::{AddressError, DeviceState},
     find_held,
-    keep::AddressState,
     netlink::{Changes, InterfaceAddress, Link, Netlink},
-    plan, subnet,
+    plan,
+    restore::AddressState,
+    subnet,
 };
+use crate::readable::readable;
 
 /// Polling interval. The kernel's notification of a lost carrier may be a second late, but a query is
 /// accurate at once.

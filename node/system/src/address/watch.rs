@@ -23,12 +23,12 @@ use super::{
     error::{AddressError, Loss},
     find_link,
     frame::{Mac, Sighting},
-    keep::{RestoreState, Step},
     netlink::{Link, Netlink},
     network::Network,
     packet::{Listener, PacketSocket, close_elsewhere},
     probe::{own_macs, probe_duplicate},
     refused, remove_now,
+    restore::{RestoreState, Step},
 };
 
 /// Retry interval for a missing address when nothing has changed.

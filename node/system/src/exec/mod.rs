@@ -3,14 +3,14 @@
 //! The node can restart at any moment, because a record is written before a program is spawned, the program
 //! enters its confinement before it runs, and its output does not depend on the node.
 
+mod check;
 mod environment_file;
 mod error;
-mod kept;
-mod left;
-mod look;
 mod output;
+mod output_log;
 mod spawn;
 mod stop;
+mod subreaper;
 mod trampoline;
 
 use std::{
@@ -29,9 +29,9 @@ use tasuki_core::{
 use tokio::{process::Child, sync::oneshot, task::spawn_blocking};
 
 pub use self::{
+    check::{CheckOutput, CheckProgram, read_all, run_check},
     error::ExecError,
-    kept::Line,
-    look::{CheckOutput, CheckProgram, read_all, run_check},
+    output_log::Line,
     trampoline::{TRAMPOLINE_COMMAND, trampoline},
 };
 use self::{
@@ -43,10 +43,10 @@ use crate::{
     clock,
     confinement::{Cell, Confinement, Part},
     layout::Layout,
-    printed::harmless,
     process::ProcessId,
     readable::readable,
     records::{ExecRecord, Phase, Records},
+    sanitise::harmless,
 };
 
 /// Resolves with a description when a program exits by itself.
@@ -491,7 +491,7 @@ fn bring_back_later(cell: &Cell, process: Option<ProcessId>) {
             tokio::time::sleep(pause).await;
             let cgroup = cgroup.clone();
             let back = move || match process.open() {
-                Some(_alive) => Ok(left::bring_back(&cgroup, process.pid)),
+                Some(_alive) => Ok(subreaper::bring_back(&cgroup, process.pid)),
                 None => Ok(Vec::new()),
             };
             for line in blocking(back).await.unwrap_or_default() {

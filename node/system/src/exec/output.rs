@@ -31,8 +31,8 @@ use tasuki_core::{
     types::REASON,
 };
 
-use super::kept::{Line, OutputLog};
-use crate::{printed::harmless, records};
+use super::output_log::{Line, OutputLog};
+use crate::{records, sanitise::harmless};
 
 /// A file is rotated at this size. One older file is kept.
 const LIMIT: u64 = 1 << 20;

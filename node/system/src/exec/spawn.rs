@@ -22,7 +22,7 @@ use tokio::{
 
 use super::{
     ExecError, TRAMPOLINE_COMMAND,
-    left::{EXECUTED, FAILURE},
+    subreaper::{EXECUTED, FAILURE},
 };
 use crate::{confinement::Cell, process::ProcessId};
 

@@ -21,7 +21,7 @@ use nix::{
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 use tasuki_core::config::ENVIRONMENT_FILE;
 
-use super::{environment_file, left};
+use super::{environment_file, subreaper};
 
 /// The hidden command of the binary that calls [`trampoline`] with the arguments after it.
 pub const TRAMPOLINE_COMMAND: &str = "__run";
@@ -112,7 +112,7 @@ fn become_program(order: TrampolineArgs, report: &mut File) -> Result<Infallible
     SigSet::empty().thread_set_mask().map_err(|error| failed("signal mask", &error))?;
 
     if let Some(cgroup) = order.cgroup.as_deref().filter(|_| order.leaves) {
-        left::fork_under_subreaper(cgroup, report)?;
+        subreaper::fork_under_subreaper(cgroup, report)?;
     }
 
     crate::scheduling::expose_to_oom_killer(None);

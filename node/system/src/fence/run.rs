@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::FenceError;
-use crate::printed::harmless;
+use crate::sanitise::harmless;
 
 /// Searched after `PATH`, because fence agents are system programs.
 const SYSTEM_PROGRAMS: [&str; 6] =

@@ -28,8 +28,8 @@ use tasuki_core::time::Timestamp;
 use crate::{
     clock,
     confinement::millis_left,
-    held::HELD_COMMAND,
     process::{self, ProcessId},
+    tethered::HELD_COMMAND,
 };
 
 /// The hidden command of the binary that calls [`supervise`]. Its arguments are the descriptor of the control pipe and

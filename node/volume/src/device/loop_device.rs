@@ -21,7 +21,7 @@ use nix::{
     sys::stat::{Mode, SFlag, makedev, mknod},
 };
 
-use super::{apart::run_isolated, fuse::descriptor};
+use super::{fuse::descriptor, isolated::run_isolated};
 
 /// Another program may claim a free device between our query and our claim.
 const ATTEMPTS: usize = 32;

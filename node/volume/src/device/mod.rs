@@ -9,20 +9,20 @@
 //! | `links` | a device's symbolic links |
 //! | `record` | the record that is written before a device is created |
 //! | [`users`] | finding the users of a device |
-//! | [`apart`] | calls that wait for a device, without keeping a killed process from exiting |
-//! | `name_space` | the same for a killed container |
+//! | [`isolated`] | calls that wait for a device, without keeping a killed process from exiting |
+//! | `namespace` | the same for a killed container |
 //! | [`probe`] | which backends this kernel has |
 //!
 //! A device is served by tasks of the runtime that attaches it. The volume must be serving requests already,
 //! because the kernel reads a device as soon as it appears.
 
-pub mod apart;
 pub mod error;
 mod flusher;
 mod fuse;
+pub mod isolated;
 mod links;
 mod loop_device;
-mod name_space;
+mod namespace;
 mod nbd_kernel;
 mod polled;
 pub mod probe;
@@ -115,7 +115,7 @@ impl Device {
     async fn make(record: Record, door: VolumeHandle, run: PathBuf) -> Result<Self, DeviceError> {
         let failed =
             |why| DeviceError::Failed { what: format!("create the {} device", word(record.backend)), why };
-        name_space::outlives_connections().map_err(failed)?;
+        namespace::outlives_connections().map_err(failed)?;
         let (plan, folder) = (record.clone(), run.clone());
         let write = move |node: &Path| Record { node: node.to_owned(), ..plan.clone() }.write(&folder);
         let left = Record::read(&run, &record.name).map(|record| record.node);
@@ -318,7 +318,7 @@ pub fn clean_up_left(run: &Path, of: impl Fn(&str) -> bool) -> Vec<LeftoverDevic
 
 // Former names.
 #[doc(hidden)]
-pub use self::{DEVICE_DIRECTORY as FOLDER, DeviceSpec as Order, LeftoverDevice as Left};
+pub use self::{DEVICE_DIRECTORY as FOLDER, DeviceSpec as Order, LeftoverDevice as Left, isolated as apart};
 
 #[cfg(test)]
 mod tests {

@@ -17,8 +17,8 @@ use tokio::{
 };
 
 use super::{
-    ask::{BlockOp, submit_op},
     negotiate::{broken, fill},
+    submit::{BlockOp, submit_op},
     wire::{self, Header, REQUEST_BYTES, chunk, command, error},
 };
 use crate::block::VolumeHandle;

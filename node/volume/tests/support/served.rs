@@ -19,7 +19,7 @@ use nix::mount::{MsFlags, mount};
 use tasuki_core::config::DeviceBackend;
 use tasuki_volume::{
     block::{Request, Size, VolumeHandle},
-    device::{Device, DeviceSpec, apart::run_isolated, clean_up_left, probe::probe},
+    device::{Device, DeviceSpec, clean_up_left, isolated::run_isolated, probe::probe},
 };
 use tempfile::TempDir;
 use tokio::sync::mpsc::{self, Receiver};

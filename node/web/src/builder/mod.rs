@@ -9,17 +9,17 @@
 //! | `notes.rs` | errors and warnings, by field and line |
 //! | `scripts.rs` | script templates and script files |
 //! | `form.rs`, `field.rs` | rendering |
-//! | `deliver.rs` | on a cluster: diff, dry run and push |
-//! | `alone.rs` | without a cluster: `tasuki config build` |
+//! | `push.rs` | on a cluster: diff, dry run and push |
+//! | `standalone.rs` | without a cluster: `tasuki config build` |
 
 mod agents;
-pub mod alone;
-pub mod deliver;
 mod draft;
 mod field;
 mod form;
 mod notes;
+pub mod push;
 mod scripts;
+pub mod standalone;
 mod steps;
 
 use axum::{
@@ -55,3 +55,7 @@ fn digest(text: &str) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
     digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{push as deliver, standalone as alone};

@@ -4,15 +4,15 @@
 mod committed;
 mod fresh;
 mod guard_sleeps;
+mod holder_progress;
 mod lease;
 mod leftovers;
-mod linear;
-mod obeys;
+mod linearizable;
+mod no_panic;
 mod one_leader;
 mod one_owner;
 mod one_sole;
 mod settled;
-mod sound;
 mod stop_reason;
 
 use std::{fmt, time::Duration};
@@ -74,13 +74,13 @@ impl Invariants {
             Box::new(one_leader::OneLeader::default()),
             Box::new(one_sole::OneSole::default()),
             Box::new(stop_reason::StopReason::default()),
-            Box::new(linear::Linearizable::default()),
+            Box::new(linearizable::Linearizable::default()),
             Box::new(settled::Settled),
-            Box::new(obeys::HolderProgress::new(timing)),
+            Box::new(holder_progress::HolderProgress::new(timing)),
             Box::new(fresh::FreshReads::default()),
             Box::new(guard_sleeps::GuardSleeps::default()),
             Box::new(leftovers::Leftovers::new(timing)),
-            Box::new(sound::NoPanic),
+            Box::new(no_panic::NoPanic),
         ];
         Self { all, detect: timing.detect }
     }

@@ -7,10 +7,10 @@ use tasuki_core::{membership::reset::with_watchdog, registry::Command, timing::T
 
 use super::{
     super::{
-        dice::SeededRng,
         driver::Driver,
         faults::{self, name, say, wires},
         members,
+        rng::SeededRng,
     },
     alone, leader, leased, leases, leftovers,
     stores::is_whole,

@@ -7,11 +7,11 @@ use tasuki_core::registry::Command;
 
 use super::{
     super::{
-        dice::SeededRng,
         driver::Driver,
         faults::{name, say, tell},
         machine::Freeze,
         network::{GOOD, Quality},
+        rng::SeededRng,
     },
     alone, leader, leased, mend, other, set, when,
 };

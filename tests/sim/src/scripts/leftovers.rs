@@ -7,17 +7,17 @@ use tasuki_core::config::ClusterConfig;
 use super::{
     super::{
         cleanup::{ADDRESS, DAEMON, Obstacle},
-        dice::SeededRng,
         driver::Driver,
         fact::{FactKind, ResourceKey},
         faults::{self, name, say, wires},
+        rng::SeededRng,
     },
     alone, leased,
     one_way::unserved,
     stores::is_whole,
     when,
 };
-use crate::twin;
+use crate::fake;
 
 /// Milliseconds from the end of a cut until a server with a leftover has rejoined.
 const REJOINS: u64 = 6_000;
@@ -25,7 +25,7 @@ const REJOINS: u64 = 6_000;
 /// Gives every group two resources with agents. Both groups prefer the same server, so that one guard stops both.
 pub fn add_agents(config: &mut ClusterConfig) {
     for group in config.groups.values_mut() {
-        group.resources.extend([ADDRESS, DAEMON].map(|name| (name.into(), twin::program())));
+        group.resources.extend([ADDRESS, DAEMON].map(|name| (name.into(), fake::program())));
         group.servers.sort();
     }
 }

@@ -11,11 +11,11 @@ use tasuki_core::{
 
 use super::{
     super::{
-        dice::SeededRng,
         driver::Driver,
         fact::FactKind,
         faults::{machine, name, networks, say},
         network::{GOOD, Quality},
+        rng::SeededRng,
     },
     stores::is_whole,
 };

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::{
     super::{
-        dice::SeededRng,
         driver::Driver,
         faults::{name, say, wires},
         machine::Freeze,
+        rng::SeededRng,
     },
     alone, leader,
 };

@@ -12,11 +12,11 @@ use tasuki_core::{
 
 use super::{
     super::{
-        dice::SeededRng,
         driver::Driver,
         faults::{machine, name, pair, say, tell},
         members,
         network::between,
+        rng::SeededRng,
     },
     alone, leader, mend, other, power_cycle, set, when,
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tasuki_core::{registry::Command, timing::Timing};
 
 use super::{
-    super::{dice::SeededRng, driver::Driver, fact::FactKind, faults::say, members},
+    super::{driver::Driver, fact::FactKind, faults::say, members, rng::SeededRng},
     one_way::unserved,
     stores::is_whole,
 };

@@ -1,7 +1,7 @@
 //! A server boots alone, or finds a changed tie-break record.
 
 use tasuki_core::{config::TieBreak, ids::RaftId, membership::tie_break::Mode};
-use tasuki_sim::twin::{TestCluster, until};
+use tasuki_sim::fake::{TestCluster, until};
 
 use super::{
     DETECT, kiki, lala, nobody_goes_on, propose, token, two, two_that_wait_at_a_boot, until_voters, witness,

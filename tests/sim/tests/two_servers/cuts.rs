@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tasuki_core::{config::TieBreak, ids::ServerName, registry::Author};
-use tasuki_sim::twin::{TestCluster, until};
+use tasuki_sim::fake::{TestCluster, until};
 
 use super::{DETECT, kiki, lala, propose, token, two, until_voters, voters, witness, writers::Writers};
 

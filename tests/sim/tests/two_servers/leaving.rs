@@ -9,7 +9,7 @@ use tasuki_core::{
         state::{AfterStop, ClusterMode},
     },
 };
-use tasuki_sim::twin::{MachineEvent, TestCluster, until};
+use tasuki_sim::fake::{MachineEvent, TestCluster, until};
 
 use super::{kiki, lala, listen, propose, token, two, until_voters, voters, with, witness};
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use tasuki_core::config::TieBreak;
-use tasuki_sim::twin::{MachineEvent, until};
+use tasuki_sim::fake::{MachineEvent, until};
 use tokio::time::Instant;
 
 use super::{has_record, kiki, lala, nobody_goes_on, two, until_voters, voters, witness, writers::Writers};

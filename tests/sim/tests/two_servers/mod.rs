@@ -19,7 +19,7 @@ use tasuki_core::{
     registry::{Author, Command},
     time::WallTime,
 };
-use tasuki_sim::twin::{TestCluster, config, servers, until};
+use tasuki_sim::fake::{TestCluster, config, servers, until};
 
 const DETECT: Duration = Duration::from_secs(2);
 

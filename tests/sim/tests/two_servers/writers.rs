@@ -7,7 +7,7 @@ use std::{
 };
 
 use tasuki_core::{ids::ServerName, registry::Author};
-use tasuki_sim::twin::TestCluster;
+use tasuki_sim::fake::TestCluster;
 
 use super::{kiki, lala, token};
 

@@ -7,8 +7,8 @@ use crate::{
     config::ResourceConfig,
     ids::{MonitorName, ResourceName},
     recovery::{
-        ladder::{LocalStep, local_step},
-        pause,
+        backoff,
+        escalation::{LocalStep, local_step},
     },
     registry::state::{FailedResource, FailureKind, ResourceState},
     time::Timestamp,
@@ -31,7 +31,7 @@ impl Lifecycle {
         let Some(config) = self.config.resources.get(name) else { return };
         let Some(resource) = self.resources.get_mut(name) else { return };
         let too_often = resource.fails_too_often(config, now);
-        let pause = pause::before_retry(resource.retries);
+        let pause = backoff::before_retry(resource.retries);
         let retry = local_step(config.on_start_failure.retries, resource.retries) == LocalStep::Retry;
         // Retrying a misconfigured resource is useless.
         let misconfigured = kind == FailureKind::Misconfigured;

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use crate::{
     config::ResourceConfig,
-    recovery::pause,
+    recovery::backoff,
     registry::state::{FailureCount, ResourceState},
     time::Timestamp,
 };
@@ -86,7 +86,7 @@ impl Resource {
     pub fn rests(&mut self) -> Duration {
         self.rounds = self.rounds.saturating_add(1);
         self.counted = true;
-        pause::before_round(self.rounds)
+        backoff::before_round(self.rounds)
     }
 
     /// It has been up for UPTIME_THRESHOLD.

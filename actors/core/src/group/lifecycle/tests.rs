@@ -505,5 +505,5 @@ fn exit_or_timeout_before_the_first_success_is_a_failed_start() {
 }
 
 mod configured;
-mod findings;
+mod monitor_failures;
 mod thresholds;

@@ -9,7 +9,9 @@ use std::{
 use super::{Grant, Request, bounds::Bounds};
 use crate::{
     ids::{BootId, Incarnation, Revision, ServerName, Term},
-    membership::{boot::NewBoot, fencing::Fences, knob::LateRenewal, times::EffectiveTiming},
+    membership::{
+        adaptive_detect::LateRenewal, boot::NewBoot, fencing::Fences, timing_transition::EffectiveTiming,
+    },
     planted::{self, Planted},
     registry::{State, lease_bounds::LeaseBound},
     time::Timestamp,

@@ -11,11 +11,11 @@
 //! The request precedes the grant, so the lease expires on the holder first, however the network delays the
 //! messages: `r + left` is never after `c + lease`.
 
-pub mod answers;
 pub mod bounds;
 mod grantor;
 mod holder;
-pub mod roll;
+pub mod leader_contacts;
+pub mod quorum_check;
 
 pub use grantor::{Grantor, GrantorAction, GrantorEvent};
 pub use holder::{Holder, HolderAction, HolderEvent};
@@ -51,6 +51,10 @@ pub struct Grant {
     /// The leader's last log entry: the grant takes effect once the holder has applied it (R4).
     pub barrier: u64,
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::{leader_contacts as answers, quorum_check as roll};
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use crate::{
     ids::ServerName,
     mirror::{
         DiskState,
-        lapse::{self, MirrorMutant},
+        mutant::{self, MirrorMutant},
     },
 };
 
@@ -63,7 +63,7 @@ impl Mirror {
             .facts
             .as_ref()
             .is_some_and(|(facts, _)| facts.good.iter().any(|server| *server != self.rules.me));
-        if self.is_good(&self.rules.me) && others && !lapse::is(MirrorMutant::OwnDiskKeptGood) {
+        if self.is_good(&self.rules.me) && others && !mutant::is(MirrorMutant::OwnDiskKeptGood) {
             return; // first commit it as outdated
         }
         let goes_on = |peer: &ServerName| self.peers.get(peer).is_some_and(|peer| !peer.is_lost());

@@ -7,7 +7,7 @@ use crate::{
     ids::{Epoch, ServerName},
     mirror::{
         DiskState,
-        lapse::{self, MirrorMutant},
+        mutant::{self, MirrorMutant},
     },
     registry::mirror::{Volume, VolumeCommand},
 };
@@ -195,7 +195,7 @@ impl Mirror {
     fn may_open(&self, facts: &Volume) -> Result<(), PromoteError> {
         let name = || self.rules.volume.clone();
         let (Some(own), me) = (&self.own, &self.rules.me) else { return Ok(()) };
-        if !facts.good.contains(me) && !lapse::is(MirrorMutant::AnyCopy) {
+        if !facts.good.contains(me) && !mutant::is(MirrorMutant::AnyCopy) {
             return Err(PromoteError::NotGood { volume: name(), good: facts.good.clone() });
         }
         if own.geometry.size < facts.size {
@@ -209,12 +209,12 @@ impl Mirror {
         if forced.is_some_and(|forced| forced.server == *me && forced.generation == facts.generation) {
             return Ok(()); // forced by an operator
         }
-        if own.disk == DiskState::Inconsistent && !lapse::is(MirrorMutant::AnyCopy) {
+        if own.disk == DiskState::Inconsistent && !mutant::is(MirrorMutant::AnyCopy) {
             return Err(PromoteError::Inconsistent(name()));
         }
         // A good replica stores each generation before the next begins.
         let own = own.history.generation();
-        if own.next() < facts.generation && !lapse::is(MirrorMutant::AnyCopy) {
+        if own.next() < facts.generation && !mutant::is(MirrorMutant::AnyCopy) {
             return Err(PromoteError::Older { volume: name(), own, known: facts.generation });
         }
         Ok(())

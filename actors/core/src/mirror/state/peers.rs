@@ -5,7 +5,7 @@ use crate::{
     ids::{Generation, ServerName},
     mirror::{
         handshake::{CompletedHandshake, HandshakeRefusal, SyncDecision, Welcome, course},
-        lapse::{self, MirrorMutant},
+        mutant::{self, MirrorMutant},
     },
 };
 
@@ -84,7 +84,7 @@ impl Peer {
     /// Whether its resync has finished and every write waits for it.
     pub fn is_back(&self) -> bool {
         let done = matches!(self.stream, Stream::Behind { .. }) && self.resync == Resync::Done;
-        done && (self.is_set(PeerMode::Required) || lapse::is(MirrorMutant::NotYetRequired))
+        done && (self.is_set(PeerMode::Required) || mutant::is(MirrorMutant::NotYetRequired))
     }
 
     /// The state's name in the generated table of transitions.
@@ -217,7 +217,7 @@ impl Mirror {
     pub(super) fn is_left_good(&self, name: &ServerName, peer: &Peer) -> bool {
         let waited = self.tenure.as_ref().is_some_and(|tenure| tenure.waited);
         let never_met = peer.is_lost() && peer.generation == Generation(0);
-        lapse::is(MirrorMutant::PeerStaysGood) && waited && never_met && !self.claimed.contains_key(name)
+        mutant::is(MirrorMutant::PeerStaysGood) && waited && never_met && !self.claimed.contains_key(name)
     }
 
     /// Takes the next step with one peer.
@@ -240,7 +240,7 @@ impl Mirror {
             return;
         }
         let good = facts.good.contains(name);
-        let compare = facts.compare.contains(name) && !lapse::is(MirrorMutant::NotCompared);
+        let compare = facts.compare.contains(name) && !mutant::is(MirrorMutant::NotCompared);
         let course = course(&CompletedHandshake { own, differing: *differing, good, compare, welcome });
         let discard = peer.rebuild.is_some_and(|rebuild| rebuild.discard);
         let all = peer.rebuild.is_some_and(|rebuild| rebuild.full);
@@ -283,13 +283,13 @@ impl Mirror {
                 todo.push(Action::Tell(Note::InStep(name.clone())));
             }
             Stream::Behind { full, save } => {
-                let out = out || lapse::is(MirrorMutant::TargetStaysGood);
+                let out = out || mutant::is(MirrorMutant::TargetStaysGood);
                 if out && self.generation_is_stored(name) {
                     self.copy_to(name, peer, full, save, todo);
                 }
             }
             Stream::Calling | Stream::Resting | Stream::Apart => {
-                let out = out || lapse::is(MirrorMutant::AloneAtOnce);
+                let out = out || mutant::is(MirrorMutant::AloneAtOnce);
                 if out && self.generation_is_stored(name) && peer.mode != Some(PeerMode::Absent) {
                     let was = peer.mode.replace(PeerMode::Absent);
                     let promoted = self.tenure.as_ref().is_some_and(|tenure| tenure.promoted);
@@ -346,7 +346,7 @@ impl Mirror {
             Resync::No => peer.set(name, PeerMode::Syncing, own, todo),
             Resync::Running => {}
             Resync::Done => {
-                if !peer.is_set(PeerMode::Required) && !lapse::is(MirrorMutant::NotYetRequired) {
+                if !peer.is_set(PeerMode::Required) && !mutant::is(MirrorMutant::NotYetRequired) {
                     peer.set(name, PeerMode::Required, own, todo);
                 }
             }

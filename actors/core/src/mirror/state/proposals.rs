@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Action, Mirror, Outcome, OwnDisk, Wake, opening::Device, peers::Stream};
 use crate::{
     ids::{Revision, ServerName},
-    mirror::lapse::{self, MirrorMutant},
+    mirror::mutant::{self, MirrorMutant},
     registry::mirror::VolumeCommand,
 };
 
@@ -54,7 +54,7 @@ impl Mirror {
         let known = self.revision();
         let _settled = self.asked.take_if(|asked| asked.read < known);
         self.claimed.retain(|_, read| *read >= known);
-        if lapse::is(MirrorMutant::NotAsIfCommitted) {
+        if mutant::is(MirrorMutant::NotAsIfCommitted) {
             self.claimed.clear();
         }
     }
@@ -68,14 +68,14 @@ impl Mirror {
         let me = self.rules.me.clone();
         let may_be_good = facts.good.iter().chain(self.claimed.keys()).filter(|server| **server != me);
         let mut going: BTreeSet<ServerName> = may_be_good.filter(|peer| self.goes(peer)).cloned().collect();
-        if self.disk.is_failed() && facts.good.contains(&me) && !lapse::is(MirrorMutant::OwnDiskKeptGood) {
+        if self.disk.is_failed() && facts.good.contains(&me) && !mutant::is(MirrorMutant::OwnDiskKeptGood) {
             going.insert(me.clone());
         }
         let leaves = |going: &BTreeSet<ServerName>| facts.good.difference(going).next().is_some();
         if !leaves(&going) && going.contains(&me) {
             going = BTreeSet::from([me.clone()]); // the unreachable replicas have all the data
         }
-        if going.is_empty() || !leaves(&going) && !lapse::is(MirrorMutant::NoneGood) {
+        if going.is_empty() || !leaves(&going) && !mutant::is(MirrorMutant::NoneGood) {
             return; // `mind_disk` fails I/O if no replica is usable
         }
         self.propose(VolumeCommand::Outdate { server: me, epoch, copies: going }, todo);
@@ -94,7 +94,7 @@ impl Mirror {
             // It reconnected while the outcome of its "UpToDate" proposal was unknown.
             Stream::Met(..) => self.claimed.contains_key(name),
             Stream::InStep => false,
-            Stream::Behind { .. } => peer.is_behind() && !lapse::is(MirrorMutant::TargetStaysGood),
+            Stream::Behind { .. } => peer.is_behind() && !mutant::is(MirrorMutant::TargetStaysGood),
         }
     }
 

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     ids::{Incarnation, Revision},
     mirror::{
-        lapse::{self, MirrorMutant},
+        mutant::{self, MirrorMutant},
         state::{Event, Outcome},
     },
     registry::{Author, Command, Key, Proposal, Reply, apply, mirror::VolumeCommand, state::StartEvent},
@@ -55,7 +55,7 @@ impl World {
         }
         let Asked { from, incarnation, command, read, answered } = self.asked.remove(at);
         let mut read = vec![(Key::Volume(volume()), read.unwrap_or_default())];
-        if lapse::is(MirrorMutant::OlderFacts) || lapse::is(MirrorMutant::AnyEpoch) {
+        if mutant::is(MirrorMutant::OlderFacts) || mutant::is(MirrorMutant::AnyEpoch) {
             read.clear();
         }
         let whole = Command::Volume { volume: volume(), command: command.clone() };

@@ -2,7 +2,7 @@
 
 use super::random::Random;
 
-/// A rule that the data path may leave out. The others are in [`crate::mirror::lapse`].
+/// A rule that the data path may leave out. The others are in [`crate::mirror::mutant`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gap {
     /// R27: nobody records what a primary without a disk lacks.

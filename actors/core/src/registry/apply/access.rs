@@ -6,7 +6,7 @@ use crate::{
     registry::{
         Author, Key, Refusal,
         access::{Access, IssuedCertificate, Revocation, RevocationScope},
-        certified::MemberCertificate,
+        member_certificates::MemberCertificate,
     },
     time::WallTime,
 };

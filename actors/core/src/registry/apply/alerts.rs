@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Change;
 use crate::{
-    alerts::noted::noted,
+    alerts::derived::noted,
     config::NotifyChannel,
     registry::{
         Author, Key, Level, State,

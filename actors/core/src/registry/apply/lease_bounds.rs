@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::Change;
 use crate::{
     ids::{Revision, ServerName},
-    membership::times,
+    membership::timing_transition,
     registry::{
         Level,
         lease_bounds::{EarlierBound, LeaseBound},
@@ -22,7 +22,7 @@ impl Change<'_> {
         }
         let earlier = if level < Level::INCARNATIONS {
             // A change just before the upgrade has left no bound; the configuration history has the last one.
-            [times::before(self.state), times::not_followed(self.state)]
+            [timing_transition::before(self.state), timing_transition::not_followed(self.state)]
         } else {
             [timing.filter(|before| Some(before) != self.state.timing().as_ref()), None]
         };
@@ -42,7 +42,7 @@ impl Change<'_> {
             return;
         }
         // While elections take as long as before a change, this server needs the long leases too.
-        let granted = times::not_followed(self.state).map(|timing| LeaseBound::of(&timing));
+        let granted = timing_transition::not_followed(self.state).map(|timing| LeaseBound::of(&timing));
         if let Some(bound) = inherited.into_iter().chain(granted).reduce(LeaseBound::union) {
             self.keep_lease_bound(server, bound);
         }

@@ -9,7 +9,7 @@ use super::Change;
 use crate::{
     config::ClusterConfig,
     ids::{Epoch, Generation, GroupName, Revision, ServerName, VolumeName},
-    mirror::lapse::{self, MirrorMutant},
+    mirror::mutant::{self, MirrorMutant},
     registry::{
         Key, Refusal,
         mirror::{ForcedReplica, Volume, VolumeCommand, configured_volume},
@@ -28,7 +28,7 @@ impl Change<'_> {
         let key = Key::Volume(name.clone());
         let by_hand = matches!(command, VolumeCommand::Force { .. } | VolumeCommand::Forget);
         let names_it = read.iter().any(|(named, _)| *named == key);
-        let lapsed = lapse::is(MirrorMutant::OlderFacts) || lapse::is(MirrorMutant::AnyEpoch);
+        let lapsed = mutant::is(MirrorMutant::OlderFacts) || mutant::is(MirrorMutant::AnyEpoch);
         if !by_hand && !names_it && !lapsed {
             let now = self.state.revision_of(&key);
             return Err(Refusal::MovedOn { key, then: Revision(0), now });
@@ -78,7 +78,7 @@ impl Change<'_> {
     fn opened(&self, name: &VolumeName, server: &ServerName, epoch: Epoch) -> Result<Volume, Refusal> {
         let volume = self.existing_volume(name)?;
         let is_theirs = volume.epoch == epoch && volume.owner.as_ref() == Some(server);
-        if !is_theirs && !lapse::is(MirrorMutant::AnyEpoch) {
+        if !is_theirs && !mutant::is(MirrorMutant::AnyEpoch) {
             let (volume, current) = (name.clone(), volume.epoch);
             return Err(Refusal::OtherVolumeEpoch { volume, named: epoch, current });
         }
@@ -137,10 +137,10 @@ impl Change<'_> {
             let (volume, current) = (name.clone(), volume.epoch);
             return Err(Refusal::OtherVolumeEpoch { volume, named: epoch, current });
         }
-        if !volume.good.contains(server) && !lapse::is(MirrorMutant::AnyCopy) {
+        if !volume.good.contains(server) && !mutant::is(MirrorMutant::AnyCopy) {
             return Err(Refusal::NotGood { volume: name.clone(), server: server.clone() });
         }
-        if lapse::is(MirrorMutant::AnyCopy) {
+        if mutant::is(MirrorMutant::AnyCopy) {
             volume.good.insert(server.clone());
         }
         let mut gone = away.clone();
@@ -149,7 +149,7 @@ impl Change<'_> {
             // from this one in those blocks.
             let thirds = volume.good.iter().filter(|copy| *copy != crashed && *copy != server);
             let thirds: BTreeSet<ServerName> = thirds.cloned().collect();
-            if !lapse::is(MirrorMutant::NotCompared) {
+            if !mutant::is(MirrorMutant::NotCompared) {
                 volume.compare.extend(thirds.iter().cloned());
                 gone.extend(thirds);
             }
@@ -281,7 +281,7 @@ impl Change<'_> {
 /// Marks replicas as outdated, but never the last good one. Begins a new generation if that changes the set.
 fn without(name: &VolumeName, volume: &mut Volume, copies: &BTreeSet<ServerName>) -> Result<(), Refusal> {
     let left: BTreeSet<ServerName> = volume.good.difference(copies).cloned().collect();
-    if left.is_empty() && !lapse::is(MirrorMutant::NoneGood) {
+    if left.is_empty() && !mutant::is(MirrorMutant::NoneGood) {
         return Err(Refusal::LastGood(name.clone()));
     }
     if left != volume.good {

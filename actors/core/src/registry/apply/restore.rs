@@ -7,8 +7,8 @@ use crate::{
     reason::Reason,
     registry::{
         Author, Refusal,
+        desired_state::DesiredState,
         state::{StartEvent, Target, Vacate},
-        wishes::DesiredState,
     },
 };
 

@@ -7,7 +7,7 @@ use tasuki_core::{
     config::{CheckConfig, ExecConfig, ResourceKind},
     group::lifecycle::CheckedState,
     monitor::{ProbeError, ProbeOutput, ProbeRequest, Program},
-    recovery::pause::in_place,
+    recovery::backoff::in_place,
     registry::state::ClusterMode,
     time::Timestamp,
     types::Call,

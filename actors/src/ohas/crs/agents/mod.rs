@@ -2,8 +2,8 @@
 
 pub mod check;
 mod notify;
-mod pace;
 pub mod resource_actor;
+mod start_limiter;
 
 use std::{
     collections::BTreeMap,
@@ -17,8 +17,8 @@ use tasuki_core::{
 };
 
 use self::{
-    pace::StartLimiter,
     resource_actor::{NoticeSink, ResourceActor, ResourceMsg},
+    start_limiter::StartLimiter,
 };
 use crate::{
     context::Context,

@@ -4,7 +4,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use tasuki_core::{
-    group::notices::{Notice, NotificationState, Operation, RoleChange, heard_name},
+    group::notifications::{Notice, NotificationState, Operation, RoleChange, heard_name},
     ids::ServerName,
     monitor::{ProbeOutput, ProbeRequest, Program},
     registry::{Author, Command, State},

@@ -27,7 +27,7 @@ use super::{
     ResourceKey,
     check::{self, CheckResult},
     notify,
-    pace::StartLimiter,
+    start_limiter::StartLimiter,
 };
 use crate::{
     context::Context,

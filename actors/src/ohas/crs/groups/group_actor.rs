@@ -3,9 +3,9 @@
 //! Started by the groups' supervisor; owns the core's [`Lifecycle`]. A restart does not disturb running
 //! resources: the new actor probes and adopts them.
 
-pub(super) mod orders;
 mod outcomes;
 mod reporting;
+pub(super) mod requests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,12 +28,12 @@ use tasuki_core::{
 };
 
 use self::{
-    orders::{PendingRequest, RequestKind},
     reporting::{PrerequisiteReporting, Release, Reporting},
+    requests::{PendingRequest, RequestKind},
 };
 use super::{
+    group_slot::{GroupSlot, GroupSlots},
     live::LiveResources,
-    place::{GroupSlot, GroupSlots},
 };
 use crate::{
     context::Context,
@@ -43,7 +43,7 @@ use crate::{
         resource_actor::{NoticeSink, ResourceNotice},
     },
     propose::propose,
-    said::RegistryError,
+    status::RegistryError,
     supervise::Slot,
 };
 

@@ -1,10 +1,10 @@
 //! Runs one actor for each group that the registry assigns to this server.
 
+mod availability;
 pub mod group_actor;
+mod group_slot;
 mod live;
-mod lookout;
-mod place;
-mod returned;
+mod recover_commands;
 
 use std::{
     collections::BTreeMap,
@@ -23,9 +23,9 @@ use tokio::sync::watch;
 
 pub use self::live::{Live, LiveMap};
 use self::{
+    availability::AvailabilityChecks,
     group_actor::{GroupActor, GroupMsg, Shared},
-    lookout::AvailabilityChecks,
-    returned::RecoverCommands,
+    recover_commands::RecoverCommands,
 };
 use crate::{
     context::Context,

@@ -9,7 +9,7 @@ use tasuki_core::{
 };
 use tokio::time::timeout;
 
-use super::look::ProbeOutcome;
+use super::probe::ProbeOutcome;
 use crate::{
     context::Context,
     ohas::mirrors::MirrorsHandle,

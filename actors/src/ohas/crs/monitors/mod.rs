@@ -1,8 +1,8 @@
 //! Runs one actor for each configured monitor.
 
-mod look;
 mod mirror;
 pub mod monitor_actor;
+mod probe;
 
 use std::{
     collections::BTreeMap,

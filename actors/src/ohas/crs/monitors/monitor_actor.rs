@@ -13,7 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, Revision, ServerName},
-    monitor::{Action, CrossCheck, Event, Watch, asks, concerns, elsewhere, last_member_report, order},
+    monitor::{Action, CrossCheck, Event, Watch, asks, concerns, cross_check, last_member_report, probe},
     registry::{
         Author, Command, State as Registry,
         state::{ClusterMode, MonitorReport, MonitorState},
@@ -22,8 +22,8 @@ use tasuki_core::{
 };
 
 use super::{
-    look::{PROBE_GRACE, ProbeOutcome, ProbeRunner},
     mirror,
+    probe::{PROBE_GRACE, ProbeOutcome, ProbeRunner},
 };
 use crate::{
     context::Context,
@@ -33,7 +33,7 @@ use crate::{
         mirrors::MirrorsHandle,
     },
     propose::propose,
-    said::RegistryError,
+    status::RegistryError,
     supervise::Slot,
 };
 

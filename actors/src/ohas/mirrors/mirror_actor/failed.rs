@@ -3,7 +3,7 @@
 use tasuki_core::{mirror::DiskState, registry::State as Registry};
 
 use super::{
-    super::{handle::MirrorError, orders::PathRequest},
+    super::{handle::MirrorError, path_queue::PathRequest},
     Phase, State,
 };
 

@@ -12,9 +12,9 @@ use tasuki_core::{
 
 use super::{
     super::{
-        desk::Events,
         handle::MirrorError,
-        orders::PathQueue,
+        path_queue::PathQueue,
+        volume_slot::Events,
         watch,
         wiring::{ReplicaConfig, listen_addresses},
     },

@@ -9,10 +9,10 @@ use tasuki_core::{
 };
 
 use super::{
-    super::{orders::PathRequest, told, wiring::listen_addresses},
+    super::{event_text, path_queue::PathRequest, wiring::listen_addresses},
     MirrorMsg, Phase, State,
 };
-use crate::{propose::propose, said::RegistryError};
+use crate::{propose::propose, status::RegistryError};
 
 impl State {
     pub(super) fn perform(&mut self, action: Action) {
@@ -64,7 +64,7 @@ impl State {
             Action::Demoted => self.send_request(PathRequest::LetGo),
             Action::Wake(wake) => self.wake(wake),
             Action::Tell(note) => {
-                let (kind, text) = told::words(&note);
+                let (kind, text) = event_text::words(&note);
                 self.emit_event(kind, text);
             }
         }

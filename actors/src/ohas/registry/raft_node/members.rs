@@ -7,7 +7,7 @@ use tasuki_core::ids::{RaftId, Term};
 use tasuki_storage::raft_types::Member;
 
 use super::{
-    super::{door::number_of, network::address_of},
+    super::{network::address_of, raft_gate::number_of},
     RaftNode,
 };
 use crate::ports::PeerAddress;

@@ -5,8 +5,8 @@ use std::{sync::atomic::Ordering, time::Duration};
 use ractor::ActorRef;
 use tasuki_core::{
     membership::{
-        exchange,
         lease::{BEATS_A_ROUND, HolderEvent},
+        lease_heartbeat,
     },
     time::Timestamp,
 };
@@ -21,10 +21,10 @@ impl State {
             let status = self.context.raft_status.borrow();
             (status.leader.clone(), status.voters.len())
         };
-        self.sparing = exchange::counts(&self.timing, voters, self.context.state().level());
+        self.sparing = lease_heartbeat::counts(&self.timing, voters, self.context.state().level());
         let now = self.context.ports.clock.now();
         let wait = match self.holder.end().filter(|_| self.sparing && self.grantor.term().is_none()) {
-            Some(end) => exchange::until_next_beat(end, &self.timing, now),
+            Some(end) => lease_heartbeat::until_next_beat(end, &self.timing, now),
             None => until_beat(self.context.born, self.timing.beat),
         };
         self.beat_in(wait, now);
@@ -40,7 +40,7 @@ impl State {
 
     pub(super) fn ask(&mut self, me: &ActorRef<LeaseMsg>) {
         let healthy = self.context.healthy.load(Ordering::Relaxed);
-        let patience = self.timing.path_late.max(exchange::overdue(&self.timing));
+        let patience = self.timing.path_late.max(lease_heartbeat::overdue(&self.timing));
         self.hold(me, HolderEvent::Beat { healthy, patience });
     }
 

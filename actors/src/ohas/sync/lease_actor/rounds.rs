@@ -1,5 +1,5 @@
 //! The leader's quorum rounds (R1): through Raft, or as the core's lighter [quorum
-//! check](tasuki_core::membership::lease::roll).
+//! check](tasuki_core::membership::lease::quorum_check).
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -7,10 +7,10 @@ use ractor::ActorRef;
 use tasuki_core::{
     ids::Term,
     membership::{
-        knob::DetectController,
+        adaptive_detect::DetectController,
         lease::{
             BEATS_A_ROUND, GrantorEvent,
-            roll::{QuorumCheckAction, QuorumCheckEvent},
+            quorum_check::{QuorumCheckAction, QuorumCheckEvent},
         },
     },
     time::Timestamp,

@@ -9,9 +9,9 @@
 //! The file contains passwords, so only its owner may read it. Every later version can read it, since it uses
 //! the format of the registry's snapshots.
 
-mod by_itself;
+mod automatic;
+mod directory;
 mod error;
-mod folder;
 
 use std::{
     fs::{self, File},
@@ -29,9 +29,9 @@ use tasuki_core::{
 };
 
 pub use self::{
-    by_itself::run_backup_schedule,
+    automatic::run_backup_schedule,
+    directory::{Kind, StoredBackup, keep, kept, write_to},
     error::BackupError,
-    folder::{Kind, StoredBackup, keep, kept, write_to},
 };
 use crate::local::registry::checksum;
 

@@ -8,7 +8,7 @@ use tasuki_core::{
     registry::{Author, Command, Proposal, Reply, apply},
 };
 
-use super::{by_itself::make_due, *};
+use super::{automatic::make_due, *};
 
 const NOON: WallTime = WallTime(1_798_113_600_000);
 const HOUR: u64 = 3_600_000;

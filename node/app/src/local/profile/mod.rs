@@ -2,8 +2,8 @@
 //! stored in its own file and in the local registry, and updated before the node binds a port.
 
 mod adopt;
-mod keeper;
 mod peers;
+mod store;
 
 use std::{
     fs, io,
@@ -15,7 +15,7 @@ use serde_json::Value;
 use tasuki_core::{config::profile::Profile, format::Format};
 use tasuki_identity::{Identity, IdentityError};
 
-pub use self::{adopt::adopt, keeper::ProfileFileStore, peers::responding_servers};
+pub use self::{adopt::adopt, peers::responding_servers, store::ProfileFileStore};
 use crate::{
     AppError,
     error::Exit,

@@ -11,7 +11,7 @@ use tasuki_core::{
     config::ResourceKind,
     ids::{Generation, Lineage, ResourceName, ServerName, VolumeName},
     mirror::DiskState,
-    registry::{State, anew::SurvivingReplica},
+    registry::{State, forced_recovery::SurvivingReplica},
 };
 use tasuki_storage::volume::{AreaError, FileArea, Management, Owner};
 

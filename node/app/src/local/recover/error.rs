@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use tasuki_core::{
     ids::{ServerName, VolumeName},
-    registry::anew::floor::ClockFault,
+    registry::forced_recovery::floor::ClockFault,
 };
 
 use crate::{AppError, error::Exit};

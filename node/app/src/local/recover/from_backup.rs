@@ -11,7 +11,7 @@ use tokio::{net::TcpStream, time::timeout};
 
 use super::{
     SurvivingState,
-    place::{file, stage},
+    commit::{file, stage},
 };
 use crate::{
     AppError,

@@ -10,10 +10,10 @@
 //! A server that has no data left, or an unreadable registry, recovers from a registry backup
 //! ([`inspect_backup`]).
 
+mod commit;
 mod disks;
 mod error;
 mod from_backup;
-mod place;
 mod plan;
 
 use std::{
@@ -28,7 +28,9 @@ use tasuki_core::{
     ids::{Epoch, Incarnation, Lineage, ServerName, VolumeName},
     registry::{
         Author,
-        anew::{RecoveredRegistry, ReplicaFitness, SurvivingReplica, Survivor, floor, force_recovery},
+        forced_recovery::{
+            RecoveredRegistry, ReplicaFitness, SurvivingReplica, Survivor, floor, force_recovery,
+        },
     },
     time::WallTime,
 };
@@ -39,11 +41,11 @@ use tasuki_storage::{
     registry::{self, ExpectedIdentity, SurvivingRegistry},
 };
 
-use self::{disks::Disk, place::file};
+use self::{commit::file, disks::Disk};
 pub use self::{
+    commit::{RecoveryManifest, RecoveryResult, finish, is_unfinished, unfinished},
     error::RecoverError,
     from_backup::inspect_backup,
-    place::{RecoveryManifest, RecoveryResult, finish, is_unfinished, unfinished},
     plan::{DiskPlan, GroupPlan, Outcome, Plan},
 };
 use crate::{
@@ -191,7 +193,7 @@ impl SurvivingState {
         };
         let RecoveredRegistry { state, raft_id, generations } = force_recovery(old, &survivor)?;
 
-        let stage = place::stage(&self.data);
+        let stage = commit::stage(&self.data);
         if stage.exists() {
             // Left by an attempt that did not finish staging.
             fs::remove_dir_all(&stage).map_err(|error| file(&stage, error))?;
@@ -234,7 +236,7 @@ impl SurvivingState {
             disks: disks.collect(),
             votes,
         };
-        place::ready(&self.data, &order)?;
+        commit::ready(&self.data, &order)?;
         Ok(order)
     }
 

@@ -6,7 +6,7 @@ use serde::Serialize;
 use tasuki_core::{
     ids::{GroupName, Revision, ServerName, VolumeName},
     registry::{
-        anew::ReplicaFitness,
+        forced_recovery::ReplicaFitness,
         mirror::volumes_of,
         state::{GroupEntry, Target},
     },

@@ -1,12 +1,12 @@
 //! The data directory of a witness, and the tie-break records in it.
 
+mod directory;
 mod error;
-mod folder;
 mod record;
 
 pub use self::{
+    directory::{DEFAULT_DIRECTORY, Membership, WitnessDirectory},
     error::WitnessError,
-    folder::{DEFAULT_DIRECTORY, Membership, WitnessDirectory},
     record::RecordFile,
 };
 

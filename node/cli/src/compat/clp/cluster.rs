@@ -26,7 +26,7 @@ use super::{
 use crate::{
     Context,
     args::WaitOptions,
-    leaving::{ShutdownTarget, ShutdownWatch},
+    shutdown::{ShutdownTarget, ShutdownWatch},
     wait::{interrupted, wait_interruptibly},
 };
 

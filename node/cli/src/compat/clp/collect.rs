@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use tasuki_app::{AppError, collected::CollectRequest};
+use tasuki_app::{AppError, support_bundle::CollectRequest};
 use tasuki_core::{ids::ServerName, time::WallTime};
 
 use super::{succeeded, words::CommandSpec};

@@ -3,7 +3,7 @@
 use std::{env, os::unix::net::UnixDatagram, path::Path};
 
 use tasuki_app::AppError;
-use tasuki_system::{confinement::MARK, printed::harmless};
+use tasuki_system::{confinement::MARK, sanitise::harmless};
 
 use super::words::CommandSpec;
 use crate::Context;

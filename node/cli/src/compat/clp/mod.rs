@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use serde_json::json;
 use tasuki_app::AppError;
 
-use super::{instead, service, words};
+use super::{instead, parser, service};
 use crate::Context;
 
 pub(super) async fn perform(context: &Context, name: &str, words: &[String]) -> Result<ExitCode, AppError> {

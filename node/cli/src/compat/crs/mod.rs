@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use tasuki_app::{AppError, resources::AffectedInstance};
 use tasuki_rpc::client::{Client, Goal};
 
-use super::{instead, service, words};
+use super::{instead, parser, service};
 use crate::{Context, wait};
 
 pub(super) async fn perform(context: &Context, name: &str, words: &[String]) -> Result<ExitCode, AppError> {

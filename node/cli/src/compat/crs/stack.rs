@@ -22,7 +22,7 @@ use super::{instead, service, words::CommandSpec};
 use crate::{
     Context,
     args::WaitOptions,
-    leaving::{ShutdownTarget, ShutdownWatch},
+    shutdown::{ShutdownTarget, ShutdownWatch},
 };
 
 const WHERE: CommandSpec = CommandSpec {

@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used)]
 
-mod aside;
 mod calls;
 mod links;
 mod mirror;
 mod namespaces;
+mod out_of_band;
 mod snapshots;
 
 use std::{
@@ -28,8 +28,8 @@ use tonic::service::Routes;
 
 use super::*;
 use crate::{
+    connection_limits::{ConnectionLimits, ConnectionSlots},
     listen::{serve_in, serve_tcp},
-    places::{ConnectionLimits, ConnectionSlots},
 };
 
 /// Servers of one cluster, `kiki` first.

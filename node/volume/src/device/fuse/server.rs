@@ -20,7 +20,7 @@ use super::protocol::{self, FuseRequest, IN_HEADER, LONGEST, WRITE_HEADER};
 use crate::{
     block::{BlockError, Size, VolumeHandle},
     device::{flusher, polled},
-    export::ask::{BlockOp, submit_op},
+    export::submit::{BlockOp, submit_op},
 };
 
 /// Room for the longest request, with its data page-aligned.

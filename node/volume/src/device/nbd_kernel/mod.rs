@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use self::netlink::{Command, NbdAttribute, Netlink};
-use super::{apart::run_isolated, flusher, loop_device::name_of};
+use super::{flusher, isolated::run_isolated, loop_device::name_of};
 use crate::{
     block::{Size, VolumeHandle},
     export::{transmit::transmit, wire::transmission},

@@ -3,9 +3,9 @@
 //! If this process dies, the device waits for the next one, and reissues the requests that were in flight
 //! (R34). It is identified by a mark derived from its volume's name.
 
+mod abi;
 mod queue;
 mod ring;
-mod words;
 
 use std::{
     fs::{File, OpenOptions},
@@ -22,8 +22,8 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
 };
 
-use self::words::{Control, INFO, Info, control, parameters};
-use super::apart::run_isolated;
+use self::abi::{Control, INFO, Info, control, parameters};
+use super::isolated::run_isolated;
 use crate::block::VolumeHandle;
 
 /// How long the kernel may take to notice that a server is gone, and to show or hide a node.

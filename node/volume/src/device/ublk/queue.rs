@@ -11,13 +11,13 @@ use tokio::{
 };
 
 use super::{
+    abi::{COMMIT_AND_FETCH, DEPTH, FETCH, IoDescriptor, command, data_at},
     ring::{Descriptors, Ring},
-    words::{COMMIT_AND_FETCH, DEPTH, FETCH, IoDescriptor, command, data_at},
 };
 use crate::{
     block::{BlockError, VolumeHandle},
     device::{flusher, polled},
-    export::ask::{BlockOp, submit_op},
+    export::submit::{BlockOp, submit_op},
 };
 
 /// Serves a device's single queue until it is stopped. `ready` becomes true when the device may be started,

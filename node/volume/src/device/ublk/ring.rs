@@ -15,7 +15,7 @@ use std::{
 use io_uring::{IoUring, cqueue, opcode::UringCmd80, squeue::Entry128, types::Fd};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
-use super::words::{Control, DESCRIPTOR, IoDescriptor};
+use super::abi::{Control, DESCRIPTOR, IoDescriptor};
 
 /// A ring for commands of 80 bytes.
 pub(super) struct Ring(IoUring<Entry128, cqueue::Entry>);

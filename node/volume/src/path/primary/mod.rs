@@ -6,21 +6,21 @@
 //! | [`requests`] | reads and writes from exports and devices |
 //! | [`flight`] | writes in flight, and when they may be acknowledged |
 //! | [`flush`] | flushes of both legs |
-//! | [`habit`] | predicts whether a flush will follow a write |
-//! | [`session`] | a session with a peer; its two streams are [`lane`]s, and [`beside`] opens the second |
+//! | [`flush_predictor`] | predicts whether a flush will follow a write |
+//! | [`session`] | a session with a peer; its two streams are [`lane`]s, and [`resync_stream`] opens the second |
 //! | [`resize`] | online resize |
 //! | [`peers`] | connections to peers, and their replication modes |
 //! | [`diskless`] | continuing through a peer after a local disk failure |
 
-mod beside;
 mod diskless;
 mod flight;
 mod flush;
-mod habit;
+mod flush_predictor;
 mod lane;
 mod peers;
 mod requests;
 mod resize;
+mod resync_stream;
 mod session;
 
 use std::{
@@ -37,7 +37,7 @@ use tasuki_core::{
 use tokio::sync::{Notify, Semaphore};
 
 pub use self::session::Session;
-use self::{flight::Flight, habit::FlushPredictor, peers::Peer};
+use self::{flight::Flight, flush_predictor::FlushPredictor, peers::Peer};
 use super::{
     copy::{DiskError, ReplicaStore},
     events::{PeerView, VolumeEvent},

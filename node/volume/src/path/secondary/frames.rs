@@ -10,7 +10,7 @@ use tasuki_core::{
 };
 use tokio::sync::{Notify, mpsc};
 
-use super::{ReplicaGate, beside::ResyncStreamSlot, saved};
+use super::{ReplicaGate, resync_stream::ResyncStreamSlot, saved};
 use crate::path::{
     copy::{Change, DiskError, EnterError, ReplicaStore},
     events::VolumeEvent,

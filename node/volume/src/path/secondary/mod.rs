@@ -4,8 +4,8 @@
 //! and that epoch is durable before the reply goes out. By then any older primary's stream has ended, and its
 //! frames are applied or dropped (R31).
 
-mod beside;
 mod frames;
+mod resync_stream;
 pub mod saved;
 
 use std::{
@@ -31,7 +31,7 @@ use tokio::{
     time::timeout,
 };
 
-use self::beside::ResyncStreamSlot;
+use self::resync_stream::ResyncStreamSlot;
 use super::{
     Volume,
     copy::{DiskError, ReplicaStore},

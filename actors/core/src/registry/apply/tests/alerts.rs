@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{monitors::monitor, *};
 use crate::{
-    alerts::{message::next, noted::of_event},
+    alerts::{derived::of_event, message::next},
     config::{NotifyChannel, NotifyFilter, ProgramNotice},
     registry::alerts::{ALERTS_LIMIT, Alert, AlertCommand, Severity},
 };

@@ -14,7 +14,7 @@ use crate::{
     },
     registry::{
         Item,
-        anew::{RecoveredRegistry, ReplicaFitness, SurvivingReplica, Survivor, force_recovery},
+        forced_recovery::{RecoveredRegistry, ReplicaFitness, SurvivingReplica, Survivor, force_recovery},
         mirror::Volume,
     },
 };

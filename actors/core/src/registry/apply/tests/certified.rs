@@ -6,8 +6,8 @@ use crate::{
     registry::{
         Level,
         access::{CallerStatus, RevocationScope},
-        certified::{CertificateStep, GOOD_FOR},
         keys::KeysCommand,
+        member_certificates::{CertificateStep, GOOD_FOR},
     },
 };
 

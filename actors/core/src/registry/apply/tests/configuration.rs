@@ -1,7 +1,7 @@
 //! R35: a new configuration changes desired state, but no runtime state.
 
 use super::*;
-use crate::{membership::knob::DetectSetting, timing::Timing};
+use crate::{membership::adaptive_detect::DetectSetting, timing::Timing};
 
 #[test]
 fn r35_a_new_configuration_changes_only_desired_state() {
@@ -133,7 +133,7 @@ fn r9_an_automatic_value_holds_until_an_operator_sets_it() {
     automatic(&mut play, false);
     play.ok(Command::SetKnob { setting: DetectSetting::first(Duration::from_secs(3)) }); // it was on its way
     assert_eq!(play.state.timing(), began.clone().map(|timing| Timing { automatic: false, ..timing }));
-    let waited_for = crate::membership::times::before(&play.state).map(|timing| timing.detect);
+    let waited_for = crate::membership::timing_transition::before(&play.state).map(|timing| timing.detect);
     assert_eq!(waited_for, Some(raised), "by a node that starts now");
     automatic(&mut play, true);
     assert_eq!((play.revision_of(&Key::Knob), play.state.timing()), (Revision(0), began));

@@ -8,7 +8,7 @@ use crate::{
     membership::{
         lease::{Grantor, GrantorAction, GrantorEvent, Request},
         reset::reset_by,
-        times::EffectiveTiming,
+        timing_transition::EffectiveTiming,
     },
     registry::lease_bounds::LeaseBound,
     time::Timestamp,

@@ -1,7 +1,7 @@
 //! R35: a restore changes desired state, but no runtime state.
 
 use super::*;
-use crate::registry::wishes::DesiredState;
+use crate::registry::desired_state::DesiredState;
 
 fn restore(kept: &State) -> Command {
     Command::Restore { config: kept.config().unwrap(), text: "# of then".into(), wishes: kept.wishes() }

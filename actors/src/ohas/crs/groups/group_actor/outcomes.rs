@@ -10,7 +10,7 @@ use tasuki_core::{
 
 use super::{
     State,
-    orders::{PendingRequest, RequestKind},
+    requests::{PendingRequest, RequestKind},
 };
 use crate::{
     ohas::crs::agents::{check::CheckResult, resource_actor::Outcome},

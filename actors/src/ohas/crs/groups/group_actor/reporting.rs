@@ -11,7 +11,7 @@ use tasuki_core::{
 };
 
 use super::{GroupMsg, State};
-use crate::{context::Context, ports::AgentError, propose::propose, said::RegistryError};
+use crate::{context::Context, ports::AgentError, propose::propose, status::RegistryError};
 
 /// Maximum characters of failure detail, because the history holds thousands of changes.
 const MAX_DETAIL_CHARS: usize = 300;

@@ -1,0 +1,112 @@
+//! Availability checks on behalf of other servers. While a group's owner lacks an external prerequisite, each
+//! other candidate reports whether it lacks it too. The leader moves the group only to a server that has it.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use tasuki_core::{
+    config::{AtLeaseEnd, GroupConfig, ResourceKind},
+    ids::{Epoch, GroupName, ResourceName, Revision},
+    registry::{Author, Command, State},
+};
+use tokio::{
+    sync::{Notify, watch},
+    task::{JoinHandle, JoinSet},
+};
+
+use crate::{context::Context, ports::ResourceRequest, propose::propose, status::RegistryError};
+
+/// Identifies a reported outage by group, epoch, resource and first revision. A recurrence is a new outage
+/// and needs new answers.
+type OutageKey = (GroupName, Epoch, ResourceName, Revision);
+/// Watches a missing local prerequisite.
+type Missing = watch::Receiver<Option<String>>;
+
+/// The checks that this server runs for other servers' groups.
+#[derive(Default)]
+pub(super) struct AvailabilityChecks(BTreeMap<OutageKey, JoinHandle<()>>);
+
+impl Drop for AvailabilityChecks {
+    fn drop(&mut self) {
+        self.0.values().for_each(JoinHandle::abort);
+    }
+}
+
+impl AvailabilityChecks {
+    /// Runs one check for each group that lacks a prerequisite elsewhere and could run here, and cancels the
+    /// rest.
+    pub(super) fn follow(&mut self, context: &Arc<Context>, registry: &State) {
+        let told = registry.lacking.iter().filter_map(|(group, lack)| {
+            let entry = registry.groups.get(group)?;
+            let (config, owner) = (&entry.config.as_ref()?.value, entry.ownership.value.owner.as_ref()?);
+            let asked = owner != context.me() && config.servers.contains(context.me());
+            asked.then(|| {
+                ((group.clone(), lack.value.epoch, lack.value.resource.clone(), lack.created), config)
+            })
+        });
+        let told: BTreeMap<OutageKey, &GroupConfig> = told.collect();
+        self.0.retain(|known, task| {
+            let stays = told.contains_key(known) && !task.is_finished();
+            if !stays {
+                task.abort();
+            }
+            stays
+        });
+        for (told, config) in told {
+            self.0.entry(told.clone()).or_insert_with(|| {
+                let orders = orders(context, config, &told);
+                let missing: Vec<Missing> =
+                    orders.filter_map(|order| context.ports.agent.missing(&order)).collect();
+                tokio::spawn(look(context.clone(), told, missing))
+            });
+        }
+    }
+}
+
+/// The requests that the group's floating IP addresses would make on this server.
+fn orders<'a>(
+    context: &'a Context,
+    config: &'a GroupConfig,
+    (group, epoch, ..): &'a OutageKey,
+) -> impl Iterator<Item = ResourceRequest> + 'a {
+    let addresses = config.resources.iter().filter(|(_, of)| matches!(of.kind, ResourceKind::FloatingIp(_)));
+    addresses.map(move |(name, resource)| ResourceRequest {
+        group: group.clone(),
+        resource: name.clone(),
+        epoch: *epoch,
+        kind: resource.kind.on(context.me()),
+        environment: BTreeMap::new(),
+        at_lease_end: AtLeaseEnd::Stop,
+        after_loss: false,
+    })
+}
+
+async fn look(context: Arc<Context>, (group, epoch, resource, _): OutageKey, mut missing: Vec<Missing>) {
+    let news = Arc::new(Notify::new());
+    let mut watchers = JoinSet::new();
+    for one in &missing {
+        let (mut one, news) = (one.clone(), news.clone());
+        watchers.spawn(async move {
+            while one.changed().await.is_ok() {
+                news.notify_one();
+            }
+        });
+    }
+    let mut said = None;
+    loop {
+        // The local observation must be newer than the owner's: the servers on a switch lose and regain their
+        // links at slightly different times.
+        tokio::time::sleep(context.timing().path_lost).await;
+        let what = missing.iter_mut().find_map(|one| one.borrow_and_update().clone());
+        if said.as_ref() != Some(&what) {
+            let (server, group, resource) = (context.me().clone(), group.clone(), resource.clone());
+            let author = Author::Server(server.clone());
+            let command = Command::Lacks { group, epoch, resource, server, what: what.clone() };
+            match propose(&context, author, command, None, Vec::new()).await {
+                Ok(_) => said = Some(what),
+                Err(RegistryError::Refused(_)) => return, // the outage is over
+                Err(_) => continue,                       // there is no leader now
+            }
+        }
+        news.notified().await;
+    }
+}

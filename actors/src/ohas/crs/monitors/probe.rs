@@ -1,0 +1,119 @@
+//! Runs a monitor's probes, with a timeout.
+
+use std::{sync::Arc, time::Duration};
+
+use tasuki_core::{
+    config::{MonitorConfig, MonitorKind},
+    ids::MonitorName,
+    monitor::{ProbeError, ProbeOutput, probe, together},
+};
+use tokio::{sync::mpsc, time::timeout};
+
+use super::mirror;
+use crate::{context::Context, follow::TaskGuard, ohas::mirrors::MirrorsHandle};
+
+/// Grace period beyond a probe's own timeout, in case the port hangs. Ports enforce timeouts themselves and
+/// name the slow step.
+pub(super) const PROBE_GRACE: Duration = Duration::from_secs(2);
+
+/// The result of a probe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProbeOutcome {
+    /// Healthy, or the fault.
+    Judged(Result<(), String>),
+    /// Degraded, but expected to recover by itself.
+    Doubtful(String),
+    /// The probe could not be run in time, so the target's state is unknown.
+    Late(String),
+}
+
+/// Runs a monitor's probes on request in one long-lived task, because spawning a task costs as much as a
+/// probe. Dropping it cancels the probe in progress.
+pub(super) struct ProbeRunner {
+    tell: mpsc::UnboundedSender<u64>,
+    _looks: TaskGuard,
+}
+
+impl ProbeRunner {
+    /// `seen` receives each probe's number and result.
+    pub(super) fn start(
+        context: Arc<Context>,
+        mirrors: MirrorsHandle,
+        name: MonitorName,
+        config: Arc<MonitorConfig>,
+        seen: impl Fn(u64, ProbeOutcome) + Send + Sync + 'static,
+    ) -> Self {
+        let (tell, mut told) = mpsc::unbounded_channel();
+        let looks = TaskGuard::task(async move {
+            while let Some(number) = told.recv().await {
+                seen(number, look(&context, &mirrors, &name, &config).await);
+            }
+        });
+        Self { tell, _looks: looks }
+    }
+
+    /// Requests one probe.
+    pub(super) fn look(&self, number: u64) {
+        let _it_looks_for_as_long_as_this_is_there = self.tell.send(number);
+    }
+}
+
+async fn look(
+    context: &Context,
+    mirrors: &MirrorsHandle,
+    name: &MonitorName,
+    config: &MonitorConfig,
+) -> ProbeOutcome {
+    let order = {
+        let registry = context.state();
+        if let Some(found) = together(&registry, config, context.me()) {
+            return read(found);
+        }
+        order(&registry, name, config, context.me())
+    };
+    if let Some(order) = order {
+        let limit = order.limit + PROBE_GRACE;
+        let late = |_| Err(ProbeError::Late(format!("the probe did not finish within {limit:?}")));
+        return read(timeout(limit, context.ports.prober.look(&order)).await.unwrap_or_else(late));
+    }
+    if config.kind.is_of_mirror()
+        && let Err(not_yet) = mirror::settled(mirrors, config).await
+    {
+        return not_yet;
+    }
+    match &config.kind {
+        MonitorKind::Mirror => mirror::copy(context, mirrors, config),
+        MonitorKind::MirrorLink => mirror::link(context, mirrors, config),
+        _ => ProbeOutcome::Judged(Ok(())), // process exits are reported, not polled
+    }
+}
+
+fn read(answer: Result<ProbeOutput, ProbeError>) -> ProbeOutcome {
+    match answer {
+        Ok(ProbeOutput { code: 0, .. }) => ProbeOutcome::Judged(Ok(())),
+        Ok(ProbeOutput { code, first_line }) if first_line.is_empty() => {
+            ProbeOutcome::Judged(Err(format!("exit code {code}")))
+        }
+        Ok(ProbeOutput { code, first_line }) => {
+            ProbeOutcome::Judged(Err(format!("exit code {code}: {first_line}")))
+        }
+        Err(ProbeError::Failed(why) | ProbeError::NotRun(why)) => ProbeOutcome::Judged(Err(why)),
+        Err(ProbeError::Late(why)) => ProbeOutcome::Late(why),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_that_could_not_run_is_no_failure() {
+        let answer = |code, line: &str| read(Ok(ProbeOutput { code, first_line: line.into() }));
+        let bad = |why: &str| ProbeOutcome::Judged(Err(why.into()));
+        assert_eq!(answer(0, "fine"), ProbeOutcome::Judged(Ok(())));
+        assert_eq!(answer(3, ""), bad("exit code 3"));
+        assert_eq!(answer(3, "no answer"), bad("exit code 3: no answer"));
+        assert_eq!(read(Err(ProbeError::NotRun("no such program".into()))), bad("no such program"));
+        assert_eq!(read(Err(ProbeError::Late("busy".into()))), ProbeOutcome::Late("busy".into()));
+    }
+}

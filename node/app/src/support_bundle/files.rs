@@ -1,0 +1,119 @@
+//! One server's files for a support bundle: its view of the cluster, its resources' output and its system
+//! logs.
+
+use std::{path::PathBuf, sync::Arc};
+
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use serde::Serialize;
+use tasuki_config::to_toml;
+use tasuki_core::{
+    ids::{GroupName, ResourceName},
+    registry::{Change, State},
+    time::WallTime,
+};
+
+use super::FileChunk;
+use crate::{App, AppError, Caller, registry, replay, secrets, stale_reads::answered};
+
+/// The number of recent decision rounds to include.
+const DECISIONS: usize = 200;
+/// The number of recent output lines to include for each resource.
+const LINES: usize = 100_000;
+
+fn found(file: impl Into<String>, text: impl Into<Vec<u8>>) -> FileChunk {
+    FileChunk { file: file.into(), data: text.into() }
+}
+
+/// The value as JSON, or the error as text.
+fn json<T: Serialize>(file: &str, value: Result<T, AppError>) -> FileChunk {
+    let text = match value {
+        Ok(value) => serde_json::to_string_pretty(&value).unwrap_or_else(|error| error.to_string()),
+        Err(error) => return found(format!("{file}.txt"), format!("{error}\n")),
+    };
+    found(format!("{file}.json"), text + "\n")
+}
+
+impl App {
+    /// Produces the files lazily, in order.
+    pub(super) fn files(&self, by: &Caller, since: WallTime) -> BoxStream<'static, FileChunk> {
+        let state = self.applied();
+        let known = {
+            let (app, by, state) = (self.clone(), by.clone(), state.clone());
+            // Without quorum, use this server's copy.
+            let known = async move { answered(true, app.cluster_view_files(&by, &state)).await.0 };
+            stream::once(known).flat_map(stream::iter)
+        };
+        let printed = self.printed_by_all(&state, since);
+        let machine =
+            self.machine.as_ref().map_or_else(|| stream::empty().boxed(), |machine| machine.logs(since));
+        known.chain(printed).chain(machine).boxed()
+    }
+
+    /// This server's view of the cluster.
+    async fn cluster_view_files(&self, by: &Caller, state: &State) -> Vec<FileChunk> {
+        let mut files = vec![
+            json("state/status", self.cluster_status(by).await),
+            json("state/what-if", self.plan_matrix(by).await),
+            json("state/plan", self.plan_picture(by).await),
+            json("state/registry", Ok(registry::dump(state))),
+            json("state/decisions", self.last_decisions().await),
+            found("state/parts.txt", self.node.tree().await),
+            found("history.txt", history(state)),
+        ];
+        if let Some(config) = state.config() {
+            files.push(found("config/cluster.toml", to_toml(&secrets::without(&config))));
+        }
+        files.extend(state.versions.iter().map(|version| {
+            let about = format!("# Revision {}, {}, {}\n", version.revision, version.at, version.author);
+            let text = about + &to_toml(&secrets::without(&version.config));
+            found(format!("config/revision-{}.toml", version.revision), text)
+        }));
+        files
+    }
+
+    async fn last_decisions(&self) -> Result<Vec<replay::Round>, AppError> {
+        let dir: Option<PathBuf> = self.node.journal();
+        match dir {
+            Some(dir) => replay::read_blocking(dir, move |dir| replay::list(dir, DECISIONS)).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// The output of each resource's programs on this server.
+    fn printed_by_all(&self, state: &Arc<State>, since: WallTime) -> BoxStream<'static, FileChunk> {
+        let Some(resources) = self.resources.clone() else { return stream::empty().boxed() };
+        let units = state.groups.iter().filter_map(|(unit, entry)| Some((unit, entry.config.as_ref()?)));
+        let all: Vec<_> = units
+            .flat_map(|(unit, config)| {
+                config.value.resources.keys().map(move |name| (unit.clone(), name.clone()))
+            })
+            .collect();
+        let printed = move |(unit, name): (GroupName, ResourceName)| {
+            let resources = resources.clone();
+            async move {
+                let file = format!("resources/{unit}/{name}.log");
+                match resources.printed(&unit, &name, LINES, since).await {
+                    Ok(lines) if lines.is_empty() => None,
+                    Ok(lines) => {
+                        let text: String = lines.iter().map(|(at, line)| format!("{at}  {line}\n")).collect();
+                        Some(found(file, text))
+                    }
+                    Err(why) => Some(found(file, format!("cannot be read: {why}\n"))),
+                }
+            }
+        };
+        stream::iter(all).then(printed).filter_map(std::future::ready).boxed()
+    }
+}
+
+/// A line for each change that is kept, oldest first.
+fn history(state: &State) -> String {
+    let line = |change: &Arc<Change>| {
+        let because = change.reason.as_ref().map_or_else(String::new, |reason| format!(" ({reason})"));
+        format!("{} {}  {}: {}{because}\n", change.revision, change.at, change.author, change.what)
+    };
+    state.history.iter().map(line).collect()
+}

@@ -1,0 +1,131 @@
+//! Runs the shims for `crm_attribute` and similar commands that OCF agents call (see [`tasuki_app::shim`]).
+
+use std::{env, path::Path, process::ExitCode};
+
+use tasuki_app::{
+    AppError,
+    shim::{self, ALONE, AttributeKey, Caller, Instance, Server, ShimRequest},
+    status::{ClusterStatus, GroupStatus, MemberKind, ServerState},
+};
+use tasuki_core::{
+    config::GroupConfig,
+    registry::{roles::AgentAttribute, state::ResourceState},
+    types::{OcfAgent, PROMOTED},
+};
+use tasuki_identity::Identity;
+use tasuki_rpc::client::Client;
+
+use super::{Context, output::exactly};
+
+/// The exit code that agents read as "no such object".
+const NONE: u8 = 105;
+
+pub(super) async fn perform(
+    context: &Context,
+    command: &str,
+    words: &[String],
+) -> Result<ExitCode, AppError> {
+    let told = |name: &str| env::var(name).unwrap_or_default();
+    let host = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_default();
+    let by = Caller {
+        // A clone instance has its number after a colon.
+        resource: told("OCF_RESOURCE_INSTANCE").split(':').next().unwrap_or_default().to_owned(),
+        server: Some(told("OCF_RESKEY_CRM_meta_on_node"))
+            .filter(|name| !name.is_empty())
+            .or_else(own_name)
+            .unwrap_or(host.clone()),
+        host,
+    };
+    let ask = shim::ask(command, words, &by).map_err(AppError::Invalid)?;
+    let alone = env::var_os(ALONE).is_some();
+    let said = match ask {
+        ShimRequest::Say(text) => Some(text),
+        ShimRequest::Note(..) if alone => return Ok(ExitCode::SUCCESS),
+        ShimRequest::Note(AttributeKey { name, server }, value, until_reboot) => {
+            let server = server.map(|server| server.as_str().into());
+            context.connect().await?.agent_note(name, server, value, until_reboot).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        ShimRequest::Read(_, _, default) if alone => default,
+        ShimRequest::Read(place, form, default) => {
+            let noted = noted(&context.connect().await?, &place).await?;
+            noted.map(|value| shim::answer(&place, form, &value)).or(default)
+        }
+        ShimRequest::Cluster if alone => Some(shim::cluster(&[], &[])),
+        ShimRequest::Cluster => {
+            let client = context.connect().await?;
+            let status = client.cluster_status().await?;
+            Some(shim::cluster(&servers(&status), &instances(&client, &status).await?))
+        }
+        ShimRequest::Servers(_) if alone => None,
+        ShimRequest::Servers(what) => {
+            let status = context.connect().await?.cluster_status().await?;
+            Some(shim::servers(what, &servers(&status), &by))
+        }
+    };
+    let Some(said) = said else { return Ok(ExitCode::from(NONE)) };
+    exactly(&said)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// This server's name from its identity, for an agent that is called without a resource's environment.
+fn own_name() -> Option<String> {
+    let identity = Identity::load(Path::new(&env::var_os("TASUKI_DATA")?)).ok()?;
+    Some(identity.server().to_string())
+}
+
+async fn noted(client: &Client, place: &AttributeKey) -> Result<Option<String>, AppError> {
+    let (items, _) = client.registry_list(format!("notes/{}", place.name)).await?;
+    let Some(item) = items.into_iter().next() else { return Ok(None) };
+    let noted: AgentAttribute = serde_json::from_value(item.value)
+        .map_err(|error| AppError::Failed(format!("{} cannot be read: {error}", item.key)))?;
+    Ok(match &place.server {
+        Some(server) => noted.servers.get(&server.as_str().into()).map(|of| of.value.clone()),
+        None => noted.cluster,
+    })
+}
+
+fn servers(status: &ClusterStatus) -> Vec<Server> {
+    let members = status.servers.iter().filter(|server| server.kind == MemberKind::Server);
+    let of = members.map(|server| Server {
+        name: server.name.to_string(),
+        number: server.number,
+        online: matches!(server.state, ServerState::Up | ServerState::Leaving),
+        standby: server.standby,
+    });
+    of.collect()
+}
+
+/// The running OCF instances. An instance is promoted if a group that promotes it is online on its server.
+async fn instances(client: &Client, status: &ClusterStatus) -> Result<Vec<Instance>, AppError> {
+    let up = |group: &&GroupStatus| group.server.is_some();
+    let mut promoted = Vec::new();
+    for group in status.groups.iter().filter(up) {
+        let has =
+            group.resources.iter().any(|one| one.kind == PROMOTED && one.state == ResourceState::Online);
+        if !has {
+            continue;
+        }
+        let item = client.registry_get(format!("groups/{}/config", group.name)).await?;
+        let config: GroupConfig = serde_json::from_value(item.value)
+            .map_err(|error| AppError::Failed(format!("{} cannot be read: {error}", item.key)))?;
+        let of = config.resources.values().filter_map(|resource| resource.kind.promotes());
+        promoted.extend(of.map(|of| (of.to_owned(), group.server.clone())));
+    }
+    let mut all = Vec::new();
+    for group in status.groups.iter().filter(up) {
+        for one in &group.resources {
+            if OcfAgent::of(&one.kind).is_none() || one.state != ResourceState::Online {
+                continue;
+            }
+            let is_promoted = promoted.contains(&(one.name.to_string(), group.server.clone()));
+            all.push(Instance {
+                resource: one.name.to_string(),
+                agent: one.kind.clone(),
+                server: group.server.as_ref().map(ToString::to_string).unwrap_or_default(),
+                role: if is_promoted { "Promoted" } else { "Unpromoted" },
+            });
+        }
+    }
+    Ok(all)
+}

@@ -1,0 +1,450 @@
+//! Shared by the probes of network services: the server's address, TLS, and a dialogue with bounded replies.
+//! Failure messages quote the server, even if its reply is incomplete.
+
+use std::{
+    io,
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use tasuki_core::{
+    config::{TypedConfig, ValueKind},
+    monitor::{ProbeError, ProbeOutput, ProbeRequest},
+    types::{AttributeKind, BuiltIn, Preset},
+};
+use tasuki_system::running_timeout::within;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    net::{TcpStream, UnixStream},
+};
+use tokio_rustls::TlsConnector;
+
+use crate::{
+    current_step::CurrentStep,
+    slots::BlockingSlots,
+    table::{Fault, TEXT, key},
+    tls,
+};
+
+/// Maximum bytes received in one dialogue.
+const MOST: usize = 1 << 20;
+/// Maximum characters of a reply in a message.
+const MAX_QUOTED: usize = 200;
+/// How long to wait for text that is needed only for a message.
+const WORDS: Duration = Duration::from_millis(500);
+/// How long the server has to close the connection after our goodbye.
+const GOODBYE: Duration = Duration::from_secs(1);
+
+pub(crate) const ADDRESS: BuiltIn = BuiltIn {
+    required: true,
+    ..key("address", TEXT, "The server: its address, its name, or the path of its socket.")
+};
+pub(crate) const REMOTE: BuiltIn = BuiltIn { doc: "The server: its address, or its name.", ..ADDRESS };
+pub(crate) const TLS: BuiltIn = BuiltIn {
+    default: Preset::Flag(false),
+    ..key("tls", AttributeKind::Value(ValueKind::Boolean), "Whether to connect with TLS.")
+};
+pub(crate) const HOST: BuiltIn =
+    key("host", TEXT, "The name that the certificate must match, if it differs from `address`.");
+pub(crate) const CA: BuiltIn = key(
+    "ca",
+    AttributeKind::Path,
+    "A world-readable file of CA certificates to trust instead of those of the system.",
+);
+
+pub(crate) const fn port(doc: &'static str) -> BuiltIn {
+    BuiltIn { range: Some((1, 65535)), ..key("port", AttributeKind::Value(ValueKind::Integer), doc) }
+}
+
+/// The keys of a service with one default port for plain text and another for TLS.
+pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 5] {
+    [ADDRESS, port(ports), TLS, HOST, CA]
+}
+
+/// A protocol's default ports, without and with TLS. 0 means that `port` is required.
+pub(crate) type Ports = (u16, u16);
+
+/// A server's address and TLS settings.
+#[derive(Clone, Debug)]
+pub(crate) struct Server {
+    pub(crate) address: String,
+    pub(crate) port: u16,
+    tls: bool,
+    /// The name that the certificate must match.
+    name: String,
+    ca: Option<String>,
+}
+
+impl Server {
+    pub(crate) fn of(given: &TypedConfig, (plain, secure): Ports) -> Result<Self, Fault> {
+        let text = |key| Some(given.text(key)).filter(|text| !text.is_empty()).map(ToOwned::to_owned);
+        let address = given.text("address");
+        if given.number("port").is_none() && plain == 0 && !address.starts_with('/') {
+            let why = "is missing".to_owned();
+            return Err(Fault { key: "port", why, expected: "a port, such as `port = 22`" });
+        }
+        if !is_host(address) && !address.starts_with('/') {
+            return Err(Fault {
+                key: "address",
+                why: "is not an IP address, a host name or a socket path".to_owned(),
+                expected: "`10.1.0.88` or `db.example.com`, and `port` for the port",
+            });
+        }
+        let tls = given.flag("tls");
+        if tls && address.starts_with('/') {
+            let why = "is a Unix socket, which does not use TLS".to_owned();
+            return Err(Fault { key: "address", why, expected: "an address or a name, or no `tls`" });
+        }
+        for key in ["host", "ca"] {
+            if text(key).is_some() && !tls {
+                let why = "is never used: there is no `tls = true`".to_owned();
+                return Err(Fault { key, why, expected: "`tls = true` as well" });
+            }
+        }
+        let host = text("host");
+        if host.as_deref().is_some_and(|host| !is_host(host)) {
+            let why = "is not a valid host name".to_owned();
+            return Err(Fault { key: "host", why, expected: "a name such as `db.example.com`" });
+        }
+        let usual = if tls { secure } else { plain };
+        Ok(Self {
+            port: given.number("port").and_then(|port| u16::try_from(port).ok()).unwrap_or(usual),
+            name: host.unwrap_or_else(|| address.to_owned()),
+            address: address.to_owned(),
+            tls,
+            ca: text("ca"),
+        })
+    }
+
+    /// Like [`Self::of`], but refuses a Unix socket.
+    pub(crate) fn remote(given: &TypedConfig, ports: Ports) -> Result<Self, Fault> {
+        let server = Self::of(given, ports)?;
+        if server.address.starts_with('/') {
+            let why = "is a path, but this protocol has no Unix socket".to_owned();
+            return Err(Fault { key: "address", why, expected: "the address or the name of a server" });
+        }
+        Ok(server)
+    }
+
+    /// Whether the connection uses TLS or a Unix socket.
+    pub(crate) fn is_private(&self) -> bool {
+        self.tls || self.address.starts_with('/')
+    }
+
+    /// `host:port` or the socket path, for messages.
+    pub(crate) fn at(&self) -> String {
+        match &self.address {
+            path if path.starts_with('/') => path.clone(),
+            address if address.contains(':') => format!("[{address}]:{}", self.port),
+            address => format!("{address}:{}", self.port),
+        }
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Stream>, String> {
+        let failed = |error: io::Error| error.to_string();
+        if self.address.starts_with('/') {
+            return Ok(Box::new(UnixStream::connect(&self.address).await.map_err(failed)?));
+        }
+        let connected = TcpStream::connect((self.address.as_str(), self.port)).await;
+        Ok(Box::new(connected.map_err(failed)?))
+    }
+}
+
+fn is_host(text: &str) -> bool {
+    let letter = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
+    text.parse::<IpAddr>().is_ok() || (!text.is_empty() && text.len() < 254 && text.chars().all(letter))
+}
+
+/// The error for a setting that was accepted into the configuration but is invalid here.
+pub(crate) fn unusable(fault: Fault) -> ProbeError {
+    ProbeError::NotRun(format!("`{}` {}", fault.key, fault.why))
+}
+
+/// Bytes received and not yet parsed, which a timeout message quotes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReceiveBuffer(Arc<Mutex<Vec<u8>>>);
+
+impl ReceiveBuffer {
+    pub(crate) fn lock_buffer(&self) -> MutexGuard<'_, Vec<u8>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs a dialogue with a timeout.
+    pub(crate) async fn within(
+        &self,
+        limit: Duration,
+        doing: &CurrentStep,
+        talking: impl Future<Output = Result<(), ProbeError>>,
+    ) -> Result<ProbeOutput, ProbeError> {
+        let mut done = false;
+        let talked = doing.within(limit, async {
+            let talked = talking.await;
+            done = true;
+            talked
+        });
+        match talked.await {
+            Err(ProbeError::Failed(why)) if !done && !self.lock_buffer().is_empty() => {
+                Err(ProbeError::Failed(format!("{why}, after {}", quote_reply(&self.lock_buffer()))))
+            }
+            talked => talked.map(|()| ProbeOutput::default()),
+        }
+    }
+}
+
+/// Quotes bytes for a message, on one line and truncated.
+pub(crate) fn quote_reply(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_QUOTED * 4)]);
+    let plain = text.replace(|char: char| char.is_control() || char == char::REPLACEMENT_CHARACTER, " ");
+    let words = plain.split_whitespace().collect::<Vec<_>>().join(" ");
+    format!("{:?}", words.chars().take(MAX_QUOTED).collect::<String>())
+}
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+/// A connection to a server, with its receive buffer.
+pub(crate) struct Dialogue {
+    stream: Box<dyn Stream>,
+    tls: Option<TlsConnector>,
+    /// The name that the certificate must match.
+    name: String,
+    at: String,
+    /// TLS is established, or this is a Unix socket.
+    private: bool,
+    doing: Arc<CurrentStep>,
+    heard: ReceiveBuffer,
+    /// Total bytes received.
+    length: usize,
+}
+
+/// Connects and runs `talking`, within the request's timeout.
+pub(crate) async fn with<T: Future<Output = Result<(), ProbeError>>>(
+    order: &ProbeRequest,
+    places: &BlockingSlots,
+    ports: Ports,
+    talking: impl FnOnce(Dialogue) -> T,
+) -> Result<ProbeOutput, ProbeError> {
+    let server = Server::of(&order.what, ports).map_err(unusable)?;
+    let tls = match server.tls {
+        true => Some(tls::connector(server.ca.clone(), places, order.limit).await?),
+        false => None,
+    };
+    let (doing, heard) = (Arc::new(CurrentStep::default()), ReceiveBuffer::default());
+    let steps = async {
+        let at = server.at();
+        let stream = doing.step(format!("connecting to {at}"), server.connect()).await?;
+        let private = server.address.starts_with('/');
+        let (name, doing, heard) = (server.name, doing.clone(), heard.clone());
+        talking(Dialogue { stream, tls, name, at, private, doing, heard, length: 0 }).await
+    };
+    heard.within(order.limit, &doing, steps).await
+}
+
+impl Dialogue {
+    /// Starts TLS, if it is configured.
+    pub(crate) async fn secured(self) -> Result<Self, ProbeError> {
+        let Self { stream, tls, name, at, private, doing, heard, length } = self;
+        let Some(tls) = tls else {
+            return Ok(Self { stream, tls, name, at, private, doing, heard, length });
+        };
+        let secured = async {
+            if !heard.lock_buffer().is_empty() {
+                return Err(format!(
+                    "unencrypted data arrived before the handshake: {}",
+                    quote_reply(&heard.lock_buffer())
+                ));
+            }
+            tls::secure(&tls, &name, stream).await
+        };
+        let stream = Box::new(doing.step(format!("TLS with {at}"), secured).await?);
+        Ok(Self { stream, tls: None, name, at, private: true, doing, heard, length })
+    }
+
+    /// Whether TLS is configured and not yet started.
+    pub(crate) fn wants_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Whether a password may be sent as it is: over TLS or a Unix socket.
+    pub(crate) fn is_private(&self) -> bool {
+        self.private
+    }
+
+    /// Total bytes received.
+    pub(crate) fn length(&self) -> usize {
+        self.length
+    }
+
+    /// The server's address, for messages.
+    pub(crate) fn at(&self) -> &str {
+        &self.at
+    }
+
+    /// Runs one step, and prefixes its error with `what`.
+    pub(crate) async fn step<'a, T, S: Future<Output = Result<T, String>>>(
+        &'a mut self,
+        what: String,
+        step: impl FnOnce(&'a mut Self) -> S,
+    ) -> Result<T, ProbeError> {
+        let doing = self.doing.clone();
+        doing.step(what, step(self)).await
+    }
+
+    pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), String> {
+        let said = async {
+            self.stream.write_all(bytes).await?;
+            self.stream.flush().await
+        };
+        said.await.map_err(|error| error.to_string())
+    }
+
+    /// Receives more bytes. Returns `false` at EOF.
+    pub(crate) async fn receive_more(&mut self) -> Result<bool, String> {
+        let mut some = [0; 4096];
+        if self.length > MOST {
+            return Err(format!("the response is too long: {}", quote_reply(&self.heard.lock_buffer())));
+        }
+        let length = self.stream.read(&mut some).await.map_err(|error| self.broken(&error.to_string()))?;
+        self.length += length;
+        self.heard.lock_buffer().extend_from_slice(&some[..length]);
+        Ok(length > 0)
+    }
+
+    fn broken(&self, why: &str) -> String {
+        let heard = self.heard.lock_buffer();
+        if heard.is_empty() { why.to_owned() } else { format!("{why}, after {}", quote_reply(&heard)) }
+    }
+
+    /// The bytes received and not yet consumed.
+    pub(crate) fn received(&self) -> MutexGuard<'_, Vec<u8>> {
+        self.heard.lock_buffer()
+    }
+
+    /// Receives until `enough`. Returns `false` if EOF comes first.
+    pub(crate) async fn hear_until(&mut self, mut enough: impl FnMut(&[u8]) -> bool) -> Result<bool, String> {
+        while !enough(&self.heard.lock_buffer()) {
+            if !self.receive_more().await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The next `N` bytes, without consuming them.
+    pub(crate) async fn peek<const N: usize>(&mut self) -> Result<[u8; N], String> {
+        let mut begin = [0; N];
+        let enough = |heard: &[u8]| heard.get(..N).map(|heard| begin.copy_from_slice(heard)).is_some();
+        if self.hear_until(enough).await? { Ok(begin) } else { Err(self.broken("the connection was closed")) }
+    }
+
+    /// The message for a reply in another protocol. Waits briefly for more of it to quote.
+    pub(crate) async fn strange(&mut self, protocol: &str) -> String {
+        let _as_far_as_it_came = within(WORDS, self.hear_until(|heard| heard.len() >= MAX_QUOTED)).await;
+        format!("the server does not speak {protocol}: {}", quote_reply(&self.heard.lock_buffer()))
+    }
+
+    /// Consumes the next `length` bytes.
+    pub(crate) async fn read_bytes(&mut self, length: usize) -> Result<Vec<u8>, String> {
+        if !self.hear_until(|heard| heard.len() >= length).await? {
+            return Err(self.broken("the connection was closed"));
+        }
+        Ok(self.heard.lock_buffer().drain(..length).collect())
+    }
+
+    /// Reads and checks the greeting.
+    pub(crate) async fn greeting(&mut self, manner: ReplySyntax) -> Result<(), ProbeError> {
+        self.step(format!("the greeting of {}", self.at), |talk| talk.reply(manner)).await.map(drop)
+    }
+
+    /// Sends a command and checks the reply. Messages show only the command's first word, so no password.
+    pub(crate) async fn ask(&mut self, command: &str, manner: ReplySyntax) -> Result<(), ProbeError> {
+        let word = command.split(' ').next().unwrap_or_default();
+        let line = format!("{}{command}\r\n", manner.tag);
+        self.send_command(word, line.as_bytes(), manner).await.map(drop)
+    }
+
+    /// Sends `said`, and returns the last line of the reply. Messages call the request `word`.
+    pub(crate) async fn send_command(
+        &mut self,
+        word: &str,
+        said: &[u8],
+        manner: ReplySyntax,
+    ) -> Result<String, ProbeError> {
+        let what = format!("the response from {} to {word}", self.at);
+        self.step(what, |talk| async move {
+            talk.send_bytes(said).await?;
+            talk.reply(manner).await
+        })
+        .await
+    }
+
+    async fn reply(&mut self, manner: ReplySyntax) -> Result<String, String> {
+        let (mut first, mut last) = (None::<String>, String::new());
+        let (mut begin, mut looked) = (0, 0); // start of the current line; bytes searched for its end
+        let whole = |heard: &[u8]| loop {
+            let Some(end) = heard[looked..].iter().position(|byte| *byte == b'\n') else {
+                looked = heard.len();
+                return false;
+            };
+            last = String::from_utf8_lossy(&heard[begin..looked + end]).trim_end().to_owned();
+            begin = looked + end + 1;
+            looked = begin;
+            if (manner.ends)(first.get_or_insert_with(|| last.clone()), &last) {
+                return true;
+            }
+        };
+        if !self.hear_until(whole).await? {
+            return Err(self.broken("the connection was closed"));
+        }
+        let all: Vec<u8> = self.heard.lock_buffer().drain(..begin).collect();
+        if (manner.well)(&last) { Ok(last) } else { Err(quote_reply(&all)) }
+    }
+
+    /// The SMTP and FTP check: greeting, `NOOP`, `QUIT`. `well` accepts the reply to `NOOP`.
+    pub(crate) async fn converse(self, well: fn(&str) -> bool) -> Result<(), ProbeError> {
+        let mut talk = self.secured().await?;
+        talk.greeting(coded(|line| line.starts_with("220"))).await?;
+        talk.ask("NOOP", coded(well)).await?;
+        talk.leave("QUIT\r\n");
+        Ok(())
+    }
+
+    /// Sends `goodbye` in the background, so that the server does not log a lost connection.
+    pub(crate) fn leave(mut self, goodbye: impl Into<Vec<u8>>) {
+        let goodbye = goodbye.into();
+        tokio::spawn(within(GOODBYE, async move {
+            if self.send_bytes(&goodbye).await.is_ok() {
+                while self.receive_more().await.unwrap_or(false) {}
+            }
+        }));
+    }
+}
+
+/// The syntax of a line-based protocol's replies.
+#[derive(Clone, Copy)]
+pub(crate) struct ReplySyntax {
+    /// The prefix of each command.
+    pub(crate) tag: &'static str,
+    /// Given a reply's first line and its latest, whether it is complete.
+    pub(crate) ends: fn(&str, &str) -> bool,
+    /// Given a reply's last line, whether it means success.
+    pub(crate) well: fn(&str) -> bool,
+}
+
+/// SMTP and FTP replies: `250 text`, or `250-text` and further lines up to such a one.
+pub(crate) const fn coded(well: fn(&str) -> bool) -> ReplySyntax {
+    let ends = |first: &str, last: &str| {
+        let goes_on =
+            |begin: &&str| begin.ends_with('-') && begin[..3].bytes().all(|byte| byte.is_ascii_digit());
+        let Some(begin) = first.get(..4).filter(goes_on) else { return true };
+        last.strip_prefix(&begin[..3]).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+    };
+    ReplySyntax { tag: "", ends, well }
+}
+
+#[cfg(test)]
+pub(crate) mod mock;
+#[cfg(test)]
+mod tests;

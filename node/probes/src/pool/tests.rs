@@ -1,0 +1,138 @@
+//! Tests with real helper processes: this test binary, run again with a marker argument.
+#![allow(clippy::unwrap_used)]
+
+use std::{collections::BTreeMap, fs, process};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tasuki_core::config::{TypedConfig, Value};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpListener,
+    time::{Instant, timeout},
+};
+
+use super::*;
+
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// No test, but what a helper does that the tests below start.
+#[test]
+#[ignore = "a role, for the tests beside it"]
+fn plays_a_helper() {
+    if std::env::args().any(|word| word.starts_with("helper-of-")) {
+        let _said_by_itself = crate::run_helper(["few".into()].into_iter());
+        process::exit(0);
+    }
+}
+
+/// Looks whose helpers are known by a word.
+fn looks(word: &'static str) -> ProbePool {
+    ProbePool::start(move |_| {
+        let mut program = Command::new("/proc/self/exe");
+        program.args(["--exact", "pool::tests::plays_a_helper", "--ignored", "--nocapture", word]);
+        program.stdout(Stdio::null());
+        program
+    })
+    .unwrap()
+}
+
+fn helper(word: &str) -> Option<i32> {
+    let is = |pid: &i32| {
+        let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        line.split(|byte| *byte == 0).any(|part| part == word.as_bytes())
+    };
+    tasuki_system::process::all().unwrap().into_iter().map(|stat| stat.id.pid).find(is)
+}
+
+/// A web server that answers only the path `/well`.
+async fn serve() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let at = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        loop {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            tokio::spawn(async move {
+                let mut request = [0; 1024];
+                let length = stream.read(&mut request).await.unwrap_or(0);
+                if request[..length].starts_with(b"GET /well") {
+                    let _gone = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await;
+                }
+                let _until_it_goes = stream.read(&mut request).await;
+            });
+        }
+    });
+    format!("http://{at}")
+}
+
+fn order(url: String) -> ProbeRequest {
+    let values = [("url", url), ("status", "200".to_owned())];
+    let values = values.map(|(key, text)| (key.to_owned(), Value::String(text)));
+    let what = TypedConfig { name: "http".into(), values: values.into(), per_server: BTreeMap::new() };
+    ProbeRequest { what, program: None, limit: LIMIT, for_lease: false }
+}
+
+#[tokio::test]
+async fn the_probe_helper_has_few_privileges() {
+    let (looks, server) = (looks("helper-of-rights"), serve().await);
+    assert_eq!(helper("helper-of-rights"), None, "nobody has asked yet");
+    looks.look(order(format!("{server}/well"))).await.unwrap();
+    let status = fs::read_to_string(format!("/proc/{}/status", helper("helper-of-rights").unwrap())).unwrap();
+    let value = |key: &str| status.lines().find_map(|line| line.strip_prefix(key)).unwrap().trim().to_owned();
+    let echoes_only = 1 << 13; // CAP_NET_RAW
+    let may = u64::from_str_radix(&value("CapPrm:"), 16).unwrap();
+    assert_eq!(may & !echoes_only, 0, "{status}");
+    if nix::unistd::geteuid().is_root() {
+        assert!(!value("Uid:").split_whitespace().any(|user| user == "0"), "{status}");
+    }
+}
+
+/// Helpers that end, and that stand still.
+#[tokio::test]
+async fn a_helper_is_replaced_and_its_probes_are_late() {
+    for (word, signal) in [("helper-of-end", Signal::KILL), ("helper-of-hang", Signal::STOP)] {
+        let (looks, server) = (looks(word), serve().await);
+        looks.look(order(format!("{server}/well"))).await.unwrap();
+        let first = helper(word).unwrap();
+        let (asking, silent) = (looks.clone(), order(format!("{server}/silent")));
+        // From there, as monitors do.
+        let late = looks.thread().spawn(async move { asking.look(silent).await });
+        sleep(Duration::from_millis(100)).await;
+        kill_process(Pid::from_raw(first).unwrap(), signal).unwrap();
+        let answer = timeout(LIMIT / 2, late).await.unwrap().unwrap();
+        assert!(matches!(answer, Err(ProbeError::Late(_))), "{word}: {answer:?}");
+        looks.look(order(format!("{server}/well"))).await.unwrap();
+        assert_ne!(helper(word), Some(first), "{word}");
+    }
+}
+
+/// As on a machine that is too busy for it, or was paused.
+#[tokio::test]
+async fn time_that_a_helper_does_not_get_is_no_finding() {
+    let (looks, listener) = (looks("helper-of-patience"), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let order = order(format!("http://{}/", listener.local_addr().unwrap()));
+    let limit = Duration::from_secs(1);
+    let look = tokio::spawn(async move { looks.look(ProbeRequest { limit, ..order }).await });
+    let (mut stream, _) = listener.accept().await.unwrap();
+    let helper = Pid::from_raw(helper("helper-of-patience").unwrap()).unwrap();
+    kill_process(helper, Signal::STOP).unwrap();
+    sleep(limit * 2).await;
+    kill_process(helper, Signal::CONT).unwrap();
+    // After it has gone on, so that it finds nothing there at first.
+    sleep(limit / 10).await;
+    stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+    assert!(look.await.unwrap().is_ok());
+}
+
+#[tokio::test]
+async fn an_abandoned_probe_ends() {
+    let (looks, listener) = (looks("helper-of-nobody"), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let order = order(format!("http://{}/", listener.local_addr().unwrap()));
+    let asking = looks.clone(); // the helper goes on
+    let look = tokio::spawn(async move { asking.look(order).await });
+    let (mut stream, _) = listener.accept().await.unwrap();
+    let began = Instant::now();
+    look.abort();
+    let mut rest = Vec::new();
+    let _closed_or_reset = timeout(LIMIT, stream.read_to_end(&mut rest)).await.unwrap();
+    assert!(began.elapsed() < LIMIT / 4, "it was ended, and did not run out");
+}

@@ -1,0 +1,290 @@
+//! Web actions and their confirmation page, which shows the dry run, any loss of redundancy and the
+//! equivalent command. If the plan has changed by the time of the click, nothing runs and the new plan is
+//! shown.
+//!
+//! | file | actions |
+//! |---|---|
+//! | `placement.rs` | start, stop and move groups and resources; standby |
+//! | `failures.rs` | reset fail counts |
+//! | `shutdown.rs` | shut down, reboot or power off a server |
+//! | `rollback.rs` | roll back the configuration |
+//! | `mirror.rs` | resync, verify, resize or force a mirrored disk |
+//! | `monitor.rs` | suspend or resume a monitor |
+
+mod failures;
+mod mirror;
+mod monitor;
+mod placement;
+mod rollback;
+mod shutdown;
+
+use async_trait::async_trait;
+use maud::{Markup, html};
+use tasuki_app::{App, AppError, Caller, mirrors::CONFIRM};
+use tasuki_core::ids::Revision;
+
+pub use self::mirror::open_on;
+use super::{
+    page::{Badge, Page, PageContext, Part},
+    requests::Fields,
+};
+
+/// An action with a dry run and a confirmation page.
+#[async_trait]
+trait WebAction: Send + Sync {
+    /// The action as form or query fields.
+    fn fields(&self) -> Vec<(&'static str, String)>;
+    /// The equivalent command line, without `tasuki`.
+    fn command(&self) -> String;
+    /// The page title and button label.
+    fn title(&self) -> String;
+    /// The path to redirect to afterwards.
+    fn afterwards(&self) -> String;
+    /// Whether the history records a reason given by the operator.
+    fn keeps_reason(&self) -> bool {
+        true
+    }
+    /// The dry run.
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError>;
+    async fn perform(&self, app: &App, by: &Caller, said: ConfirmOptions) -> Result<(), AppError>;
+}
+
+/// The result of a dry run.
+#[derive(Default)]
+struct ActionPreview {
+    content: Markup,
+    /// Equal for dry runs with the same effect; the form carries its digest.
+    told: String,
+    /// The action also stops dependents, so it needs `--force`.
+    force: bool,
+    /// The action may lose data, so the operator must type a confirmation.
+    loses: bool,
+}
+
+/// The options submitted with the confirmation.
+struct ConfirmOptions {
+    force: bool,
+    because: String,
+    confirm: String,
+}
+
+/// Renders the effects and risks of an action.
+fn sentences(happens: &[String], less_safe: &[String]) -> Markup {
+    html! {
+        ul.happens { @for sentence in happens { li { (sentence) } } }
+        @if !less_safe.is_empty() {
+            h2 { "Risks" }
+            ul.wrong { @for sentence in less_safe { li { (Badge::Caution.says(sentence)) } } }
+        }
+    }
+}
+
+/// The form or query fields that describe an action.
+struct ActionFields<'a>(&'a Fields);
+
+impl<'a> ActionFields<'a> {
+    fn field(&self, name: &str) -> Option<&'a str> {
+        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    fn must(&self, name: &str) -> Result<&'a str, AppError> {
+        self.field(name).ok_or_else(|| AppError::Invalid(format!("the request lacks the parameter {name}")))
+    }
+}
+
+/// Parses an action.
+///
+/// # Errors
+/// If the action is unknown, or a field is missing or invalid.
+fn parse_action(fields: &Fields) -> Result<Box<dyn WebAction>, AppError> {
+    let given = ActionFields(fields);
+    let word = given.must("do")?;
+    let deed: Option<Box<dyn WebAction>> = match word.split_once('-') {
+        Some(("mirror", does)) => mirror::MirrorAction::of(does, &given)?.map(|deed| Box::new(deed) as _),
+        Some(("monitor", does)) => monitor::MonitorAction::of(does, &given)?.map(|deed| Box::new(deed) as _),
+        None if word == "rollback" => Some(Box::new(rollback::RollbackAction::of(&given)?)),
+        None if word == "shutdown" => Some(Box::new(shutdown::ShutdownAction::of(&given)?)),
+        None if word == "reset" => Some(Box::new(failures::ResetAction::of(&given)?)),
+        _ => placement::PlacementAction::of(word, &given)?.map(|deed| Box::new(deed) as _),
+    };
+    deed.ok_or_else(|| AppError::Invalid(format!("unknown action {word:?}")))
+}
+
+/// Quotes an argument for a shell.
+fn shell(word: &str) -> String {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if !word.is_empty() && !word.starts_with('-') && word.bytes().all(plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+/// The result of a confirmation.
+pub enum Outcome {
+    /// The action was accepted; redirect to this path.
+    Done(String),
+    /// The plan has changed; this page shows the new one.
+    Changed(Page),
+}
+
+/// `/plan`: the confirmation page.
+pub async fn plan(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
+    let deed = parse_action(fields)?;
+    let foreseen = deed.foresee(seen).await?;
+    Ok(page(seen, &*deed, &foreseen, None))
+}
+
+/// `/do`: runs the action, if its plan is still the one that was shown.
+pub async fn perform(seen: &PageContext<'_>, fields: &Fields) -> Result<Outcome, AppError> {
+    let deed = parse_action(fields)?;
+    let foreseen = deed.foresee(seen).await?;
+    if fields.get("plan") != Some(&foreseen.digest()) {
+        let before = fields.get("revision").and_then(|revision| revision.parse().ok()).map(Revision);
+        return Ok(Outcome::Changed(page(seen, &*deed, &foreseen, Some(before.unwrap_or_default()))));
+    }
+    let text = |name: &str| fields.get(name).map(|text| text.trim().to_owned()).unwrap_or_default();
+    let said = ConfirmOptions { force: foreseen.force, because: text("because"), confirm: text("confirm") };
+    deed.perform(seen.app, seen.by, said).await?;
+    Ok(Outcome::Done(deed.afterwards()))
+}
+
+impl ActionPreview {
+    fn digest(&self) -> String {
+        let digest = ring::digest::digest(&ring::digest::SHA256, self.told.as_bytes());
+        digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+fn page(
+    seen: &PageContext<'_>,
+    deed: &dyn WebAction,
+    foreseen: &ActionPreview,
+    before: Option<Revision>,
+) -> Page {
+    let revision = seen.status.revision;
+    let content = html! {
+        @if let Some(before) = before {
+            p.changed role="alert" {
+                (Badge::Caution.says("The plan has changed since it was shown"))
+                " (revision " (before) ", now " (revision) "). Nothing was done. The current plan:"
+            }
+        }
+        (foreseen.content)
+        p {
+            "Equivalent command: "
+            code { "tasuki " (deed.command()) @if foreseen.force { " --force" } }
+        }
+        form.confirm method="post" action="/do" {
+            @for (name, value) in deed.fields() { input type="hidden" name=(name) value=(value); }
+            input type="hidden" name="revision" value=(revision);
+            input type="hidden" name="plan" value=(foreseen.digest());
+            @if foreseen.loses {
+                label for="confirm" { "Data may be lost. To confirm, type: " strong { (CONFIRM) } }
+                input #confirm name="confirm" required pattern=(CONFIRM) autocomplete="off";
+            }
+            @if deed.keeps_reason() {
+                label for="because" { "Reason, for the history (optional)" }
+                input #because name="because" maxlength="200" autocomplete="off";
+            }
+            button.go { (deed.title()) }
+            " " a href=(deed.afterwards()) { "Cancel" }
+        }
+    };
+    // The stream never updates this page: the button confirms exactly this plan.
+    Page::new(deed.title(), vec![Part { id: "plan", content }])
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::requests::fields;
+
+    #[test]
+    fn each_action_is_described_in_three_ways() {
+        for (address, command, title) in [
+            ("do=move&group=web&to=lala", "group move web --to lala", "Move web to lala"),
+            ("do=move&group=web&to=", "group move web", "Move web"),
+            ("do=start&group=web&to=lala", "group start web --on lala", "Start web on lala"),
+            ("do=stop&group=it%27s", r"group stop 'it'\''s'", "Stop it's"),
+            ("do=standby&server=kiki", "server standby kiki", "Put kiki on standby"),
+            ("do=resume&server=kiki", "server resume kiki", "Resume kiki"),
+            ("do=shutdown&server=kiki", "server shutdown kiki", "Stop Tasuki on kiki"),
+            ("do=shutdown&server=kiki&after=reboot", "server shutdown kiki --reboot", "Reboot kiki"),
+            ("do=shutdown&server=kiki&after=poweroff", "server shutdown kiki --poweroff", "Power off kiki"),
+            (
+                "do=rollback&version=12",
+                "config rollback 12 --yes",
+                "Roll back the configuration to revision 12",
+            ),
+            ("do=reset&group=web", "group reset web", "Reset the fail counts of web"),
+            ("do=start-resource&resource=db", "resource start db", "Start db"),
+            ("do=stop-resource&resource=db&on=kiki", "resource stop db --on kiki", "Stop db on kiki"),
+            (
+                "do=move-resource&resource=db&on=kiki&to=lala",
+                "resource relocate db --from kiki --to lala",
+                "Move db from kiki to lala",
+            ),
+            (
+                "do=monitor-suspend&monitor=ping&for=2h",
+                "monitor suspend ping --for 2h",
+                "Suspend ping for 2h",
+            ),
+            ("do=monitor-suspend&monitor=ping", "monitor suspend ping", "Suspend ping"),
+            ("do=monitor-resume&monitor=ping", "monitor resume ping", "Resume ping"),
+            (
+                "do=mirror-rebuild&disk=data&server=lala",
+                "mirror rebuild data --server lala",
+                "Resync data to lala",
+            ),
+            (
+                "do=mirror-rebuild&disk=data&server=lala&full=yes",
+                "mirror rebuild data --server lala --full",
+                "Fully resync data to lala",
+            ),
+            (
+                "do=mirror-rebuild&disk=data&server=lala&discard=yes",
+                "mirror rebuild data --discard lala",
+                "Discard the changes to data on lala",
+            ),
+            ("do=mirror-verify&disk=data", "mirror verify data", "Verify data"),
+            (
+                "do=mirror-verify&disk=data&server=lala&repair=yes",
+                "mirror verify data --server lala --repair",
+                "Verify and repair data",
+            ),
+            ("do=mirror-stop&disk=data", "mirror stop data", "Stop the resync or verification of data"),
+            ("do=mirror-pause&disk=data", "mirror pause data", "Pause the resync of data"),
+            ("do=mirror-resume&disk=data", "mirror resume data", "Resume the resync of data"),
+            ("do=mirror-resize&disk=data", "mirror resize data", "Grow data to the size of its data areas"),
+            (
+                "do=mirror-force&disk=data&server=lala",
+                "mirror force data --server lala --confirm 'may lose data'",
+                "Force the replica of data on lala",
+            ),
+        ] {
+            let read = parse_action(&fields(address)).unwrap();
+            assert_eq!((read.command().as_str(), read.title().as_str()), (command, title));
+            let again: Fields =
+                read.fields().into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+            let again = parse_action(&again).unwrap();
+            assert_eq!((again.command(), again.fields()), (read.command(), read.fields()));
+        }
+        for wrong in [
+            "",
+            "do=move",
+            "do=standby&group=web",
+            "do=erase&group=web",
+            "group=web",
+            "do=mirror-erase&disk=data",
+            "do=rollback&version=first",
+            "do=shutdown&server=kiki&after=lunch",
+            "do=mirror-force&disk=data",
+            "do=mirror-rebuild&disk=data&discard=yes",
+            "do=monitor-suspend&monitor=ping&for=long",
+            "do=monitor-erase&monitor=ping",
+        ] {
+            assert!(matches!(parse_action(&fields(wrong)), Err(AppError::Invalid(_))), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The action that rolls back to an earlier configuration.
+
+use async_trait::async_trait;
+use maud::html;
+use tasuki_app::{App, AppError, Caller, Role};
+use tasuki_core::ids::Revision;
+
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction};
+use crate::{
+    builder::push::{answers, consequences},
+    forecast::{outcome, steps},
+    page::PageContext,
+};
+
+pub struct RollbackAction {
+    to: Revision,
+}
+
+impl RollbackAction {
+    pub(super) fn of(given: &ActionFields<'_>) -> Result<Self, AppError> {
+        let said = given.must("version")?;
+        let to = said.parse().map_err(|_| AppError::Invalid(format!("{said:?} is not a revision number")))?;
+        Ok(Self { to: Revision(to) })
+    }
+}
+
+#[async_trait]
+impl WebAction for RollbackAction {
+    fn fields(&self) -> Vec<(&'static str, String)> {
+        vec![("do", "rollback".to_owned()), ("version", self.to.to_string())]
+    }
+
+    fn command(&self) -> String {
+        format!("config rollback {} --yes", self.to)
+    }
+
+    fn title(&self) -> String {
+        format!("Roll back the configuration to revision {}", self.to)
+    }
+
+    fn afterwards(&self) -> String {
+        "/history".to_owned()
+    }
+
+    fn keeps_reason(&self) -> bool {
+        false
+    }
+
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
+        seen.by.must_be(Role::Admin)?;
+        let planned = seen.app.config_rollback(seen.by, self.to, false).await?;
+        let plan = &planned.plan;
+        // Omits the times, which vary with past measurements.
+        let then: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
+        let told = format!("{} {then:?} {:?} {:?}", planned.diff, planned.push.consequences, plan.down);
+        let content = html! {
+            h2 { "Changes" }
+            pre.difference tabindex="0" { (planned.diff) }
+            h2 { "Effect" }
+            (consequences(&planned.push))
+            (outcome(plan))
+            (steps(plan))
+            h2 { "Result on each server" }
+            (answers(&planned.push))
+        };
+        Ok(ActionPreview { content, told, ..ActionPreview::default() })
+    }
+
+    async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {
+        app.config_rollback(by, self.to, true).await.map(drop)
+    }
+}

@@ -1,0 +1,98 @@
+//! The action that shuts a node down, and optionally reboots or powers off its server.
+
+use async_trait::async_trait;
+use maud::html;
+use tasuki_app::{App, AppError, Caller, Role, plan::PlanScenario};
+use tasuki_core::{ids::ServerName, registry::state::AfterStop};
+
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, sentences, shell};
+use crate::{forecast::outcome, page::PageContext};
+
+pub struct ShutdownAction {
+    server: ServerName,
+    after: AfterStop,
+}
+
+/// The names of these options, in the form and on the command line.
+const AFTER: [(&str, AfterStop); 2] = [("reboot", AfterStop::Reboot), ("poweroff", AfterStop::PowerOff)];
+
+impl ShutdownAction {
+    pub(super) fn of(given: &ActionFields<'_>) -> Result<Self, AppError> {
+        let after = match given.field("after") {
+            None => AfterStop::Nothing,
+            Some(said) => {
+                AFTER.into_iter().find_map(|(word, after)| (word == said).then_some(after)).ok_or_else(
+                    || AppError::Invalid(format!("after must be reboot or poweroff, not {said:?}")),
+                )?
+            }
+        };
+        Ok(Self { server: given.must("server")?.into(), after })
+    }
+
+    fn after_stop_value(&self) -> Option<&'static str> {
+        AFTER.into_iter().find_map(|(word, after)| (after == self.after).then_some(word))
+    }
+}
+
+#[async_trait]
+impl WebAction for ShutdownAction {
+    fn fields(&self) -> Vec<(&'static str, String)> {
+        let after = self.after_stop_value().map(|word| ("after", word.to_owned()));
+        let own = [("do", "shutdown".to_owned()), ("server", self.server.to_string())];
+        own.into_iter().chain(after).collect()
+    }
+
+    fn command(&self) -> String {
+        let after = self.after_stop_value().map(|word| format!(" --{word}")).unwrap_or_default();
+        format!("server shutdown {}{after}", shell(self.server.as_str()))
+    }
+
+    fn title(&self) -> String {
+        let server = &self.server;
+        match self.after {
+            AfterStop::Nothing => format!("Stop Tasuki on {server}"),
+            AfterStop::Reboot | AfterStop::Reset => format!("Reboot {server}"),
+            AfterStop::PowerOff => format!("Power off {server}"),
+        }
+    }
+
+    fn afterwards(&self) -> String {
+        "/".to_owned()
+    }
+
+    fn keeps_reason(&self) -> bool {
+        false
+    }
+
+    async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
+        seen.by.must_be(Role::Operator)?;
+        let server = &self.server;
+        let supposed = PlanScenario { server_down: vec![server.clone()], ..PlanScenario::default() };
+        let plan = seen.app.plan_forecast(seen.by, &supposed).await?;
+        let survival = &seen.status.survival;
+        let votes = seen.status.servers.iter().any(|one| one.name == *server && one.voter);
+        let left = survival.voters_up.saturating_sub(votes.into());
+        let less_safe = vec![format!(
+            "Until {server} runs again, {left} of {} voters are up, and {} are needed.",
+            survival.voters, survival.needed
+        )];
+        let happens = vec![
+            format!("The groups on {server} move to other servers, then its node stops."),
+            match self.after {
+                AfterStop::Nothing => "The server stays up. Start Tasuki there manually.".to_owned(),
+                AfterStop::Reboot | AfterStop::Reset => {
+                    "The server reboots and rejoins the cluster.".to_owned()
+                }
+                AfterStop::PowerOff => "The server is powered off.".to_owned(),
+            },
+        ];
+        let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
+        let told = format!("{happens:?} {less_safe:?} {ends:?} {:?} {}", plan.down, plan.ending);
+        let content = html! { (outcome(&plan)) (sentences(&happens, &less_safe)) };
+        Ok(ActionPreview { content, told, ..ActionPreview::default() })
+    }
+
+    async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {
+        app.server_shutdown(by, self.server.clone(), self.after).await.map(drop)
+    }
+}

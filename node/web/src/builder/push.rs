@@ -1,0 +1,210 @@
+//! The builder's last step on a cluster: shows the diff against the active configuration and the effect on
+//! each group, then pushes exactly that, as `tasuki config push` does.
+
+use axum::{body::Body, http::Response};
+use maud::{Markup, html};
+use tasuki_app::{
+    App, AppError, Caller, Role,
+    config::{Push, PushResult},
+    difference::unified,
+    plan::{Plan, PlanScenario},
+};
+use tasuki_config::{Loaded, form::FormDocument};
+use tasuki_core::types::PARAMETER;
+
+use super::{
+    agents::Agents,
+    as_download,
+    draft::{ButtonAction, Draft, FormPairs},
+    form::View,
+    notes,
+    steps::Step,
+};
+use crate::{
+    Web, forecast,
+    page::{Badge, Page, PageContext, Part, document, failure},
+};
+
+const HERE: &str = "/config/build";
+
+/// Starts from the active configuration.
+pub async fn begin(seen: &PageContext<'_>) -> Result<Page, AppError> {
+    let shown = seen.app.config_show(seen.by).await?;
+    Ok(page(seen, Draft::new(shown.text, String::new()), html! {}).await)
+}
+
+impl Web {
+    /// Handles a submitted builder form.
+    pub(crate) async fn build(&self, by: &Caller, typed: FormPairs, host: &str) -> Response<Body> {
+        let mut draft = Draft::read(typed, false);
+        if draft.wish == ButtonAction::Take {
+            return as_download(&draft.text);
+        }
+        let making = async {
+            let mut said = html! {};
+            if draft.wish == ButtonAction::Finish {
+                (draft, said) = finish(self.app(), by, draft).await;
+            }
+            let seen = PageContext::now(self.app(), by).await?;
+            let made = page(&seen, draft, said).await;
+            Ok::<_, AppError>(document(&seen, &made, HERE, &self.others(host)))
+        };
+        // Renders even without quorum, because the page holds the user's input.
+        match tasuki_app::stale_reads::answered(true, making).await.0 {
+            Ok(markup) => super::super::page(axum::http::StatusCode::OK, markup),
+            Err(error) => self.failed(by, &error, HERE, host).await,
+        }
+    }
+}
+
+async fn page(seen: &PageContext<'_>, mut draft: Draft, said: Markup) -> Page {
+    let (app, by) = (seen.app, seen.by);
+    let ask = |name| async move {
+        let mut view = app.type_show(by, &name).await.map_err(|error| error.to_string())?;
+        view.attributes.retain(|one| one.name.starts_with(PARAMETER));
+        Ok::<_, String>(view.attributes)
+    };
+    let agents = Agents::of(&draft.text, ask).await;
+    let (mut notes, loaded) = notes::read(&draft.text);
+    notes.extend(FormDocument::read(&draft.text).map(|written| agents.notes(&written)).unwrap_or_default());
+    let finish = match (draft.step, &loaded) {
+        (Step::Finish, Some(loaded)) => {
+            let (digest, markup) = last_step(seen, &draft, loaded).await;
+            draft.seen = digest;
+            markup
+        }
+        (Step::Finish, None) => {
+            html! { p { (Badge::Bad.says("The configuration has errors. They are shown below the file and at their fields.")) } }
+        }
+        _ => html! {},
+    };
+    let view = View {
+        draft: &draft,
+        notes,
+        loaded: loaded.as_ref(),
+        to: HERE,
+        folder: None,
+        agents: &agents,
+        said,
+        finish,
+    };
+    let part = Part { id: "builder", content: view.markup() };
+    Page { is_live: false, ..Page::new("Build the configuration", vec![part]) }
+}
+
+/// The dry run of a push.
+struct PushDryRun {
+    push: Push,
+    plan: Plan,
+    /// Equal for dry runs with the same effect.
+    digest: String,
+}
+
+async fn planned(app: &App, by: &Caller, text: &str, loaded: &Loaded) -> Result<PushDryRun, AppError> {
+    by.must_be(Role::Admin)?;
+    let push = app.config_push(by, text, "", true).await?;
+    let supposed = PlanScenario { config: Some(loaded.config.clone()), ..PlanScenario::default() };
+    let plan = app.plan_forecast(by, &supposed).await?;
+    // Omits the times, which vary with past measurements.
+    let steps: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
+    let told = format!("{text}\n{steps:?} {:?} {:?} {}", push.consequences, plan.down, plan.ending);
+    Ok(PushDryRun { push, plan, digest: super::digest(&told) })
+}
+
+async fn last_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> (String, Markup) {
+    let now = match seen.app.config_show(seen.by).await {
+        Ok(shown) => shown.text,
+        Err(error) => return (String::new(), failure(&error)),
+    };
+    if now == draft.text {
+        return (String::new(), html! { p { (Badge::Good.says("This is the active configuration.")) } });
+    }
+    let difference = html! {
+        h3 { "Changes" }
+        pre.difference tabindex="0" { (unified(&now, &draft.text, "active", "draft")) }
+    };
+    match planned(seen.app, seen.by, &draft.text, loaded).await {
+        Ok(PushDryRun { push, plan, digest }) => {
+            let markup = html! {
+                (difference)
+                h3 { "Effect" }
+                (consequences(&push))
+                (forecast::outcome(&plan))
+                (forecast::steps(&plan))
+                h3 { "Result on each server" }
+                (answers(&push))
+                p { button.go name="go" value="finish" { "Push this configuration" } }
+            };
+            (digest, markup)
+        }
+        Err(error) => (String::new(), html! { (difference) (failure(&error)) }),
+    }
+}
+
+/// Pushes the draft, if its effect is still the one that was shown.
+async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
+    draft.step = Step::Finish;
+    let (_, Some(loaded)) = notes::read(&draft.text) else { return (draft, html! {}) };
+    let pushing = async {
+        match planned(app, by, &draft.text, &loaded).await {
+            Ok(planned) if planned.digest == draft.seen => {
+                app.config_push(by, &draft.text, "", false).await.map(Some)
+            }
+            // The page reports a failed dry run.
+            Ok(_) | Err(_) => Ok(None),
+        }
+    };
+    match pushing.await {
+        Ok(None) => {
+            let said = html! {
+                p.changed role="alert" {
+                    (Badge::Caution.says("The plan has changed since it was shown."))
+                    " Nothing was pushed. The current plan is below."
+                }
+            };
+            (draft, said)
+        }
+        Ok(Some(push)) => {
+            let revision = push.revision.unwrap_or_default();
+            let said = html! {
+                div role="status" {
+                    p { (Badge::Good.says(format!("The configuration is revision {revision}."))) }
+                    (answers(&push))
+                }
+            };
+            // Reloads the text, for the line that records its revision.
+            if let Ok(shown) = app.config_show(by).await {
+                draft.text = shown.text;
+            }
+            (draft, said)
+        }
+        Err(error) => (draft, failure(&error)),
+    }
+}
+
+/// The effect of the push on running resources.
+pub fn consequences(push: &Push) -> Markup {
+    html! {
+        @if push.consequences.is_empty() { p { "The changes affect no running resource." } }
+        @else {
+            ul { @for one in &push.consequences {
+                li { strong { (one.group) } @if !one.resource.is_empty() { ", " (one.resource) } ": " (one.says()) }
+            } }
+        }
+    }
+}
+
+/// The result of the push on each server.
+pub fn answers(push: &Push) -> Markup {
+    html! {
+        ul { @for one in &push.servers {
+            @let look = match one.result {
+                PushResult::Applied | PushResult::Checked => Badge::Good,
+                PushResult::NotJoined => Badge::Off,
+                PushResult::Behind => Badge::Caution,
+                PushResult::Unreachable | PushResult::Refused => Badge::Bad,
+            };
+            li { strong { (one.server) } " " (look.says(&one.detail)) }
+        } }
+    }
+}

@@ -1,0 +1,378 @@
+//! A fake machine: its clock, guard and resources. It outlives its node.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use tasuki_actors::{
+    NodeHandle,
+    ohas::mirrors::MirrorsHandle,
+    ports::{AgentError, Clock, Guard, ResourceAgent, ResourceRequest, RunStatus},
+};
+use tasuki_core::{
+    config::ResourceKind,
+    ids::{BootId, GroupName, ResourceName, ServerName, VolumeName},
+    registry::state::AfterStop,
+    time::{Timestamp, WallTime},
+};
+use tokio::{
+    sync::{Notify, oneshot},
+    time::Instant,
+};
+
+use super::{probes::ProbeResults, volumes::Disks};
+
+/// A resource on a machine.
+type ResourceKey = (GroupName, ResourceName);
+
+/// An event on a machine. The log pairs it with the time since the cluster was created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MachineEvent {
+    Started(ResourceKey),
+    Stopped(ResourceKey),
+    /// The guard has stopped everything.
+    StoodDown(String),
+    /// The machine was reset, which ended all its resources.
+    Reset(String),
+    /// The node has left.
+    Left,
+}
+
+pub struct Machine {
+    name: ServerName,
+    inner: Arc<Mutex<Inner>>,
+    renewed: Arc<Notify>,
+    pub(super) looks: ProbeResults,
+    mirrors: Mutex<Option<MirrorsHandle>>,
+}
+
+struct Inner {
+    /// Shared by all machines, so that their logs are comparable.
+    zero: Instant,
+    boots: u64,
+    /// Set from a power loss until the next boot. Requests from the old node's remaining tasks are ignored.
+    off: bool,
+    lease: Option<Timestamp>,
+    running: BTreeMap<ResourceKey, Vec<oneshot::Sender<String>>>,
+    log: Vec<(Duration, MachineEvent)>,
+    fail_starts: u32,
+    /// Resources that are mirrored volumes: they end with the node's process.
+    mirrored: BTreeSet<ResourceKey>,
+    disks: Option<(ServerName, Arc<Disks>)>,
+    watchdog: Option<Duration>,
+}
+
+/// The initial wall-clock time, in milliseconds.
+const WALL: u64 = 1_700_000_000_000;
+
+/// The guard. It runs outside the node, as the real one is a separate process.
+async fn guard(watched: Weak<Mutex<Inner>>, renewed: Arc<Notify>) {
+    while let Some(inner) = watched.upgrade() {
+        let ends = {
+            let mut inner = inner.lock().unwrap_or_else(PoisonError::into_inner);
+            if inner.lease.is_some_and(|end| inner.now() >= end) {
+                inner.stand_down("the lease has ended");
+            }
+            inner.lease.map(|end| inner.zero + Duration::from_nanos(end.0))
+        };
+        drop(inner);
+        match ends {
+            Some(end) => tokio::time::sleep_until(end).await,
+            None => renewed.notified().await,
+        }
+    }
+}
+
+impl Machine {
+    /// A freshly booted machine. Its guard runs on the caller's runtime.
+    #[must_use]
+    pub fn new(name: ServerName, zero: Instant) -> Self {
+        let inner = Inner {
+            zero,
+            boots: 1,
+            off: false,
+            lease: None,
+            running: BTreeMap::new(),
+            log: Vec::new(),
+            fail_starts: 0,
+            mirrored: BTreeSet::new(),
+            disks: None,
+            watchdog: None,
+        };
+        let inner = Arc::new(Mutex::new(inner));
+        let renewed: Arc<Notify> = Arc::default();
+        drop(tokio::spawn(guard(Arc::downgrade(&inner), renewed.clone())));
+        Self { name, inner, renewed, looks: ProbeResults::default(), mirrors: Mutex::default() }
+    }
+
+    /// Attaches the machine's disks.
+    pub(super) fn has_disks(&self, server: &ServerName, disks: &Arc<Disks>) {
+        self.inner().disks = Some((server.clone(), disks.clone()));
+    }
+
+    /// Powers the machine on, before a node starts.
+    pub(super) fn switch_on(&self) {
+        self.inner().off = false;
+    }
+
+    /// Attaches a running node.
+    pub(super) fn runs(&self, node: &NodeHandle) {
+        *self.mirrors.lock().unwrap_or_else(PoisonError::into_inner) = Some(node.mirrors());
+    }
+
+    /// The node process has died, which closes its volumes.
+    pub(super) fn node_dies(&self) {
+        *self.mirrors.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        let mut inner = self.inner();
+        if let Some((server, disks)) = &inner.disks {
+            disks.process_dies(server);
+        }
+        for which in std::mem::take(&mut inner.mirrored) {
+            if inner.running.remove(&which).is_some() {
+                inner.say(MachineEvent::Stopped(which));
+            }
+        }
+    }
+
+    /// Waits for the node to start, and returns its volumes.
+    async fn mirrors(&self) -> MirrorsHandle {
+        loop {
+            let mirrors = self.mirrors.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            match mirrors {
+                Some(mirrors) => return mirrors,
+                None => tokio::time::sleep(Duration::from_millis(1)).await,
+            }
+        }
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The machine's events.
+    #[must_use]
+    pub fn log(&self) -> Vec<(Duration, MachineEvent)> {
+        self.inner().log.clone()
+    }
+
+    /// How often a resource was started here.
+    #[must_use]
+    pub fn starts(&self) -> usize {
+        self.inner().log.iter().filter(|(_, what)| matches!(what, MachineEvent::Started(_))).count()
+    }
+
+    /// Arms the guard's watchdog and has the node report it.
+    pub fn arm_watchdog(&self, timeout: Duration) {
+        self.inner().watchdog = Some(timeout);
+    }
+
+    /// Ends everything at once, until the next boot.
+    pub fn lose_power(&self) {
+        let mut inner = self.inner();
+        inner.boots += 1;
+        inner.off = true;
+        inner.lease = None;
+        inner.stop_all();
+    }
+
+    /// Crashes a service.
+    pub fn kill_service(&self, group: &str, resource: &str) {
+        let which = (group.into(), resource.into());
+        let mut inner = self.inner();
+        if let Some(watchers) = inner.running.remove(&which) {
+            inner.say(MachineEvent::Stopped(which));
+            for watcher in watchers {
+                let _ = watcher.send("killed by SIGKILL".into());
+            }
+        }
+    }
+
+    pub fn fail_starts(&self, count: u32) {
+        self.inner().fail_starts = count;
+    }
+}
+
+impl Inner {
+    fn now(&self) -> Timestamp {
+        Timestamp(u64::try_from(self.zero.elapsed().as_nanos()).unwrap_or(u64::MAX))
+    }
+
+    fn say(&mut self, what: MachineEvent) {
+        self.log.push((self.zero.elapsed(), what));
+    }
+
+    fn stop_all(&mut self) {
+        for which in std::mem::take(&mut self.running).into_keys() {
+            self.say(MachineEvent::Stopped(which));
+        }
+    }
+
+    fn stand_down(&mut self, why: &str) {
+        self.lease = None;
+        // Stop all writes first (R10, R34).
+        if let Some((server, disks)) = &self.disks {
+            disks.stands_down(server);
+        }
+        self.stop_all();
+        self.say(MachineEvent::StoodDown(why.into()));
+    }
+
+    fn run(&mut self, which: ResourceKey) -> oneshot::Receiver<String> {
+        let (tell, ended) = oneshot::channel();
+        if !self.running.contains_key(&which) {
+            self.say(MachineEvent::Started(which.clone()));
+        }
+        self.running.entry(which).or_default().push(tell);
+        ended
+    }
+}
+
+impl Clock for Machine {
+    fn now(&self) -> Timestamp {
+        self.inner().now()
+    }
+
+    fn wall(&self) -> WallTime {
+        WallTime(WALL + self.now().0 / 1_000_000)
+    }
+
+    fn boot_id(&self) -> BootId {
+        BootId::new(format!("{}-{}", self.name, self.inner().boots))
+    }
+}
+
+#[async_trait]
+impl Guard for Machine {
+    fn renew(&self, end: Timestamp) {
+        let mut inner = self.inner();
+        if !inner.off {
+            inner.lease = Some(end);
+            self.renewed.notify_one();
+        }
+    }
+
+    fn lease_end(&self) -> Option<Timestamp> {
+        let inner = self.inner();
+        inner.lease.filter(|end| inner.now() < *end)
+    }
+
+    fn watchdog(&self) -> Option<Duration> {
+        self.inner().watchdog
+    }
+
+    async fn end_lease(&self) -> Result<(), String> {
+        let mut inner = self.inner();
+        inner.lease = None;
+        inner.stop_all();
+        Ok(())
+    }
+
+    fn stand_down(&self, why: &str) {
+        let mut inner = self.inner();
+        if inner.lease.is_some() {
+            inner.stand_down(why);
+        }
+    }
+
+    fn reset(&self, why: &str) {
+        let mut inner = self.inner();
+        inner.say(MachineEvent::Reset(why.into()));
+        inner.boots += 1;
+        inner.lease = None;
+        inner.stop_all();
+    }
+
+    fn leave(&self, _: AfterStop) {
+        self.inner().say(MachineEvent::Left);
+    }
+}
+
+#[async_trait]
+impl ResourceAgent for Machine {
+    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        if let ResourceKind::MirrorDisk(_) = order.kind {
+            let volume = VolumeName::from(order.resource.as_str());
+            let promoted = self.mirrors().await.promote(&volume, order.epoch).await;
+            let promoted = promoted.map_err(|error| AgentError::Failed(error.to_string()))?;
+            let which = (order.group.clone(), order.resource.clone());
+            let mut inner = self.inner();
+            inner.mirrored.insert(which.clone());
+            let _watched_by_the_volume = inner.run(which);
+            return Ok(Some(promoted.ended));
+        }
+        let mut inner = self.inner();
+        if inner.off {
+            return Err(AgentError::Failed("this machine has no power".into()));
+        }
+        if inner.fail_starts > 0 {
+            inner.fail_starts -= 1;
+            return Err(AgentError::Failed("exit code 1".into()));
+        }
+        // The real guard would kill it at once: a start without a lease is a bug of the actors.
+        assert!(
+            inner.lease.is_some_and(|end| inner.now() < end),
+            "{} started without a lease",
+            order.resource
+        );
+        Ok(Some(inner.run((order.group.clone(), order.resource.clone()))))
+    }
+
+    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
+        if let ResourceKind::MirrorDisk(_) = order.kind {
+            let volume = VolumeName::from(order.resource.as_str());
+            let demoted = self.mirrors().await.demote(&volume).await;
+            demoted.map_err(|error| AgentError::Failed(error.to_string()))?;
+        }
+        self.clean(&order.group, &order.resource).await
+    }
+
+    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let which = (order.group.clone(), order.resource.clone());
+        let mut inner = self.inner();
+        if !inner.running.contains_key(&which) {
+            return Ok(RunStatus::Stopped);
+        }
+        Ok(RunStatus::Running(Some(inner.run(which))))
+    }
+
+    async fn running(&self) -> Result<BTreeSet<ResourceKey>, AgentError> {
+        Ok(self.inner().running.keys().cloned().collect())
+    }
+
+    async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        let which = (group.clone(), resource.clone());
+        let mut inner = self.inner();
+        if inner.running.remove(&which).is_some() {
+            inner.say(MachineEvent::Stopped(which));
+        }
+        Ok(())
+    }
+}
+
+/// Asserts that no resource ever ran on two machines at once.
+pub fn assert_never_two<'a>(machines: impl Iterator<Item = &'a Arc<Machine>>) {
+    let mut moments: Vec<(Duration, ServerName, MachineEvent)> = Vec::new();
+    for machine in machines {
+        moments.extend(machine.log().into_iter().map(|(at, what)| (at, machine.name.clone(), what)));
+    }
+    moments.sort_by_key(|(at, ..)| *at);
+    let mut runs: BTreeMap<ResourceKey, ServerName> = BTreeMap::new();
+    for (at, server, what) in &moments {
+        match what {
+            MachineEvent::Started(which) => {
+                if let Some(other) = runs.insert(which.clone(), server.clone()) {
+                    panic!(
+                        "{which:?} was started on {server} at {at:?} while it ran on {other}: {moments:#?}"
+                    );
+                }
+            }
+            MachineEvent::Stopped(which) => {
+                runs.remove(which);
+            }
+            _ => {}
+        }
+    }
+}
