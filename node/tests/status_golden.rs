@@ -82,7 +82,10 @@ proptest! {
         let picture = plan::picture(&registry.0, &view, &node);
         let rows = plan::matrix(&picture, &plan::broken(&node.server, &view));
         let servers: Vec<_> = rows.iter().filter(|row| row.kind == "server").collect();
-        let all_go_on = servers.iter().all(|row| row.down.is_empty() && !row.ending.starts_with("no quorum"));
+        let all_go_on = servers.iter().all(|row| row.down.is_empty() && !row.no_quorum);
+        for row in &rows {
+            prop_assert_eq!(row.no_quorum, row.ending.starts_with("no quorum"), "{:?}", row);
+        }
         let said = status.survival.sentence(true);
         prop_assert_eq!(said.starts_with("yes"), all_go_on, "{}: {:#?}", said, servers);
     }

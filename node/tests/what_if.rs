@@ -69,7 +69,10 @@ fn a_lost_server_as_a_plan() {
 #[test]
 fn a_move_as_a_plan() {
     let moved = vec![("web".into(), Some("lala".into()))];
-    golden("plan/move.txt", &planned(&PlanScenario { moved, ..PlanScenario::default() }));
+    let supposed = PlanScenario { moved, ..PlanScenario::default() };
+    golden("plan/move.txt", &planned(&supposed));
+    let plan = plan::forecast(&ClusterSnapshot::of(registry().0), &supposed, "aoi").unwrap();
+    assert!(!plan.needs_force, "no group depends on web");
 }
 
 #[test]

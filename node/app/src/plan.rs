@@ -13,7 +13,7 @@ use tasuki_core::{
         matrix::{self, Loss},
         survivors::spared,
     },
-    registry::{State, desired_state::DesiredState},
+    registry::{Author, Command, Proposal, Refusal, Reply, State, apply, desired_state::DesiredState},
 };
 
 use super::{
@@ -61,6 +61,9 @@ pub struct Plan {
     pub settled: bool,
     /// How it would end.
     pub ending: String,
+    /// In the current state, a standby, move or stop of the scenario stops other groups too and needs `force`.
+    #[serde(default)]
+    pub needs_force: bool,
 }
 
 /// One step of what would happen.
@@ -95,6 +98,9 @@ pub struct MatrixRow {
     pub settled: bool,
     /// How it would end.
     pub ending: String,
+    /// The cluster would lose quorum.
+    #[serde(default)]
+    pub no_quorum: bool,
 }
 
 impl PlanScenario {
@@ -142,7 +148,32 @@ pub fn forecast(picture: &ClusterSnapshot, supposed: &PlanScenario, by: &str) ->
     });
     let (settled, ending) = ending(&ended);
     let ending = ending + &left(picture, &ended, &[]);
-    Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending })
+    let needs_force = needs_force(picture, supposed, by);
+    Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending, needs_force })
+}
+
+/// Whether the registry refuses a standby, move or stop without `force`. The forecast's steps say so only in
+/// their text, so the commands are tried on a copy of the state, without the scenario's other events.
+fn needs_force(picture: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -> bool {
+    let mut commands = supposed.changes().into_iter().filter_map(|change| match change {
+        Change::Standby { server } => Some(Command::ServerStandby { server, until: None, force: false }),
+        Change::Move { group, to } => Some(Command::MoveGroup { group, to, force: false }),
+        Change::Stop { group } => Some(Command::StopGroup { group, force: false }),
+        _ => None,
+    });
+    let mut state = picture.state.clone();
+    commands.any(|command| {
+        let proposal = Proposal {
+            id: None,
+            author: Author::Operator(by.to_owned()),
+            at: picture.at,
+            lineage: state.lineage.clone(),
+            read: Vec::new(),
+            reason: None,
+            command,
+        };
+        matches!(apply(&mut state, &proposal), Reply::Refused(Refusal::StopsOthers { .. }))
+    })
 }
 
 /// The effect of each single failure. `broken` lists the links that are down now.
@@ -164,6 +195,7 @@ pub fn matrix(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkN
             down: row.down,
             settled,
             ending,
+            no_quorum: matches!(row.ended, ForecastOutcome::NoQuorum { .. }),
         }
     });
     rows.collect()

@@ -15,7 +15,8 @@ pub fn happens(row: &MatrixRow) -> String {
         (true, "cable" | "network") if row.settled && row.interruptions.is_empty() => {
             "none: every server is reachable on another path".to_owned()
         }
-        _ if !row.settled || row.ending.starts_with("no quorum") => row.ending.clone(),
+        _ if !row.settled || row.no_quorum => row.ending.clone(),
+        // Also a lost quorum reported by an older node, which does not set `no_quorum`; `down` lists the groups.
         _ if moves.is_empty() => "nothing moves".to_owned(),
         _ => moves.join(", "),
     }

@@ -259,7 +259,7 @@ pub fn monitors(monitors: &[MonitorStatus], color: bool) -> String {
         rows.push(vec![
             monitor.name.as_str().into(),
             monitor.kind.as_str().into(),
-            monitor_cell(monitor.state),
+            monitor_cell(monitor.state, monitor.suspended),
             monitor.watches.as_ref().map_or_else(String::new, ToString::to_string).into(),
             monitor.mends.as_str().into(),
             total(|on| on.restarts).into(),
@@ -273,7 +273,7 @@ pub fn monitors(monitors: &[MonitorStatus], color: bool) -> String {
             rows.push(vec![
                 format!("  {}", on.server).into(),
                 Cell::default(),
-                monitor_cell(on.state),
+                monitor_cell(on.state, monitor.suspended),
                 Cell::default(),
                 Cell::default(),
                 counter(on.restarts).into(),
@@ -286,14 +286,24 @@ pub fn monitors(monitors: &[MonitorStatus], color: bool) -> String {
     table(&heading, &rows, color)
 }
 
-fn monitor_cell(state: MonitorState) -> Cell {
+/// A monitor's state as tables and pages show it.
+#[must_use]
+pub fn monitor_word(state: MonitorState, suspended: bool) -> String {
+    match state {
+        MonitorState::Unused if suspended => "Paused".to_owned(),
+        MonitorState::Unused => "Inactive".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+fn monitor_cell(state: MonitorState, suspended: bool) -> Cell {
     let style = match state {
         MonitorState::Normal => Style::Good,
         MonitorState::Caution => Style::Warn,
         MonitorState::Error => Style::Bad,
         MonitorState::Unused | MonitorState::Unknown => Style::Dim,
     };
-    Cell::new(state, style)
+    Cell::new(monitor_word(state, suspended), style)
 }
 
 fn group_cell(state: GroupState) -> Cell {

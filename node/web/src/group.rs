@@ -125,7 +125,9 @@ fn resources(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
         }
         @if !group.monitors.is_empty() {
             h2 { "Monitors" }
-            ul { @for monitor in &group.monitors { li { (monitor.name) " " (monitor_state(monitor.state)) } } }
+            ul { @for monitor in &group.monitors {
+                li { (monitor.name) " " (monitor_state(monitor.state, monitor.suspended)) }
+            } }
         }
     }
 }

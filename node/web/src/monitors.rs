@@ -29,7 +29,7 @@ pub fn page(seen: &PageContext<'_>) -> Result<Page, AppError> {
                         td data-label="Recovers" { (monitor.mends) }
                         td data-label="By server" { @for on in &monitor.servers {
                             div {
-                                (server_link(&on.server)) " " (monitor_state(on.state))
+                                (server_link(&on.server)) " " (monitor_state(on.state, monitor.suspended))
                                 @if !on.detail.is_empty() { ": " (on.detail) }
                                 @if on.restarts + on.failovers > 0 {
                                     " (" (on.restarts) " restarts, " (on.failovers) " failovers used)"
@@ -74,7 +74,7 @@ pub fn of(seen: &PageContext<'_>, resource: &ResourceName) -> Result<Markup, App
 
 fn state(monitor: &MonitorStatus) -> Markup {
     html! {
-        (monitor_state(monitor.state))
+        (monitor_state(monitor.state, monitor.suspended))
         @if let Some(aside) = monitor.aside() { " " (Badge::Aside.says(aside)) }
     }
 }

@@ -74,7 +74,7 @@ pub fn resource_state(state: ResourceState) -> Markup {
     look.says(state)
 }
 
-pub fn monitor_state(state: MonitorState) -> Markup {
+pub fn monitor_state(state: MonitorState, suspended: bool) -> Markup {
     let look = match state {
         MonitorState::Normal => Badge::Good,
         MonitorState::Caution => Badge::Caution,
@@ -82,7 +82,7 @@ pub fn monitor_state(state: MonitorState) -> Markup {
         MonitorState::Unused => Badge::Off,
         MonitorState::Unknown => Badge::Unknown,
     };
-    look.says(state)
+    look.says(tasuki_render::monitor_word(state, suspended))
 }
 
 /// A server's state, worded as on the command line.

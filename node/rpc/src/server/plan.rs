@@ -83,10 +83,10 @@ impl OnWire<ForecastRequest> for PlanScenario {
 }
 
 messages! {
-    Plan = ForecastResponse { steps, interruptions, down, settled, ending }
+    Plan = ForecastResponse { steps, interruptions, down, settled, ending, needs_force }
     PlanStep = PlanStep { after_ms, kind, text, reason, group, server }
     Interruption = Interruption { group, from, to, stop_ms, wait_ms, start_ms, unknown }
-    MatrixRow = MatrixRow { kind, loss, cut_off, interruptions, down, settled, ending }
+    MatrixRow = MatrixRow { kind, loss, cut_off, interruptions, down, settled, ending, no_quorum }
 }
 wrapped! {
     Vec<MatrixRow> = MatrixResponse { rows }

@@ -203,8 +203,7 @@ impl WebAction for PlacementAction {
     async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Operator)?;
         let plan = seen.app.plan_forecast(seen.by, &self.supposed(seen.app)?).await?;
-        let force =
-            plan.steps.iter().any(|step| step.kind == "asked" && step.text.contains(" --force (it stops "));
+        let force = plan.needs_force;
         // Omits the times, which vary with past measurements.
         let then: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
         let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
