@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn files_of_older_programs_open_and_newer_ones_are_named() {
         let folder = tempfile::tempdir().unwrap();
-        let text = include_str!("../../../deploy/samples/three-servers.toml");
+        let text = include_str!("../../config/tests/three_servers.toml");
         let config = tasuki_config::parse(text, "three-servers.toml").unwrap().config;
         let made = Bootstrap::Found { config, text: Some(text.to_owned()) };
         made.save(folder.path()).unwrap();

@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn explicit_values_in_the_file_are_kept() {
-        let whole = include_str!("../../../deploy/samples/three-servers.toml");
+        let whole = include_str!("../tests/three_servers.toml");
         assert_eq!(complete(whole, "kiki"), whole);
         let named = "[cluster]\nname = \"shop\"\ndetect = \"3s\"\n";
         assert_eq!(parse(&complete(named, "kiki"), "").unwrap().config.settings.name, "shop");

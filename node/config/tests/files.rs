@@ -13,7 +13,7 @@ use tasuki_core::config::{
     ResourceKind,
 };
 
-const SAMPLE: &str = include_str!("../../../deploy/samples/three-servers.toml");
+const SAMPLE: &str = include_str!("three_servers.toml");
 
 fn write(path: &Path, text: &str, mode: u32) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -5,7 +5,7 @@ use tasuki_config::{
     parse,
 };
 
-const SAMPLE: &str = include_str!("../../../deploy/samples/three-servers.toml");
+const SAMPLE: &str = include_str!("three_servers.toml");
 /// What could be read otherwise than it was typed.
 const ODD: [&str; 6] =
     ["it's \"x\" <b>&amp;</b>", "two\nlines", "名前 \\ # no comment", "'''", "= [[group]]", "a, b"];

@@ -24,7 +24,7 @@ use tasuki_core::{
     timing::Timing,
 };
 
-const SAMPLE: &str = include_str!("../../../deploy/samples/three-servers.toml");
+const SAMPLE: &str = include_str!("three_servers.toml");
 const ENGINE: &str = include_str!("warn/all_of_the_resource_engine.toml");
 
 /// Networks 10.N.0.0/16 or fdNN::/64; server S has host number S there, resource R of group G has

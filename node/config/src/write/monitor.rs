@@ -80,7 +80,7 @@ mod tests {
 
     use tasuki_core::config::MonitorKind;
 
-    const SAMPLE: &str = include_str!("../../../../deploy/samples/three-servers.toml");
+    const SAMPLE: &str = include_str!("../../tests/three_servers.toml");
     const MONITOR: &str = r#"
 [[monitor]]
 name = "routers"

@@ -16,7 +16,7 @@ const HOUR: u64 = 3_600_000;
 const FIRST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/local/backups/first.registry");
 
 fn state() -> State {
-    let text = include_str!("../../../../../deploy/samples/three-servers.toml");
+    let text = include_str!("../../../../config/tests/three_servers.toml");
     let config = tasuki_config::parse(text, "three-servers.toml").unwrap().config;
     let founder = config.servers.keys().next().unwrap().clone();
     let (lineage, text) = (Lineage::new("history-1"), Some(text.to_owned()));
@@ -45,7 +45,7 @@ fn a_backup_describes_itself_and_round_trips() {
     assert_eq!(Backup::read(&written).unwrap(), backup);
     let head: Value = serde_json::from_slice(written.split(|byte| *byte == b'\n').nth(1).unwrap()).unwrap();
     assert_eq!((&head["format"], &head["revision"], &head["at"]), (&json!(1), &json!(1), &json!(NOON.0)));
-    assert_eq!(backup.text().unwrap(), include_str!("../../../../../deploy/samples/three-servers.toml"));
+    assert_eq!(backup.text().unwrap(), include_str!("../../../../config/tests/three_servers.toml"));
     assert_eq!(Backup::of(&State::default(), &"kiki".into(), NOON), None, "there is nothing yet");
 }
 

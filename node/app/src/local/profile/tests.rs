@@ -6,7 +6,7 @@ use tasuki_identity::create_cluster;
 use super::*;
 
 fn config() -> ClusterConfig {
-    let text = include_str!("../../../../../deploy/samples/three-servers.toml");
+    let text = include_str!("../../../../config/tests/three_servers.toml");
     tasuki_config::parse(text, "three-servers.toml").unwrap().config
 }
 
