@@ -4,7 +4,7 @@
 #   PGBIN   the directory of pg_ctl; by default, Debian's directory for the version in PGDATA
 # Set them with `environment = { PGDATA = "…" }` in the resource, which also runs as `user = "postgres"`.
 set -u
-: "${PGDATA:?set PGDATA in the resource's environment}"
+: "${PGDATA:?set PGDATA in the environment of the resource}"
 pg_ctl="${PGBIN:-/usr/lib/postgresql/$(cat "$PGDATA/PG_VERSION" 2>/dev/null)/bin}/pg_ctl"
 
 case "$CLP_EVENT" in

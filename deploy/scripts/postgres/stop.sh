@@ -1,7 +1,7 @@
 #!/bin/sh
 # Stops a PostgreSQL cluster with a fast shutdown. CLP_EVENT has the value that the start had.
 set -u
-: "${PGDATA:?set PGDATA in the resource's environment}"
+: "${PGDATA:?set PGDATA in the environment of the resource}"
 pg_ctl="${PGBIN:-/usr/lib/postgresql/$(cat "$PGDATA/PG_VERSION" 2>/dev/null)/bin}/pg_ctl"
 mode=fast
 
