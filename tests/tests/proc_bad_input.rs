@@ -302,12 +302,7 @@ fn a_configuration_is_pushed_to_all_or_to_none() {
             .unwrap();
     println!("{pushed}");
     let line = pushed.lines().find(|line| line.contains("mimi")).unwrap().to_lowercase();
-    assert!(
-        line.contains("unreachable")
-            || line.contains("could not be asked")
-            || line.contains("cannot be reached"),
-        "{line}"
-    );
+    assert!(line.contains("unreachable"), "{line}");
     trio.servers[2].start().unwrap();
     trio.await_whole().unwrap();
     let shown = succeeded(&trio.servers[2].tasuki(&["config", "show"]).unwrap()).unwrap();
