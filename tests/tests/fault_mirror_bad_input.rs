@@ -365,7 +365,7 @@ fn a_replica_with_a_hung_disk_is_evicted_with_a_message_and_rejoins() {
     done(stage.told(await_true("a copy that was put out", out)));
     done(stage.await_lines(&writer, SOME));
     let log = fs::read_to_string(stage.cluster.log(1)).unwrap();
-    assert!(log.contains("goes on without the copy on kiki"), "nobody was told");
+    assert!(log.contains("continuing without the replica on kiki"), "the event was not logged");
     held.hold(false);
     done(stage.await_whole());
     check(&stage, &writer);
