@@ -1,4 +1,4 @@
-# Conveniences. The checks themselves are in .ci/run, the same for a person and for CI.
+# Shortcuts. The checks are defined in .ci/run, for both developers and CI.
 
 # Format, Clippy and the tests that need neither root nor real time.
 quick:
@@ -12,7 +12,7 @@ verify:
 advisories:
     cargo deny check advisories
 
-# Formats, and mends what clippy can mend.
+# Applies Clippy's fixes and formats the code.
 fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
@@ -21,67 +21,67 @@ fix:
 sim:
     cargo test -p tasuki-sim --test twins failover -- --nocapture
 
-# Every safety rule taken out in turn, until the simulator notices; a quarter of an hour.
+# Mutation tests: disables each safety rule in turn until the simulator detects it; about 15 minutes.
 bite:
     cargo build -p tasuki-sim --examples
     TASUKI_BITE=all cargo test -p tasuki-sim --test bites -- --nocapture
 
-# The models of votes, leases and mirror, further than CI walks; minutes, and gigabytes of memory.
+# Checks the quorum, lease and mirror models with larger bounds than CI; takes minutes and gigabytes.
 model:
     cargo test --release -p tasuki-models -- --nocapture --include-ignored --test-threads=1
 
-# Pairs of virtual machines with disks that both have, and watchdogs that really reset them; minutes.
+# Pairs of virtual machines with shared disks and real watchdog resets; takes minutes.
 vm-pair:
     cargo build -p tasuki
     cargo test -p tasuki-tests --test machines vm_pair -- --nocapture --include-ignored --test-threads=1
 
-# Mirrored volumes on virtual machines whose power goes at more moments, alone and in pairs; minutes.
+# More power-loss points for mirrored volumes, on single and paired virtual machines; takes minutes.
 vm-mirror:
     cargo build -p tasuki-volume --examples
     cargo test -p tasuki-tests --test machines -- vm_power vm_mirror --nocapture --include-ignored --test-threads=2
     cargo test -p tasuki-volume --test device_vm -- --nocapture --include-ignored
 
-# Every way for three and five real servers to fall apart; minutes.
+# Every partition pattern of three and five real servers; takes minutes.
 pictures:
     cargo build -p tasuki
     cargo test -p tasuki-tests --test hosts -- fault_pictures fault_paused --nocapture --include-ignored --test-threads=1
 
-# Copies of a mirrored disk that an operator forced apart, slow checks of copies, and rebuilds that rest.
+# Mirrored disks: forced split brain, slow replica verification and paused resyncs.
 mirror-apart:
     cargo build -p tasuki
     cargo build -p tasuki-tests --examples
     cargo test -p tasuki-tests --test hosts fault_mirror_apart -- --include-ignored --nocapture --test-threads=1
 
-# PostgreSQL on a mirrored disk, whose active server loses its power thirty times; ten minutes.
+# PostgreSQL on a mirrored disk, with 30 power losses of the active server; about 10 minutes.
 mirror-postgres:
     cargo build -p tasuki
     TASUKI_KILLS=30 cargo test -p tasuki-tests --test hosts mirror_postgres -- --nocapture
 
-# A cluster of the older program is brought to this one, server by server; builds both.
+# Rolling upgrade from a feature level 1 build; builds both binaries.
 upgrade:
     cargo build -p tasuki --features level-1 --target-dir target/older
     cargo build -p tasuki
     TASUKI_OLDER_PROGRAM={{justfile_directory()}}/target/older/debug/tasuki cargo test -p tasuki-tests --test hosts fault_upgrade -- --nocapture
 
-# The Debian package, tried in a clean Debian.
+# Builds the Debian package and tests it in a clean Debian.
 package:
     cargo build --profile dist -p tasuki
     deploy/debian/build.sh
     cargo build -p tasuki
     cargo test -p tasuki-tests --test deploy deploy_debian -- --nocapture
 
-# A cluster of three on this machine: `just lab`, then `just lab kill kiki`.
+# A local three-server cluster: `just lab`, then `just lab kill kiki`.
 lab *WORDS:
     cargo run --release -- lab {{WORDS}}
 
-# The numbers: outages, idle cost, write latency; deciding; the engine through the whole path.
+# Benchmarks: failover, idle cost and write latency; placement; the resource engine; mirrored volumes.
 bench:
     cargo bench -p tasuki-tests --bench failover
     cargo bench -p tasuki-core --bench decision
     cargo bench -p tasuki-sim --bench engine
     cargo bench -p tasuki-tests --bench mirror
 
-# Writes the golden files anew; look at the difference before you keep it.
+# Regenerates the golden files; review the diff before you commit it.
 golden:
     UPDATE=1 cargo test -p tasuki-tests --test structure
     UPDATE=1 cargo test -p tasuki-sim --test twins supervision_tree
