@@ -1,6 +1,7 @@
 //! Connects to a node: over its local socket, or over mTLS with a client certificate.
 
 use std::{
+    error::Error,
     fs, io,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -119,10 +120,21 @@ async fn remote(
     let endpoint = Endpoint::from_shared(format!("https://{address}"))
         .and_then(|endpoint| endpoint.tls_config(tls))
         .map_err(|error| AppError::File(format!("{}: {}", identity.display(), chain(&error))))?;
-    with_timeout(endpoint, timeout)
-        .connect()
-        .await
-        .map_err(|error| unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error))))
+    let endpoint = with_timeout(endpoint, timeout);
+    let connected = match endpoint.connect().await {
+        // A node drops the handshakes in progress when its certificate authorities change. No call has been sent.
+        Err(error) if was_dropped(&error) => endpoint.connect().await,
+        other => other,
+    };
+    connected.map_err(|error| unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error))))
+}
+
+/// Whether the peer accepted the connection and then closed it without a TLS alert.
+fn was_dropped(error: &(dyn Error + 'static)) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    let causes = std::iter::successors(Some(error), |&cause| cause.source());
+    let mut kinds = causes.filter_map(|cause| cause.downcast_ref::<io::Error>()).map(io::Error::kind);
+    kinds.any(|kind| matches!(kind, UnexpectedEof | ConnectionReset | BrokenPipe))
 }
 
 fn with_timeout(endpoint: Endpoint, timeout: Option<Duration>) -> Endpoint {
@@ -212,5 +224,25 @@ mod tests {
         for wrong in ["10.0.0.300", "10.0.0.1:99999", "", ":7"] {
             assert!(matches!(resolve(wrong).await, Err(AppError::Invalid(_))), "{wrong}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_dropped_handshake_is_repeated() {
+        let data = tempfile::tempdir().unwrap();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let identity =
+            tasuki_identity::create_cluster(data.path(), "demo", &"kiki".into(), &[address.ip()]).unwrap();
+        let client = data.path().join("mei");
+        identity.hand_out(&client, "mei", tasuki_identity::Role::Admin, Duration::from_secs(3600)).unwrap();
+        tokio::spawn(async move {
+            let (mut first, _) = listener.accept().await.unwrap();
+            first.read_u8().await.unwrap();
+            drop(first);
+            let (routes, forever) =
+                (tonic::service::Routes::default(), tokio_util::sync::CancellationToken::new());
+            tasuki_net::listen::serve_tcp(vec![listener], identity, routes, forever).await
+        });
+        remote(address, &client, None).await.unwrap();
     }
 }
