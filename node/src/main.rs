@@ -49,6 +49,10 @@ fn main() -> ExitCode {
             )
         }
         TopCommand::WatchDatabase(arguments) => tasuki_cli::watch_database::run(&options, arguments),
+        TopCommand::Lab(_) if !cfg!(feature = "lab") => {
+            eprintln!("this program was built without the feature `lab`; build it with the default features");
+            ExitCode::FAILURE
+        }
         TopCommand::Lab(arguments) => lab::run(&options, arguments),
         TopCommand::Witness(arguments) => {
             let _until_all_is_written = arguments.verb.is_none().then(log_to_stderr);

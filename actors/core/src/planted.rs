@@ -1,6 +1,7 @@
-//! Injected bugs for mutation testing: each disables a safety rule, to check that the tests notice. Only the
-//! simulator enables them, in its own process. Release builds have no debug assertions, and compile every
-//! check here to `false`.
+//! Injected bugs for mutation tests: each disables one safety rule, and the simulator must notice.
+//!
+//! The switches exist only with the feature `injected-bugs`, which only the simulator enables. Without it [`is`]
+//! is a constant `false`, and the compiler removes the faulty branches.
 
 /// One injected bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,25 +122,25 @@ pub const ALL: [(&str, &[Planted]); 38] = [
     ("R24", &[Planted::AnyLineage]),
 ];
 
-#[cfg(debug_assertions)]
+#[cfg(feature = "injected-bugs")]
 static SWITCHES: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
 
 /// Injects these bugs into this process.
-#[cfg(debug_assertions)]
+#[cfg(feature = "injected-bugs")]
 pub fn plant(what: &[Planted]) {
     let bits = what.iter().fold(0, |bits, one| bits | 1 << *one as u8);
     SWITCHES.store(bits, std::sync::atomic::Ordering::Relaxed);
 }
 
 /// Whether this bug is injected.
-#[cfg(debug_assertions)]
+#[cfg(feature = "injected-bugs")]
 #[must_use]
 pub fn is(what: Planted) -> bool {
     SWITCHES.load(std::sync::atomic::Ordering::Relaxed) & 1 << what as u8 != 0
 }
 
 /// Whether this bug is injected.
-#[cfg(not(debug_assertions))]
+#[cfg(not(feature = "injected-bugs"))]
 #[must_use]
 pub const fn is(_: Planted) -> bool {
     false

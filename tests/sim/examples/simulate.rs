@@ -207,7 +207,6 @@ fn end_what_hangs(seed: u64) {
 }
 
 /// Disables a rule in this process, or several joined by `+`.
-#[cfg(debug_assertions)]
 fn plant(rule: &str) -> Result<(), String> {
     use tasuki_core::planted;
     let known = |name: &str| planted::ALL.iter().find(|(known, _)| *known == name).map(|(_, what)| *what);
@@ -224,11 +223,6 @@ fn plant(rule: &str) -> Result<(), String> {
     }
     planted::plant(&out);
     Ok(())
-}
-
-#[cfg(not(debug_assertions))]
-fn plant(rule: &str) -> Result<(), String> {
-    if OUTSIDE.contains(&rule) { Ok(()) } else { Err("a release build has all rules in it".into()) }
 }
 
 /// Disables each rule in turn and searches for a seed that detects it.

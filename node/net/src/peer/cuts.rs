@@ -59,7 +59,7 @@ impl Cuts {
     /// Follows the file in [`CUTS_VARIABLE`], if that is set.
     #[must_use]
     pub fn from_environment() -> Arc<Self> {
-        match std::env::var_os(CUTS_VARIABLE) {
+        match std::env::var_os(CUTS_VARIABLE).filter(|_| cfg!(feature = "lab")) {
             Some(file) => Self::from_file(file.into()),
             None => Self::none(),
         }
