@@ -110,9 +110,9 @@ fn scripts_on_all_servers_take_turns_and_none_goes_on_without_its_server() {
     // The crew sees joins, and the loss of a server.
     let mut watcher = begin(lala, &["crew", "join", "workers", "--says", "first"]);
     let mut seen = BufReader::new(watcher.stdout.take().unwrap()).lines().map_while(Result::ok);
-    assert_eq!(seen.next().unwrap(), "joined  lala  first");
+    assert_eq!(seen.next().unwrap(), "came  lala  first");
     let mut member = begin(kiki, &["crew", "join", "workers", "--says", "second"]);
-    assert_eq!(seen.next().unwrap(), "joined  kiki  second");
+    assert_eq!(seen.next().unwrap(), "came  kiki  second");
 
     // The holder's server dies: its job ends before the lock is granted again.
     let holder = begin(kiki, &["lock", "job", "--", "sh", "-c", &format!("sleep {LONG} & wait")]);
@@ -132,7 +132,7 @@ fn scripts_on_all_servers_take_turns_and_none_goes_on_without_its_server() {
     assert!(code == Some(5) && text.contains("TSK-1854"), "{code:?} {text}");
     let (code, text) = said(&waits.wait_with_output().unwrap());
     assert_eq!(code, Some(0), "it still ran: {text}");
-    assert_eq!(seen.next().unwrap(), "left  kiki  second");
+    assert_eq!(seen.next().unwrap(), "went  kiki  second");
     assert_eq!(member.wait().unwrap().code(), Some(5));
     kill(pid(&watcher), Signal::SIGINT).unwrap();
     assert_eq!(watcher.wait().unwrap().code(), Some(130));

@@ -58,7 +58,7 @@ pub(super) async fn perform(context: &Context, verb: CrewVerb) -> Result<ExitCod
     }
 }
 
-/// One line per change: `joined  kiki  10.1.0.7:80`.
+/// One line per change: `came  kiki  10.1.0.7:80`.
 fn changes(before: &[Claimant], now: &[Claimant], color: bool) -> String {
     let line = |word: &str, style: Style, program: &Claimant| {
         let line = format!("{}  {}  {}", style.paint(word, color), program.server, program.says);
@@ -66,8 +66,8 @@ fn changes(before: &[Claimant], now: &[Claimant], color: bool) -> String {
     };
     let went = before.iter().filter(|program| !now.contains(program));
     let came = now.iter().filter(|program| !before.contains(program));
-    let lines = went.map(|program| line("left", Style::Warn, program));
-    lines.chain(came.map(|program| line("joined", Style::Good, program))).collect::<Vec<_>>().join("\n")
+    let lines = went.map(|program| line("went", Style::Warn, program));
+    lines.chain(came.map(|program| line("came", Style::Good, program))).collect::<Vec<_>>().join("\n")
 }
 
 fn list(crews: &[LockOrCrew], color: bool) -> String {
