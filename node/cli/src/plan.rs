@@ -120,7 +120,12 @@ pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<()
     if arguments.matrix {
         let rows = match &picture {
             Some(picture) => plan::matrix(picture, &BTreeSet::new()),
-            None => context.connect().await?.plan_matrix().await?,
+            None => {
+                let mut rows = context.connect().await?.plan_matrix().await?;
+                // Older nodes send only the sentence.
+                rows.iter_mut().for_each(|row| row.no_quorum |= row.ending.starts_with("no quorum"));
+                rows
+            }
         };
         return context.out.show(&rows, |rows| matrix(rows, context.out.color));
     }
