@@ -57,6 +57,7 @@ pub mod edge {
 /// The items of `witness` that have moved.
 pub(crate) mod witness_paths {
     pub use tasuki_app::local::witness::{
-        DEFAULT_DIRECTORY, Membership, RecordFile, WitnessDirectory, WitnessError,
+        DEFAULT_DIRECTORY, DEFAULT_FOLDER, Membership, RecordFile, WitnessDirectory, WitnessError,
+        WitnessFolder,
     };
 }

@@ -8,7 +8,7 @@ use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     config::{MonitorConfig, RecoveryTarget},
     ids::{GroupName, MonitorName, ResourceName, ServerName},
-    monitor::{CrossCheck, can_fail_on, concerns, cross_check},
+    monitor::{CrossCheck, can_fail_on, concerns, elsewhere},
     registry::{
         Command, Refusal, State,
         state::{GroupEntry, MonitorEntry, MonitorState},

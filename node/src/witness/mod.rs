@@ -153,7 +153,3 @@ async fn serve_cluster(folder: &Path, stop: CancellationToken) -> Result<StopRea
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{DEFAULT_DIRECTORY as DEFAULT_FOLDER, WitnessDirectory as WitnessFolder};

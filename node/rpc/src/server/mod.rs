@@ -35,7 +35,7 @@ mod pool;
 mod profile;
 mod registry;
 mod resource;
-mod server;
+mod servers;
 mod stack;
 pub mod tie_break;
 mod type_;
@@ -82,7 +82,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     registry::serve,
     registry::serve_watch,
     resource::serve,
-    server::serve,
+    servers::serve,
     stack::serve,
     type_::serve,
     vote::serve,

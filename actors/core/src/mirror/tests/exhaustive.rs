@@ -7,13 +7,14 @@ use std::{
 };
 
 use super::{
-    lapse::{self, MirrorMutant},
     moves::Move,
+    mutant::MirrorMutant,
     path::What,
     settings::{Gap, Settings},
     shrink::again,
     world::World,
 };
+use crate::mirror::mutant;
 
 /// A number for what a world looks like.
 struct Print(u64);
@@ -184,10 +185,10 @@ fn without_a_rule_an_interleaving_is_found() {
         (None, Some(Gap::FlushAlone)),
     ];
     for (lapse, gap) in rules {
-        lapse::take_out(lapse);
+        mutant::take_out(lapse);
         let starts = [opened(gap), answered(gap), in_resync(gap)];
         let found = starts.into_iter().try_for_each(|start| explore(start, 5).map(drop));
-        lapse::take_out(None);
+        mutant::take_out(None);
         assert!(found.is_err(), "{lapse:?} {gap:?}: taken out, and no interleaving noticed");
     }
 }

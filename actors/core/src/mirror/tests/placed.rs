@@ -2,13 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use super::{
-    disk::name,
-    lapse::{self, MirrorMutant},
-    settings::Settings,
-    world::World,
-};
+use super::{disk::name, mutant::MirrorMutant, settings::Settings, world::World};
 use crate::{
+    mirror::mutant,
     placement::plan::{Input, decide},
     registry::Command,
 };
@@ -38,15 +34,15 @@ fn given(boots: &[usize]) -> Option<usize> {
 
 #[test]
 fn r40_a_group_stays_unassigned_until_the_good_replica_boots() {
-    lapse::take_out(None);
+    mutant::take_out(None);
     assert_eq!(given(&[1]), None);
     assert_eq!(given(&[1, 0]), Some(0));
 }
 
 #[test]
 fn r40_without_it_the_first_server_to_boot_gets_the_group() {
-    lapse::take_out(Some(MirrorMutant::AnyCopy));
+    mutant::take_out(Some(MirrorMutant::AnyCopy));
     let given = given(&[1]);
-    lapse::take_out(None);
+    mutant::take_out(None);
     assert_eq!(given, Some(1));
 }

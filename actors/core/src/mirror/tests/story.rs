@@ -10,13 +10,16 @@ use std::{fs, path::Path};
 use super::{
     Side,
     disk::name,
-    lapse::{self, MirrorMutant},
     moves::{Held, Move, pairs},
+    mutant::MirrorMutant,
     settings::{Gap, Settings},
     table::Table,
     world::World,
 };
-use crate::mirror::state::{ResyncRequest, Wake};
+use crate::mirror::{
+    mutant,
+    state::{ResyncRequest, Wake},
+};
 
 /// A story as it is written.
 struct Story {
@@ -219,9 +222,9 @@ fn every_story_of_a_rule_ends_badly_without_it() {
         let Story { mut settings, without: Some((rule, expected)) } = read(&text) else { continue };
         let (lapse, gap) = taken_out(&rule);
         settings.gap = gap;
-        lapse::take_out(lapse);
+        mutant::take_out(lapse);
         let (told, broken) = played(&text, &settings, &mut Table::default());
-        lapse::take_out(None);
+        mutant::take_out(None);
         if broken.as_ref() != Some(&expected) {
             wrong.push(format!("{}: {broken:?} instead of {expected}\n{told}", file.display()));
         }

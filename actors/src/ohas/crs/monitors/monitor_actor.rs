@@ -13,7 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, Revision, ServerName},
-    monitor::{Action, CrossCheck, Event, Watch, asks, concerns, cross_check, last_member_report, probe},
+    monitor::{Action, CrossCheck, Event, Watch, asks, concerns, elsewhere, last_member_report, order},
     registry::{
         Author, Command, State as Registry,
         state::{ClusterMode, MonitorReport, MonitorState},

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tasuki_core::{
     config::{MonitorConfig, MonitorKind},
     ids::MonitorName,
-    monitor::{ProbeError, ProbeOutput, probe, together},
+    monitor::{ProbeError, ProbeOutput, order, together},
 };
 use tokio::{sync::mpsc, time::timeout};
 

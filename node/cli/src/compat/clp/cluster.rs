@@ -20,8 +20,8 @@ use tasuki_core::{
 use tokio::time::sleep;
 
 use super::{
+    parser::{CommandSpec, ParsedArgs},
     service, succeeded,
-    words::{CommandSpec, ParsedArgs},
 };
 use crate::{
     Context,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use tasuki_app::{AppError, support_bundle::CollectRequest};
 use tasuki_core::{ids::ServerName, time::WallTime};
 
-use super::{succeeded, words::CommandSpec};
+use super::{parser::CommandSpec, succeeded};
 use crate::{Context, collect::collect};
 
 const COLLECT: CommandSpec = CommandSpec {

@@ -13,7 +13,7 @@ use tasuki_app::{
 };
 use tasuki_core::config::{ClusterConfig, HeartbeatPath, ServerConfig};
 
-use super::{instead, words::CommandSpec};
+use super::{instead, parser::CommandSpec};
 use crate::{Context, config};
 
 const DELIVER: CommandSpec = CommandSpec {

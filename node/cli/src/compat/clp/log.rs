@@ -5,7 +5,7 @@ use std::{env, os::unix::net::UnixDatagram, path::Path};
 use tasuki_app::AppError;
 use tasuki_system::{confinement::MARK, sanitise::harmless};
 
-use super::words::CommandSpec;
+use super::parser::CommandSpec;
 use crate::Context;
 
 const WRITE: CommandSpec = CommandSpec {

@@ -8,7 +8,7 @@ use tasuki_app::{
 };
 use tasuki_core::{ids::VolumeName, mirror::Colour};
 
-use super::words::{CommandSpec, ParsedArgs};
+use super::parser::{CommandSpec, ParsedArgs};
 use crate::{
     Context,
     args::WaitOptions,

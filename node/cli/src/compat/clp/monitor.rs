@@ -3,7 +3,7 @@
 use tasuki_app::AppError;
 use tasuki_core::ids::MonitorName;
 
-use super::{succeeded, words::CommandSpec};
+use super::{parser::CommandSpec, succeeded};
 use crate::Context;
 
 const CONTROL: CommandSpec = CommandSpec {

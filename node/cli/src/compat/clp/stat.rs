@@ -15,7 +15,7 @@ use tasuki_core::{
     registry::state::{GroupState, ResourceState},
 };
 
-use super::words::CommandSpec;
+use super::parser::CommandSpec;
 use crate::Context;
 
 const STAT: CommandSpec = CommandSpec {

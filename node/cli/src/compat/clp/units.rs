@@ -9,7 +9,7 @@ use tasuki_core::{
 };
 use tasuki_rpc::client::Goal;
 
-use super::{succeeded, words::CommandSpec};
+use super::{parser::CommandSpec, succeeded};
 use crate::{
     Context,
     wait::{each, interrupted},

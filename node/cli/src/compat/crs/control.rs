@@ -17,8 +17,9 @@ use tasuki_rpc::client::Client;
 use super::{
     InstanceAction,
     filter::Filter,
-    follow, instead, stack,
-    words::{CommandSpec, ParsedArgs},
+    follow, instead,
+    parser::{CommandSpec, ParsedArgs},
+    stack,
 };
 use crate::{
     Context,

@@ -12,7 +12,7 @@ use tasuki_core::{
 };
 use tasuki_rpc::client::Client;
 
-use super::{instead, words::CommandSpec};
+use super::{instead, parser::CommandSpec};
 use crate::Context;
 
 const SERVERS: CommandSpec = CommandSpec {

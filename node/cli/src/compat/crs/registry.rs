@@ -12,7 +12,7 @@ use tasuki_app::{
     },
 };
 
-use super::words::{CommandSpec, ParsedArgs};
+use super::parser::{CommandSpec, ParsedArgs};
 use crate::{
     Context, backup,
     local::{self, LocalVerb},

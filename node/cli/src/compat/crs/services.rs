@@ -15,7 +15,7 @@ use tasuki_rpc::client::{Client, Goal};
 
 use super::{
     instead, nodes,
-    words::{CommandSpec, ParsedArgs},
+    parser::{CommandSpec, ParsedArgs},
 };
 use crate::{
     Context,

@@ -18,7 +18,7 @@ use tasuki_core::{
     },
 };
 
-use super::{instead, service, words::CommandSpec};
+use super::{instead, parser::CommandSpec, service};
 use crate::{
     Context,
     args::WaitOptions,
