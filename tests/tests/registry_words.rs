@@ -54,6 +54,16 @@ fn serde_attributes(attributes: &str) -> (Option<&str>, String) {
     (rename, others)
 }
 
+/// Splits `a: A, b: Map<K, V>` into `("a", ": A")` and `("b", ": Map<K, V>")`.
+fn fields(list: &str) -> Vec<(&str, &str)> {
+    let mut depth = 0;
+    let separates = |letter| {
+        depth += i32::from(matches!(letter, '<' | '(')) - i32::from(matches!(letter, '>' | ')'));
+        letter == ',' && depth == 0
+    };
+    list.split(separates).map(str::trim).map(|field| field.split_at(field.find(':').unwrap())).collect()
+}
+
 /// One line for each deserializable type, variant and field, such as `Command.MoveGroup.to: ServerName`.
 fn serialized_names(sources: &[String]) -> BTreeSet<String> {
     let (mut found, mut renamed) = (Vec::new(), BTreeMap::new());
@@ -89,7 +99,13 @@ fn serialized_names(sources: &[String]) -> BTreeSet<String> {
             renamed.insert(name.to_owned(), serialized.to_owned());
         }
         let path = parents.iter().map(|parent| format!("{parent}.")).collect::<String>() + serialized;
-        found.push((path, rest.trim_end_matches([' ', '{', ',', ';']), others));
+        // rustfmt writes a short variant on one line.
+        let inline = rest.strip_prefix(" { ").and_then(|rest| rest.strip_suffix(" },"));
+        for (field, types) in inline.into_iter().flat_map(fields) {
+            found.push((format!("{path}.{field}"), types, String::new()));
+        }
+        let types = if inline.is_some() { "" } else { rest.trim_end_matches([' ', '{', ',', ';']) };
+        found.push((path, types, others));
         if text.ends_with('{') {
             parents.push(serialized.to_owned());
         }
