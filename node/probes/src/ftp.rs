@@ -30,7 +30,7 @@ mod tests {
     #[tokio::test]
     async fn a_file_server_may_want_a_log_in_first() {
         for noop in ["200 Zzz...\r\n", "530 Please login with USER and PASS.\r\n"] {
-            // What stands between the first and the last line has no code.
+            // The inner lines of a multi-line reply need no code.
             let greeting = "220-Welcome to\r\n  221 files\r\n220-of all\r\n220 kinds\r\n";
             let well = serve(greeting, move |asked| match asked {
                 b"NOOP\r\n" => noop,

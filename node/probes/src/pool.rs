@@ -1,5 +1,5 @@
 //! The node's side of probing: a thread that starts the helper processes, forwards requests, and replaces a
-//! helper that exits or hangs. A caller gets `LookError::Late` if its probe could not be run.
+//! helper that exits or hangs. A caller gets `ProbeError::Late` if its probe could not be run.
 
 use std::{
     borrow::Borrow,

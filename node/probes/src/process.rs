@@ -206,7 +206,7 @@ mod tests {
         assert!(is("/usr/lib/postgresql/15/bin/postgres", "postgres", database));
         assert!(!is("postgres -D", "postgres", database) && !is("postgres*", "postgres", database));
         assert!(is("nfsd", "nfsd", ""), "the kernel's own have no words");
-        // Of a long name the kernel keeps only the beginning.
+        // The kernel truncates long names.
         assert!(is("systemd-journald", "systemd-journal", "/lib/systemd/systemd-journald"));
         assert!(!is("systemd-journalx", "systemd-journal", "/lib/systemd/systemd-journald"));
     }

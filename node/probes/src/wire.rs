@@ -111,7 +111,7 @@ mod tests {
         let texts = ["one".to_owned(), String::new(), "three".repeat(3000)];
         texts.iter().for_each(|text| ask.send(Frame::of(text).unwrap()).unwrap());
         drop(ask);
-        // No more than a few bytes at a time go through.
+        // The pipe passes only a few bytes at a time.
         let (mut to, mut from) = tokio::io::duplex(7);
         let writing = tokio::spawn(async move { write_all(&mut to, &mut asked).await });
         let (mut inbox, mut come) = (Inbox::default(), Vec::<String>::new());

@@ -27,11 +27,11 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 const LIMIT: Duration = Duration::from_secs(10);
-/// What a slow machine may need to start a database.
+/// Enough for a slow machine to start a database.
 const STARTED: Duration = Duration::from_secs(120);
 const PASSWORD: &str = "pencil & päper";
 
-/// The program, wherever Debian has it. Says so where it is not.
+/// Finds the program in Debian's locations. Prints a notice if it is not installed.
 fn program(name: &str, package: &str) -> Option<PathBuf> {
     let usual = env::var_os("PATH").unwrap_or_default();
     let places = env::split_paths(&usual).chain(["/usr/sbin".into()]);
@@ -47,7 +47,7 @@ fn program(name: &str, package: &str) -> Option<PathBuf> {
     None
 }
 
-/// A server that ends with its test.
+/// A server process, stopped on drop.
 struct Server {
     child: Child,
     port: u16,
@@ -100,7 +100,7 @@ impl Server {
         probe_in_process(order, BlockingSlots::default()).await.map(drop).map_err(|error| error.to_string())
     }
 
-    /// Waits until it is well, and tells why it is not in the end.
+    /// Waits until the probe succeeds. On timeout, fails with the last error and the server's log.
     async fn is_well(&self, kind: &str, own: &[(&str, &str)]) {
         let began = Instant::now();
         while let Err(why) = self.seen(kind, own).await {
@@ -198,7 +198,7 @@ async fn dnsmasq_knows_a_name() {
     assert!(why.contains("REFUSED"), "{why}");
 }
 
-/// The certificate of an authority, and one for `db.example` with its key, as files of `owner`.
+/// Writes a CA certificate, and a certificate and key for `db.example`, as files of `owner`.
 fn certificates(folder: &Path, owner: Option<&User>) -> [String; 3] {
     let authority_key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(Vec::new()).unwrap();
@@ -281,7 +281,7 @@ async fn postgresql_takes_log_ins_and_queries() {
     assert!(why.ends_with("\"FATAL: password authentication failed for user \\\"watch\\\"\""), "{why}");
 }
 
-/// MariaDB and MySQL, which differ in how passwords are shown to be known.
+/// MariaDB and MySQL, which use different authentication plugins.
 #[tokio::test]
 async fn mariadb_takes_log_ins_and_queries() {
     let Some(server) = program("mariadbd", "mariadb-server") else { return };
@@ -306,7 +306,8 @@ async fn mysql_takes_log_ins_and_queries() {
     database(&server, folder, "caching_sha2_password", Err("use `tls = true`")).await;
 }
 
-/// Starts it with a user whose password is shown in this way; `open` is what comes of that where others could listen.
+/// Tests a server whose user authenticates with the plugin `way`. `open` is the expected result over an
+/// unencrypted connection.
 async fn database(program: &Path, folder: TempDir, way: &str, open: Result<(), &str>) {
     let (path, port) = (folder.path(), free_port());
     let [ca, own, key] = certificates(path, None);
@@ -348,7 +349,7 @@ async fn database(program: &Path, folder: TempDir, way: &str, open: Result<(), &
     let secured = [&known[..], &[sum, ("tls", "true"), ("ca", &*ca), ("host", "db.example")]].concat();
     let local = [&known[..], &[sum, ("address", &*socket)]].concat();
     for _ in 0..2 {
-        // The second time it may know the proof.
+        // The second login may use the server's authentication cache.
         assert_eq!(server.seen("mysql", &secured).await, Ok(()));
         assert_eq!(server.seen("mysql", &local).await, Ok(()));
     }
@@ -359,7 +360,7 @@ async fn database(program: &Path, folder: TempDir, way: &str, open: Result<(), &
     assert!(why.contains("\"ERROR 1") && why.contains("shop"), "{why}");
     let why = server.seen("mysql", &[&local[..], &[("password", "a wrong one")]].concat()).await.unwrap_err();
     assert!(why.contains("ERROR 1045 (28000): Access denied for user 'watch'"), "{why}");
-    // Nobody is shut out by looks without a user.
+    // Probes without a user must not get the host blocked.
     for _ in 0..110 {
         assert_eq!(server.seen("mysql", &[]).await, Ok(()));
     }
@@ -444,7 +445,7 @@ async fn samba_lets_us_into_a_share() {
     let mut known = known.spawn().unwrap();
     writeln!(known.stdin.take().unwrap(), "{PASSWORD}\n{PASSWORD}").unwrap();
     assert!(known.wait().unwrap().success());
-    // In a process group of its own, which it ends with itself.
+    // In its own process group, which it kills when it exits.
     let arguments = ["--foreground", "-s", settings];
     let server = Server::start(&smbd, folder, port, &arguments, None);
     server.is_well("samba", &[]).await;

@@ -256,7 +256,7 @@ mod tests {
         let mut log = Lossy(writer);
         let line = [b'x'; 1000];
         for _ in 0..1000 {
-            log.write_all(&line).unwrap(); // would wait for ever at the 64th or so
+            log.write_all(&line).unwrap(); // a blocking write would hang at about the 64th
         }
         drop(log);
         let mut kept = Vec::new();

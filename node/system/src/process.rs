@@ -20,7 +20,7 @@ pub struct ProcessId {
     pub start_time: u64,
 }
 
-/// What `/proc/PID/stat` says of a process.
+/// A process's fields from `/proc/PID/stat`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stat {
     pub id: ProcessId,

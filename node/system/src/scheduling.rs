@@ -39,7 +39,7 @@ pub const NODE_OOM_SCORE: i32 = -900;
 /// Set by the handler of SIGXCPU.
 static DEMOTED: AtomicBool = AtomicBool::new(false);
 
-/// What [`prefer_in_time`] obtained.
+/// The result of [`prefer_in_time`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrantedPriority {
     /// `SCHED_RR`; children start with ordinary priority.

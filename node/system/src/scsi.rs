@@ -378,7 +378,7 @@ mod tests {
 
     #[test]
     fn a_real_disk_is_told_from_what_it_answers() {
-        // A target with persistent reservations: the kernel's own simulated disks, where they are.
+        // A target with persistent reservations: the kernel's `scsi_debug` disks, if there are any.
         let disks = std::fs::read_dir("/sys/bus/pseudo/drivers/scsi_debug");
         if disks.is_err() {
             println!("skipped, because this kernel has no scsi_debug disks");

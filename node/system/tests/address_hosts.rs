@@ -1,4 +1,4 @@
-//! Floating addresses between hosts on one switch (rule R39).
+//! Floating IP addresses between hosts on one switch (R39).
 
 use std::{
     net::{IpAddr, UdpSocket},
@@ -34,7 +34,7 @@ fn spec(text: &str) -> AddressSpec {
     AddressSpec { address: address.parse().unwrap(), prefix: prefix.parse().unwrap(), device, label }
 }
 
-/// The whole way of a start.
+/// Runs all steps of a start.
 async fn take(text: &str) -> Result<HeldAddress, AddressError> {
     let held = plan(&spec(text))?;
     probe_duplicate(&held).await?;
@@ -42,7 +42,7 @@ async fn take(text: &str) -> Result<HeldAddress, AddressError> {
     Ok(held)
 }
 
-/// An address that is looked after.
+/// A held address with its watch.
 struct Held {
     held: HeldAddress,
     watch: Watch,
@@ -51,7 +51,7 @@ struct Held {
 }
 
 impl Held {
-    /// What is said to be missing, once something is, or no more.
+    /// Waits until something is reported missing, or nothing is, and returns the report.
     async fn says(&mut self, something: bool) -> Option<String> {
         let said = timeout(SOON, self.missing.wait_for(|what| what.is_some() == something)).await;
         said.unwrap().unwrap().clone()
@@ -61,7 +61,7 @@ impl Held {
         is_present(&self.held).unwrap()
     }
 
-    /// Nobody was told of any trouble.
+    /// Whether no problem has been reported.
     fn is_untroubled(&mut self) -> bool {
         self.lost.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Empty)
             && self.missing.borrow().is_none()
@@ -77,7 +77,7 @@ fn look_after(held: HeldAddress, options: WatchOptions) -> Held {
     Held { held, watch, lost, missing }
 }
 
-/// Who has the address instead.
+/// Waits for a conflict, and returns the other host's MAC address.
 async fn conflict(lost: oneshot::Receiver<Loss>) -> String {
     match timeout(SOON, lost).await.unwrap().unwrap() {
         Loss::Conflict { mac, .. } => mac.to_string(),
@@ -85,17 +85,17 @@ async fn conflict(lost: oneshot::Receiver<Loss>) -> String {
     }
 }
 
-/// Takes the address and looks after it.
+/// Acquires the address and watches it.
 async fn hold(text: &str, options: WatchOptions) -> Held {
     look_after(take(text).await.unwrap(), options)
 }
 
-/// A neighbour that believes the address to be elsewhere.
+/// Gives `host` a wrong neighbour entry for the address.
 fn mislead(host: &Namespace, address: IpAddr) {
     host.ip(&format!("neigh replace {address} dev eth0 lladdr 02:00:00:00:00:99 nud stale"));
 }
 
-/// Which hardware address `host` believes `address` to be at, after it had to find out.
+/// The MAC address to which `host` resolves `address`.
 fn believed(host: &Namespace, address: IpAddr) -> Option<String> {
     let text = host.ip(&format!("neigh show {address} dev eth0"));
     let mut words = text.split_whitespace();
@@ -163,7 +163,7 @@ fn the_servers_own_address_is_neither_taken_nor_removed() {
     for own in ["10.88.0.1/24", "fd88::1/64"] {
         let error = lan.host(1).run(async || take(own).await.unwrap_err());
         assert_eq!(error.code(), "TSK-1402", "{error}");
-        // Even when it came between the plan and the start.
+        // Even if the address appeared between the plan and the start.
         let late = HeldAddress {
             address: spec(own).address,
             prefix: spec(own).prefix,
@@ -301,7 +301,7 @@ fn r39_an_address_announced_from_elsewhere_is_dropped_at_once() {
     for text in FLOATING {
         lan.host(1).run(async || {
             let old = hold(text, WatchOptions::adopted()).await;
-            // Another host takes it without asking.
+            // Another host adds it without duplicate address detection.
             let start = Instant::now();
             lan.host(2).run(async || acquire(&old.held).unwrap());
             assert_eq!(conflict(old.lost).await, lan.mac(2));
@@ -324,7 +324,7 @@ fn r39_the_new_owner_stays_and_the_old_one_drops() {
                 acquire(&old.held).unwrap();
                 let mut new = look_after(old.held.clone(), WatchOptions::acquired(Duration::from_secs(3)));
                 assert_eq!(conflict(old.lost).await, lan.mac(2));
-                // The old one speaks once more, as one that was frozen would.
+                // The old holder announces it once more, as after a freeze.
                 lan.host(1).run(async || {
                     acquire(&new.held).unwrap();
                     release(&new.held).unwrap();
@@ -372,7 +372,7 @@ fn without_a_carrier_the_address_stays_and_its_return_is_announced() {
         let told = || believed(lan.host(2), one.held.address) == Some(lan.mac(1));
         println!("announced {:?} after the cable was back", eventually("an announcement", told));
 
-        // After a split the other side may have taken it meanwhile.
+        // During a partition the other side may have taken it.
         lan.host(2).run(async || acquire(&one.held).unwrap());
         eventually("the drop", || !one.is_present());
     });
@@ -387,7 +387,7 @@ fn a_carrier_that_flickers_is_not_worth_a_word() {
         lan.cut(1);
         lan.heal(1);
         eventually("carrier", || linked("eth0").is_ok());
-        // Long enough for several looks at the interface.
+        // Long enough for several checks of the interface.
         assert!(timeout(Duration::from_secs(1), one.missing.changed()).await.is_err());
         assert!(one.is_untroubled());
     });
@@ -463,7 +463,7 @@ fn r39_an_address_taken_by_another_host_is_not_restored() {
             let mut one = hold(text, WatchOptions::adopted()).await;
             lan.delete_interface(1);
             one.says(true).await;
-            // Away for longer than it may be without asking.
+            // Gone for so long that restoring it requires duplicate address detection.
             tokio::time::sleep(Duration::from_secs(1)).await;
             lan.host(2).run(async || drop(take(text).await.unwrap()));
             lan.add_interface(1);
@@ -486,7 +486,7 @@ fn missing_prerequisites_of_an_address_are_reported_without_holding_it() {
         lan.cut(1);
         let said = timeout(SOON, missing.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
         assert!(said.unwrap().starts_with("TSK-1404: interface eth0 has no carrier"));
-        // Who asks now hears it at once.
+        // A new subscriber sees it at once.
         assert!(network.missing(&spec).borrow().is_some());
         assert!(plan(&spec).unwrap_err().may_pass());
 
@@ -514,7 +514,7 @@ fn r6_a_restarted_node_finds_its_address_and_goes_on() {
         assert_eq!(error.code(), "TSK-1402");
         let mut next = look_after(before.held, WatchOptions::adopted());
         assert!(next.is_untroubled());
-        // Given back, it stays away: nobody looks after it any more.
+        // A released address is no longer watched, so it is not restored.
         drop(next.watch);
         release(&next.held).unwrap();
         tokio::time::sleep(Duration::from_millis(600)).await;

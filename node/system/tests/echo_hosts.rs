@@ -48,7 +48,7 @@ fn a_neighbour_answers_until_its_link_is_cut() {
         assert!(error.to_string().contains("300ms"), "{error}");
         assert!(began.elapsed() >= SHORT, "{other}: given up before its time");
     }
-    // A network that no route leads to is known at once.
+    // A network without a route fails at once.
     let nowhere = lan.host(1).run(async || echo(address("192.0.2.1"), LIMIT).await);
     assert!(matches!(nowhere, Err(EchoError::Unreachable { .. })), "{nowhere:?}");
 }
@@ -57,7 +57,8 @@ fn a_neighbour_answers_until_its_link_is_cut() {
 fn both_kinds_of_socket_give_the_same_answer() {
     needs_namespaces!();
     let lan = Switch::with_hosts(2);
-    // A new namespace permits no unprivileged ICMP socket; then it permits them to everybody.
+    // First with unprivileged ICMP sockets forbidden, as in a new namespace, then with them allowed for all
+    // groups.
     for range in ["1 0", "0 2147483647"] {
         let answered = lan.host(1).run(async || {
             std::fs::write("/proc/sys/net/ipv4/ping_group_range", range)?; // of this thread's namespace

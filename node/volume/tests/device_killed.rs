@@ -39,7 +39,7 @@ fn r34_killed_while_it_mounts() {
     killed(&folder, "r34_killed_while_it_mounts");
 }
 
-/// Starts the test anew as a process of its own, and kills it when it waits for what it serves.
+/// Runs the test again in a child process, and kills it while it waits for its own device.
 fn killed(folder: &TempDir, test: &str) {
     let mut running = Running(
         Command::new(env::current_exe().unwrap())
@@ -58,7 +58,7 @@ fn killed(folder: &TempDir, test: &str) {
     clean(folder);
 }
 
-/// Whether it has a thread in such a call.
+/// Whether the child has a thread in an isolated call.
 fn is_waiting(child: &Child) -> bool {
     let threads = fs::read_dir(format!("/proc/{}/task", child.id())).into_iter().flatten().flatten();
     let mut names = threads.filter_map(|thread| fs::read_to_string(thread.path().join("comm")).ok());

@@ -23,7 +23,7 @@ use crate::memory::Memory;
 
 const MIB: usize = 1024 * 1024;
 
-/// `None`: skipped, and said so.
+/// `None` if the test is skipped, with a notice.
 fn ready(programs: &[&str]) -> Option<()> {
     let skip = |why: &str| {
         eprintln!("skipped, because {why}");
@@ -44,7 +44,7 @@ fn ready(programs: &[&str]) -> Option<()> {
     }
 }
 
-/// A volume in memory on a thread of its own, as the data path is, and a device in front of it.
+/// A device over an in-memory volume that has its own thread, like the data path.
 struct Bench {
     runtime: Runtime,
     folder: TempDir,
@@ -132,16 +132,16 @@ fn good(command: &mut Command) -> Output {
 
 type Behind = (String, Option<String>);
 
-/// The file behind a loop device while it is attached, and which one of all devices it is. The next one, of
-/// another test too, may get the same node, and a file of the same name.
+/// Identifies an attached loop device by its backing file and its instance. A later device, perhaps another
+/// test's, may reuse the node and the file name.
 fn behind(node: &Path) -> Option<Behind> {
     let about = Path::new("/sys/block").join(node.file_name().unwrap());
     let file = fs::read_to_string(about.join("loop/backing_file")).ok()?;
     Some((file, fs::read_to_string(about.join("diskseq")).ok()))
 }
 
-/// Waits for the end of the device that was there. What another test has just started may hold a copy of all
-/// mounts for a moment.
+/// Waits until that device is gone. A process that another test has just spawned may briefly hold a copy of
+/// all mounts.
 fn await_end(node: &Path, device: &Behind) {
     let began = Instant::now();
     while behind(node).as_ref() == Some(device) {
@@ -164,7 +164,7 @@ fn a_file_system_keeps_its_files_and_its_flushes_reach_the_volume() {
         file.sync_all().unwrap();
         let after = bench.memory.counts.flushes.load(SeqCst);
         assert!(after > before, "an fsync reaches the volume as a flush");
-        // Each fsync of changed data is one more, and none is swallowed.
+        // Every fsync of changed data reaches the volume as a flush.
         for round in 0..10 {
             let before = bench.memory.counts.flushes.load(SeqCst);
             file.write_at(&[round], 5000).unwrap();
@@ -285,7 +285,7 @@ fn a_device_that_an_administrator_detaches_is_noticed() {
     assert!(lost.contains("TSK-1839"), "{lost}");
 }
 
-/// Ends the file system below a loop device, as an administrator could.
+/// Aborts the file system below a loop device, as an administrator could.
 fn abort_what_is_below(node: &Path) {
     let control = Path::new("/sys/fs/fuse/connections");
     if fs::read_dir(control).unwrap().next().is_none() {
@@ -333,9 +333,8 @@ fn a_device_grows_with_its_volume() {
     bench.detach().unwrap();
 }
 
-/// Programs read through the kernel's cache: a backup, a checksum. The kernel forgets it when the last one
-/// closes the device, and what another test starts meanwhile has all open files of this process for a moment:
-/// so this runs in a process of its own.
+/// Programs such as backups read through the page cache, which the kernel drops at the device's last close. A
+/// process that another test spawns briefly inherits all open files, so this test runs in its own process.
 #[test]
 fn every_reader_gets_the_latest_write_by_any_route() {
     const ALONE: &str = "TASUKI_TEST_ALONE";
@@ -356,10 +355,10 @@ fn every_reader_gets_the_latest_write_by_any_route() {
     };
     assert_eq!(by_device(), vec![0; 2 * MIB], "the kernel has read it");
     for round in 1..4 {
-        // What a client of an export writes reaches the volume past the kernel.
+        // Writes by an export's client bypass the kernel.
         bench.memory.bytes()[..2 * MIB].fill(round);
         assert!(by_device() == vec![round; 2 * MIB], "round {round}");
-        // And who closes the device has written to the volume.
+        // Closing the device writes its data to the volume.
         OpenOptions::new().write(true).open(&node).unwrap().write_at(&[100 + round; 4096], 4096).unwrap();
         assert_eq!(bench.memory.bytes()[4096..][..4096], [100 + round; 4096]);
     }
@@ -377,7 +376,7 @@ fn many_writers_side_by_side_find_what_they_wrote() {
             .args([
                 "--fsync=64",
                 "--allow_file_create=0",
-                "--serialize_overlap=1", // what overlaps in flight has no order to look for
+                "--serialize_overlap=1", // overlapping writes in flight have no order to verify
                 "--verify_state_save=0",
                 "--blockalign=4k",
             ])
@@ -388,7 +387,7 @@ fn many_writers_side_by_side_find_what_they_wrote() {
     bench.detach().unwrap();
 }
 
-/// Not a test by itself: the process that the next test kills.
+/// Not a test: the process that the next test kills.
 #[test]
 fn kept_until_killed() {
     let Some(folder) = std::env::var_os("TASUKI_TEST_KILLED") else { return };

@@ -16,15 +16,15 @@ use tempfile::TempDir;
 
 use crate::served::{FOLDER, Running, attach, child, clean, folder, mount_apart, until};
 
-/// Which thread of a killed process is the last is the kernel's choice, and it matters here.
+/// The outcome depends on which thread of a killed process exits last, which varies.
 const ROUNDS: u32 = 5;
-/// What is there once the child is as it should be.
+/// The file that the child creates when it is ready.
 const READY: &str = "ready";
 
 #[test]
 fn r34_the_last_in_a_mount_name_space_is_who_serves_the_device_there() {
     if let Some(folder) = child() {
-        // Unwritten when the process is killed: the unmount has something to write.
+        // Still dirty when the process is killed, so the unmount has data to write.
         mounted(&folder, "head -c 8388608 /dev/zero >file", |mut written| {
             assert!(written.wait().unwrap().success());
         });
@@ -41,7 +41,7 @@ fn r34_a_container_is_killed_while_it_writes() {
             let mut line = String::new();
             let mut said = BufReader::new(writer.stdout.take().unwrap());
             said.read_line(&mut line).unwrap();
-            // The writer goes on writing, and needs somebody to read what it says.
+            // The writer keeps running, so its output must be drained.
             thread::spawn(move || io::copy(&mut said, &mut io::sink()));
         });
     }
@@ -49,7 +49,7 @@ fn r34_a_container_is_killed_while_it_writes() {
     killed("r34_a_container_is_killed_while_it_writes", &container);
 }
 
-/// In the child: mounts the device, has somebody write there, and waits to be killed.
+/// In the child: mounts the device, runs `write` there, and waits to be killed.
 fn mounted(folder: &Path, write: &str, then: impl FnOnce(std::process::Child)) -> ! {
     let device = attach(folder, &Arc::new(AtomicBool::new(true)));
     let at = folder.join("mnt");
@@ -62,7 +62,7 @@ fn mounted(folder: &Path, write: &str, then: impl FnOnce(std::process::Child)) -
     }
 }
 
-/// Starts the test anew in name spaces of its own, kills what is there, and waits for its end.
+/// Runs the test again in new namespaces, kills its processes, and waits until they have exited.
 fn killed(test: &str, spaces: &[&str]) {
     let possible = Command::new("unshare").args(spaces).arg("true").status();
     if !possible.is_ok_and(|done| done.success()) {
@@ -99,7 +99,7 @@ fn once(folder: &TempDir, test: &str, spaces: &[&str]) {
     clean(folder);
 }
 
-/// The processes below one.
+/// The descendants of a process.
 fn tree(process: u32) -> Vec<u32> {
     let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
     let children = threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
@@ -109,8 +109,8 @@ fn tree(process: u32) -> Vec<u32> {
     children.iter().flat_map(|child| [vec![*child], tree(*child)].concat()).collect()
 }
 
-/// Whether nothing of it is left but what its parent may ask for: a process with a thread that hangs can
-/// look like that too, but has more than one.
+/// Whether the process is gone or a zombie. One with a hung thread can look like a zombie too, but has more
+/// than one thread.
 fn has_ended(process: u32) -> bool {
     let Ok(threads) = fs::read_dir(format!("/proc/{process}/task")) else { return true };
     let states: Vec<String> =

@@ -9,14 +9,14 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// Longer than any machine here takes, on a busy host.
+/// Longer than any of these virtual machines takes, even on a busy host.
 const LIMIT: &str = "400";
 
 fn scripts() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vm")
 }
 
-/// The console of a machine that ran the scenario. `None`: skipped, and said so.
+/// The console output of a machine that ran the scenario. `None` if the test is skipped, with a notice.
 fn run(scenario: &str, program: &str, way: &str, release: &str, module: &str) -> Option<String> {
     let needed = [
         "qemu-system-x86_64",
@@ -68,16 +68,16 @@ fn run(scenario: &str, program: &str, way: &str, release: &str, module: &str) ->
     if !console.contains("Kernel panic") {
         return Some(console);
     }
-    // The emulated processor makes its kernel fail once in a great while. One that fails again is a finding.
+    // CPU emulation occasionally crashes the guest kernel. A second crash fails the test.
     eprintln!("the machine's kernel failed, and is started once more:\n{console}");
     Some(machine(&kit.join("vmlinuz"), &first))
 }
 
-/// What a machine says until it ends.
+/// Runs a machine until it exits, and returns its console output.
 fn machine(kernel: &Path, first: &Path) -> String {
     let seen = Command::new("timeout")
         .args([LIMIT, "qemu-system-x86_64", "-no-reboot"])
-        // QEMU 7.2 emulates the 16 byte exchange wrongly now and then, and newer kernels allocate memory by it.
+        // QEMU 7.2 sometimes emulates `cmpxchg16b` wrongly, and newer kernels use it to allocate memory.
         .args(["-accel", "tcg,thread=multi", "-machine", "q35", "-cpu", "max,cx16=off", "-smp", "1"])
         .args(["-m", "768"])
         .args(["-nodefaults", "-display", "none", "-monitor", "none", "-nic", "none", "-serial", "stdio"])
@@ -97,7 +97,7 @@ fn good(command: &mut Command) {
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// The device waited, nothing failed, nothing was lost, and a cut ended it.
+/// Checks that the device waited for its next server without errors or data loss, and that `cut` removed it.
 fn outlived(console: &str, node: &str) {
     let says = |what: &str| assert!(console.contains(what), "{what} is missing in\n{console}");
     says(&format!("MARK server said /dev/tasuki/data is {node}"));
@@ -127,7 +127,7 @@ fn r34_a_device_of_the_user_space_block_driver_waits_for_the_next_process() {
     outlived(&console, "/dev/ublkb");
 }
 
-/// The device grew with its volume, and what is new is there.
+/// Checks that the device grew with its volume, and that the new space is usable.
 fn grew(console: &str) {
     if console.contains("MARK server said TSK-1836") {
         eprintln!("skipped, because this kernel's driver knows no other size of a device");
@@ -154,8 +154,8 @@ fn a_device_of_the_user_space_block_driver_grows_with_its_volume() {
     grew(&console);
 }
 
-/// The same with a mirrored volume behind the device: neither the end of its server nor that of its peer
-/// fails anything, both copies are equal in the end, and a stand-down ends it.
+/// The same with a mirrored volume: killing its server or the peer causes no I/O error, both replicas end up
+/// equal, and self-fencing removes the device.
 fn mirrored(console: &str, node: &str) {
     let says = |what: &str| assert!(console.contains(what), "{what} is missing in\n{console}");
     says(&format!("MARK server said /dev/tasuki/data is {node}"));

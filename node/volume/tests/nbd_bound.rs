@@ -31,14 +31,14 @@ static HEAP: heap::Counting = heap::Counting;
 static ALONE: Mutex<()> = Mutex::new(());
 
 const MIB: usize = 1 << 20;
-/// What a connection may have under way.
+/// The most bytes in flight per connection.
 const BOUND: usize = 64 * MIB;
-/// For everything that is not data: buffers, tasks, and the numbers of who waits.
+/// The allowance for overhead: buffers, tasks and the bookkeeping of pending requests.
 const BESIDES: usize = 4 * MIB;
-/// Commands with a mebibyte each: four times the bound.
+/// Commands of 1 MiB each: four times the bound.
 const COMMANDS: u64 = 256;
 
-/// A client of the volume. What serves it ends with the stream.
+/// Connects a client. Its server task ends with the stream.
 fn connect(door: VolumeHandle) -> (DuplexStream, watch::Sender<bool>) {
     let (client, server) = duplex(64 * 1024);
     let (open, closing) = watch::channel(false);
@@ -50,7 +50,7 @@ fn command(command: u16, cookie: u64, length: usize) -> Vec<u8> {
     Header { flags: 0, command, cookie, offset: 0, length: length as u32 }.bytes().to_vec()
 }
 
-/// Another client is answered so often: who could go on has gone on since.
+/// Serves another client many times, so that every runnable task has had time to run.
 async fn others_are_served(door: &VolumeHandle) {
     let (mut client, _open) = connect(door.clone());
     for cookie in 0..200 {
@@ -70,11 +70,11 @@ async fn until(mut is: impl FnMut() -> bool) {
 fn run(test: impl Future<Output = ()>) {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let limit = Duration::from_secs(120); // only so that a hang is a failure
+    let limit = Duration::from_secs(120); // only turns a hang into a failure
     runtime.block_on(async { tokio::time::timeout(limit, test).await.expect("it hangs") });
 }
 
-/// Takes an answer to each command, with so much data each.
+/// Reads one reply per command, each with `length` bytes of data.
 async fn answers(client: &mut DuplexStream, length: usize) {
     let mut data = vec![0; 16 + length];
     for _ in 0..COMMANDS {

@@ -33,7 +33,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// `None`: skipped, and said so.
+    /// `None` if the test is skipped, with a notice.
     fn new(size: usize, programs: &[&str]) -> Option<Self> {
         let there =
             |program: &&str| Command::new("which").arg(program).output().is_ok_and(|it| it.status.success());
@@ -71,7 +71,8 @@ fn good(command: &mut Command) -> Output {
     output
 }
 
-/// A Python that knows libnbd: `nbdsh` takes the first one there is. `None`: skipped, and said so.
+/// A Python with the libnbd module; `nbdsh` would just use the first Python it finds. `None` if the test is
+/// skipped, with a notice.
 fn shell() -> Option<Command> {
     let python = ["python3", "/usr/bin/python3"].into_iter().find(|python| {
         Command::new(python).args(["-c", "import nbd"]).output().is_ok_and(|it| it.status.success())
@@ -82,7 +83,7 @@ fn shell() -> Option<Command> {
     python.map(Command::new)
 }
 
-/// A connected client `h`, and what it does.
+/// Arguments that connect the client `h` and run `what`.
 fn script(bench: &Bench, what: &str) -> [String; 2] {
     ["-c".to_owned(), format!("import nbd\nh = nbd.NBD()\nh.connect_uri('{}')\n{what}", bench.uri())]
 }
@@ -261,7 +262,7 @@ fn fio_finds_what_it_wrote_with_many_requests_under_way() {
     );
 }
 
-/// An authority, and certificates for a server and a client, as gnutls wants them in a folder.
+/// Writes CA, server and client certificates to a directory, in the layout that GnuTLS expects.
 fn certificates(folder: &std::path::Path) -> Arc<ServerConfig> {
     let authority_key = rcgen::KeyPair::generate().unwrap();
     let mut authority = rcgen::CertificateParams::new(Vec::<String>::new()).unwrap();
@@ -319,7 +320,7 @@ fn over_tcp_nothing_is_disclosed_before_tls() {
     fs::write(&there, &content).unwrap();
     good(Command::new("nbdcopy").arg(&there).arg(&uri));
     assert!(*memory.bytes() == content);
-    // Without a certificate of the cluster's authority there is no TLS.
+    // TLS requires a client certificate from the cluster's CA.
     fs::remove_file(folder.join("client-cert.pem")).unwrap();
     fs::remove_file(folder.join("client-key.pem")).unwrap();
     assert!(!Command::new("nbdinfo").arg(&uri).output().unwrap().status.success());
@@ -336,7 +337,7 @@ fn idle_connections_make_room_for_others() {
     });
     let greeted = || {
         let mut stream = TcpStream::connect(export.address().unwrap()).unwrap();
-        // Sooner than silence alone would end it.
+        // Shorter than the export's own timeout for a silent client.
         stream.set_read_timeout(Some(Duration::from_secs(8))).unwrap();
         stream.read_exact(&mut [0; 18]).unwrap();
         stream

@@ -19,7 +19,7 @@ use tokio::{
 use crate::memory::Memory;
 
 const SIZE: usize = 256 * 1024;
-/// Only so that a hang is a failure: nothing is measured with it.
+/// Only turns a hang into a failure.
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn told() -> ExportInfo {
@@ -30,7 +30,7 @@ fn runtime() -> Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// What an export sends to whoever sends this as commands, until both have ended.
+/// Sends these bytes as commands, and returns the export's output once both sides have finished.
 fn exchange(sent: Vec<u8>, structured: bool) -> Vec<u8> {
     runtime().block_on(async {
         let (memory, door) = Memory::serve(SIZE);
@@ -39,7 +39,7 @@ fn exchange(sent: Vec<u8>, structured: bool) -> Vec<u8> {
         let serving = tokio::spawn(transmit(server, BytesMut::new(), door, structured, closing));
         let (mut read, mut write) = tokio::io::split(client);
         let writing = tokio::spawn(async move {
-            // The export may have cut us off before the end.
+            // The export may disconnect before all is sent.
             let _cut = write.write_all(&sent).await;
             let _cut = write.shutdown().await;
         });
@@ -52,7 +52,7 @@ fn exchange(sent: Vec<u8>, structured: bool) -> Vec<u8> {
     })
 }
 
-/// Answers of an export that sends no chunks: cookies with their errors, and how much data followed.
+/// Parses simple (unstructured) replies into cookies and errors. `lengths` gives each one's data length.
 fn simple_answers(mut got: &[u8], lengths: impl Fn(u64) -> usize) -> Vec<(u64, u32)> {
     let mut answers = Vec::new();
     while !got.is_empty() {
@@ -71,7 +71,7 @@ fn commands() -> impl Strategy<Value = Vec<Header>> {
     let offset = prop_oneof![0..SIZE as u64 + 10, any::<u64>(), Just(SIZE as u64)];
     let length = prop_oneof![0..5000_u32, Just(SIZE as u32), Just(wire::LONGEST), Just(wire::LONGEST + 1)];
     let one = (0..9_u16, 0..9_u16, offset, length).prop_map(|(command, flags, offset, length)| {
-        // Data of long writes would have to be sent.
+        // Long writes are capped, since their data must be sent.
         let length = if command == wire::command::WRITE { length.min(5000) } else { length };
         Header { flags, command, cookie: 0, offset, length }
     });
@@ -113,7 +113,7 @@ proptest! {
         let good = Header { flags: 0, command: wire::command::READ, cookie: 5, offset: 0, length: 512 };
         let mut sent = good.bytes().to_vec();
         sent.extend_from_slice(&garbage);
-        // An end without a hang is what is asked for; that it did not fall, `exchange` looks at.
+        // It must end without hanging; `exchange` checks that it did not panic.
         let _got = exchange(sent, structured);
     }
 

@@ -7,7 +7,7 @@ use tasuki_volume::path::VolumeEvent;
 
 use crate::path_common::{EXTENT, Pair, begin_write, block, flush, name, run, until, write};
 
-/// The peer misses a write, and is back.
+/// The peer misses a write, then reconnects.
 async fn misses_one(pair: &Pair, door: &tasuki_volume::block::VolumeHandle, at: u64, value: u8) {
     pair.cable.cut();
     write(door, at * EXTENT, block(value)).await.unwrap();
@@ -26,7 +26,7 @@ fn a_resync_is_beside_the_writes_and_the_end_of_its_stream_ends_the_session() {
         assert_eq!(pair.cable.besides.load(Ordering::SeqCst), 0, "nothing has to be copied");
         misses_one(&pair, &door, 3, 1).await;
         assert_eq!(pair.cable.besides.load(Ordering::SeqCst), 1);
-        // A check has its questions, and the next resync its blocks, on the streams that stand.
+        // The next resync reuses the open streams.
         let (volume, mut said) = (pair.up(0).volume.clone(), pair.up(0).said.subscribe());
         let synced = |said: &Vec<VolumeEvent>| {
             said.iter().filter(|event| matches!(event, VolumeEvent::Synced { .. })).count()
@@ -35,7 +35,7 @@ fn a_resync_is_beside_the_writes_and_the_end_of_its_stream_ends_the_session() {
         volume.start_resync(&name(1), true, false);
         said.wait_for(|said| synced(said) > before).await.unwrap();
         assert_eq!(pair.cable.besides.load(Ordering::SeqCst), 1);
-        // The stream beside fails when it is used again; the session with it, and a new one follows.
+        // The resync stream fails on its next use. That ends the session, and a new one follows.
         let lost = |said: &Vec<VolumeEvent>| {
             said.iter().filter(|it| matches!(it, VolumeEvent::PeerLost { .. })).count()
         };
@@ -64,14 +64,14 @@ fn a_peer_that_cannot_be_called_twice_gets_the_blocks_behind_the_writes() {
     });
 }
 
-/// The target's disk is slow at a block of the resync: a write elsewhere is answered meanwhile.
+/// While a resync block waits for the target's disk, a write elsewhere completes.
 #[test]
 fn a_block_that_takes_long_does_not_delay_a_write() {
     run(async {
         let mut pair = Pair::new(None);
         let door = pair.promote(0).await;
         pair.cable.cut();
-        // Long enough not to be written by the thread that reads frames.
+        // Too large to be written inline by the thread that reads frames.
         write(&door, 0, vec![1; 512 * 1024]).await.unwrap();
         pair.facts_are(|facts| facts.good.len() == 1).await;
         let gate = Arc::new((Mutex::new((false, false)), Condvar::new()));
@@ -87,7 +87,7 @@ fn a_block_that_takes_long_does_not_delay_a_write() {
         pair.cable.mend();
         until(|| gate.0.lock().unwrap().0).await;
         write(&door, 8 << 20, block(7)).await.unwrap();
-        // One to the same place waits for the block (R30).
+        // A write to the same range waits for the block (R30).
         let mut same = begin_write(&door, 0, block(8)).await;
         write(&door, 9 << 20, block(7)).await.unwrap();
         assert!(same.try_recv().is_err());

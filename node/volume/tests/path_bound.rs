@@ -11,12 +11,12 @@ use tokio::sync::{mpsc::error::TrySendError, oneshot};
 use crate::path_common::{self, Pair, block, flush, run, until, write};
 
 const LENGTH: usize = 64 * 1024;
-/// More than can be under way and wait at the door.
+/// More than can be in flight or queued in the handle.
 const MANY: usize = 8192;
 
 type Answer = oneshot::Receiver<Result<(), BlockError>>;
 
-/// Gives writes to the door until it takes no more.
+/// Submits writes until the handle accepts no more.
 fn fill(door: &VolumeHandle, data: &Bytes, answers: &mut Vec<Answer>) {
     while answers.len() < MANY {
         let (answer, answered) = oneshot::channel();

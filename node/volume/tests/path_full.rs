@@ -21,7 +21,7 @@ use tasuki_volume::{
 
 use crate::path_common::{self, EXTENT, Pair, SIZE, block, flush, read, run, write};
 
-/// Every write beyond the first megabyte finds no space.
+/// Every write beyond the first megabyte fails for lack of space.
 fn full(area: &MemoryArea) {
     area.watch(|operation| match operation {
         Operation::Write(offset, _) if offset >= 1 << 20 => Err(io::ErrorKind::StorageFull.into()),
@@ -88,7 +88,7 @@ fn a_peer_without_space_is_put_out_and_writes_go_on() {
     });
 }
 
-/// A primary whose own disk fails under load: whatever was answered is read from the peer.
+/// The primary's disk fails under load: every acknowledged write is read from the peer.
 #[test]
 fn r27_reads_stay_right_when_the_own_disk_fails_under_load() {
     run(async {
@@ -124,7 +124,7 @@ fn r27_reads_stay_right_when_the_own_disk_fails_under_load() {
     });
 }
 
-/// A server that was overthrown has acknowledged nothing that the new primary does not have.
+/// A deposed primary has acknowledged no write that the new primary lacks.
 #[test]
 fn r31_a_primary_that_was_overthrown_acknowledges_nothing() {
     run(async {
@@ -152,7 +152,7 @@ fn r31_a_primary_that_was_overthrown_acknowledges_nothing() {
     });
 }
 
-/// A mount that is taken away at the end.
+/// Unmounted on drop.
 struct Mounted(tempfile::TempDir);
 
 impl Drop for Mounted {
@@ -178,7 +178,7 @@ fn a_sparse_file_on_a_full_file_system_is_such_an_area() {
         Owner { lineage: Lineage::from("line"), volume: VolumeName::from("data"), server: me.clone() };
     let management = Arc::new(MemoryArea::new(10 << 20));
     let management = Management::create(management, &owner, Geometry::of(SIZE)).unwrap();
-    // All but two megabytes of the file system is somebody else's.
+    // Another file fills all but two megabytes of the file system.
     fs::write(mounted.0.path().join("other"), vec![1; 14 << 20]).unwrap();
     run(async {
         let opened = Volume::open(

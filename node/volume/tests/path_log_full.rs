@@ -17,12 +17,12 @@ use crate::path_common::{
     walk::{self, Step},
 };
 
-/// Places in the log.
+/// Slots in the activity log.
 const SLOTS: usize = 6;
 /// Regions that are written.
 const REGIONS: usize = 24;
 
-/// One block in each region, at different places.
+/// One block in each region, at different offsets.
 fn blocks() -> Vec<u64> {
     (0..REGIONS as u64).map(|region| region * (REGION / path_common::EXTENT) + region * 37 % 1024).collect()
 }
@@ -31,7 +31,7 @@ fn pair(planted: Option<Planted>) -> Pair {
     Pair::sized(planted, REGIONS as u64 * REGION, SLOTS)
 }
 
-/// More writes than elsewhere, so that the log is full at every step that hurts.
+/// More writes than in other walks, so that the log is full at every fault.
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         12 => (0..REGIONS).prop_map(Step::Write),
@@ -49,7 +49,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// First the log is filled; in another order each time, so that others leave it first.
+/// Fills the log first, in a different order each time, so that different regions are evicted first.
 fn walked(turn: usize, steps: &[Step], planted: Option<Planted>) {
     let fill = (0..REGIONS).map(|at| Step::Write((at * 5 + turn) % REGIONS));
     let steps: Vec<Step> = fill.chain(steps.iter().copied()).collect();
@@ -68,13 +68,13 @@ proptest! {
     }
 }
 
-/// So many walks; `WALKS=5000` for more.
+/// The number of walks; set `WALKS=5000` for more.
 fn walks() -> u32 {
     std::env::var("WALKS").ok().and_then(|walks| walks.parse().ok()).unwrap_or(25)
 }
 
-/// A region that leaves before what was written in it is on every disk is noticed: so the walks are where
-/// regions leave.
+/// The walks detect a region that is evicted before its writes are on every disk, which shows that they cover
+/// evictions.
 #[test]
 fn r29_walks_with_a_full_log_notice_a_region_that_leaves_early() {
     let mut runner = TestRunner::deterministic();

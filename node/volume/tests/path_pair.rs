@@ -42,7 +42,7 @@ fn writes_reach_both_replicas_and_move_with_the_role() {
     });
 }
 
-/// Its flush does not wait for the peer to have it: both are under way at once.
+/// The local flush runs concurrently with the peer's write.
 #[test]
 fn a_durable_write_is_flushed_while_the_peer_still_writes() {
     run(async {
@@ -78,7 +78,7 @@ fn where_a_flush_has_always_followed_it_begins_with_the_write() {
         let unsynced = |pair: &Pair| pair.hosts[0].data.unsynced() + pair.hosts[1].data.unsynced();
         write(&door, 0, block(2)).await.unwrap();
         until(|| unsynced(&pair) == 0).await;
-        // It was for nothing: nobody flushes, so the next ones are not flushed unasked.
+        // The prediction was wrong: no flush follows, so the next writes are not flushed early.
         for at in 0..20 {
             write(&door, at * EXTENT, block(3)).await.unwrap();
         }
@@ -247,7 +247,7 @@ fn a_panic_on_the_volumes_thread_ends_the_data_path_as_the_end_of_its_process_wo
         let ended = |event: &VolumeEvent| matches!(event, VolumeEvent::Ended { why } if why == "planted");
         said.wait_for(|said| said.iter().any(ended)).await.unwrap();
         assert_eq!(volume.answers().await, Err(PathError::Ended));
-        until(|| door.requests.is_closed()).await; // what waits for an answer gets an error
+        until(|| door.requests.is_closed()).await; // pending requests fail
         drop((door, volume, said));
         pair.kill(0).await;
         pair.boot(0);

@@ -13,7 +13,7 @@ use crate::path_common::{EXTENT, Pair, SIZE, block, flush, read, run, until, wri
 
 const LARGER: u64 = SIZE + (8 << 20);
 
-/// The data area of a server is longer; what stands there is left from somebody else.
+/// Extends a server's data area. The new space holds stale data.
 fn lengthen(pair: &Pair, number: usize, size: u64) {
     let area = &pair.hosts[number].data;
     area.resize(size);
@@ -63,7 +63,7 @@ fn a_server_that_was_away_takes_over_the_size_and_what_was_written_there() {
         write(&door, 0, block(1)).await.unwrap();
         pair.kill(1).await;
         pair.facts_are(|facts| facts.good.len() == 1).await;
-        // Nobody but the server itself is asked.
+        // With the peer absent, only the local data area is measured.
         until(|| pair.up(0).volume.view().peers[0].mode == tasuki_core::mirror::state::PeerMode::Absent)
             .await;
         lengthen(&pair, 0, LARGER);
@@ -81,8 +81,8 @@ fn a_server_that_was_away_takes_over_the_size_and_what_was_written_there() {
 
 #[test]
 fn power_that_is_lost_while_it_grows_leaves_both_with_one_size_again_and_all_that_was_flushed() {
-    // After how many operations on the disks of the primary the cable holds what is sent and the power
-    // goes; and how much of what was not flushed survives.
+    // Varies the number of disk operations on the primary before the link stalls and the power fails, and how
+    // much unflushed data survives.
     for after in 0..12 {
         for survives in [false, true] {
             run(async {

@@ -23,14 +23,14 @@ use crate::path_common::{
     EXTENT, Pair, begin_durable, begin_flush, begin_write, block, flush, name, read, run, until, write,
 };
 
-/// Tells a story with its rule and without it.
+/// Runs a scenario with its rule and without it.
 fn told<F: Future<Output = bool>>(rule: Planted, story: impl Fn(Pair) -> F) {
     assert!(run(story(Pair::new(None))), "with the rule nothing may be lost");
     assert!(!run(story(Pair::new(Some(rule)))), "without {rule:?} something has to be lost");
 }
 
-/// The primary's disk gets a write that the peer does not; the primary is killed; the peer goes on, and
-/// the old primary comes back. Then both have to be equal.
+/// A write reaches only the primary's disk, and the primary is killed. The peer takes over, and the old
+/// primary returns. Both replicas must then be equal.
 async fn half_a_write(mut pair: Pair) -> bool {
     let door = pair.promote(0).await;
     write(&door, 0, block(1)).await.unwrap();
@@ -96,7 +96,7 @@ fn r30_a_resync_block_and_a_write_to_the_same_place_exclude_each_other() {
         let door = pair.promote(0).await;
         pair.cable.cut();
         write(&door, 0, vec![1; 64 * 1024]).await.unwrap();
-        // Between the resync's read and its block, a client writes to the same place, if it can.
+        // Between the resync's read and its write, a client tries to write to the same range.
         let passed = Arc::new((Mutex::new(false), Condvar::new()));
         let seen = passed.clone();
         let own = pair.hosts[0].data.clone();
@@ -107,7 +107,8 @@ fn r30_a_resync_block_and_a_write_to_the_same_place_exclude_each_other() {
             }
             Ok(())
         });
-        // Sums are asked of the target after the read: there the resync waits for the write.
+        // After the read, the resync asks the target for checksums. It is held there until the write
+        // completes.
         let (met, far) = (passed.clone(), pair.hosts[1].data.clone());
         let once = AtomicBool::new(true);
         let asked = Arc::new(AtomicBool::new(false));
@@ -118,7 +119,7 @@ fn r30_a_resync_block_and_a_write_to_the_same_place_exclude_each_other() {
             {
                 asking.store(true, Ordering::SeqCst);
                 let guard = met.0.lock().unwrap();
-                // With the rule the write waits for this block, and this wait ends by itself.
+                // With the rule, the write waits for this block, so this wait times out.
                 let _either =
                     met.1.wait_timeout_while(guard, Duration::from_millis(500), |written| !*written);
             }
@@ -142,7 +143,7 @@ fn r31_a_frame_of_an_older_primary_changes_nothing() {
         let unanswered = begin_write(&door, EXTENT, block(2)).await;
         let own = pair.hosts[0].data.clone();
         until(|| holds(&own, EXTENT, 2)).await;
-        // The old primary stands still; the other one is to be promoted.
+        // The old primary is stalled; the other server is about to be promoted.
         pair.up(1).volume.store_epoch(Epoch(7)).await.unwrap();
         let delivered = pair.cable.delivered.load(Ordering::SeqCst);
         pair.cable.hold(false);
@@ -161,7 +162,7 @@ fn r31_a_frame_of_an_older_primary_changes_nothing() {
     });
 }
 
-/// A barrier is begun while the far disk cannot flush; whether it is answered only after that.
+/// Begins a barrier while the peer's disk cannot flush. Returns whether it completes only after that flush.
 async fn waits_for_the_far_disk(mut pair: Pair, durable: bool) -> bool {
     let door = pair.promote(0).await;
     let gate = Arc::new((Mutex::new(false), Condvar::new()));
@@ -181,7 +182,7 @@ async fn waits_for_the_far_disk(mut pair: Pair, durable: bool) -> bool {
     };
     let own = pair.hosts[0].data.clone();
     until(|| own.unsynced() == 0 && holds(&own, 0, 1)).await;
-    // The primary has had every opportunity to answer.
+    // Give the primary ample time to acknowledge.
     for _ in 0..50 {
         read(&door, 0, 1).await.unwrap();
     }
@@ -205,8 +206,7 @@ fn r32_a_durable_write_is_answered_when_both_have_flushed() {
     told(Planted::R32OwnOnly, |pair| waits_for_the_far_disk(pair, true));
 }
 
-/// There is one level of acknowledgement: a write that was only sent to the peer is not answered. Were it, it
-/// would be missing after the next failover.
+/// A write that was only sent to the peer is not acknowledged: it could be lost in the next failover.
 #[test]
 fn r33_a_write_is_acknowledged_when_both_replicas_have_it() {
     told(Planted::R33Early, |mut pair| async move {
@@ -216,7 +216,7 @@ fn r33_a_write_is_acknowledged_when_both_replicas_have_it() {
         let mut written = begin_write(&door, 0, block(2)).await;
         let own = pair.hosts[0].data.clone();
         until(|| holds(&own, 0, 2)).await;
-        // The primary has had every opportunity to answer.
+        // Give the primary ample time to acknowledge.
         for _ in 0..50 {
             read(&door, EXTENT, 1).await.unwrap();
         }
@@ -231,8 +231,8 @@ fn r33_a_write_is_acknowledged_when_both_replicas_have_it() {
     });
 }
 
-/// A write waits for a peer that does not answer; the primary stands down. Whoever waits is told, or he would
-/// wait for ever.
+/// A write waits for an unresponsive peer, and the primary self-fences. The write must fail, or its caller
+/// would wait for ever.
 #[test]
 fn r34_writes_waiting_for_a_peer_fail_when_the_volume_stands_down() {
     told(Planted::R34Waits, |mut pair| async move {
@@ -260,7 +260,7 @@ fn r27_the_side_that_has_the_data_records_what_a_primary_without_a_disk_lacks() 
         own.watch(|_| Err(io::Error::other("the disk is broken")));
         write(&door, 2 * EXTENT, block(2)).await.unwrap();
         assert_eq!(pair.facts.lock().unwrap().good, BTreeSet::from([1]), "committed before the answer");
-        // In another region than the primary's own log names.
+        // In a region that is not in the primary's own activity log.
         write(&door, 8 << 20, block(3)).await.unwrap();
         assert!(read(&door, 2 * EXTENT, 4096).await.unwrap() == block(2));
         flush(&door).await.unwrap();
@@ -296,8 +296,8 @@ fn r26_a_peer_whose_stream_ended_after_the_resync_is_not_taken_for_good() {
         said.wait_for(|said| said.iter().any(|event| matches!(event, VolumeEvent::Synced { .. })))
             .await
             .unwrap();
-        // Between the end of the resync and the order to count on the peer, it is lost, and a write is
-        // answered without it.
+        // After the resync ends, but before the peer is required again, it is lost and a write is
+        // acknowledged without it.
         pair.cable.cut();
         write(&door, EXTENT, block(2)).await.unwrap();
         let in_step = volume.set_peer(&name(1), PeerMode::Required).await;

@@ -12,7 +12,7 @@ use tasuki_storage::volume::{Area, memory::Operation};
 
 use crate::path_common::{EXTENT, Pair, begin_write, block, run, until, write};
 
-/// The management area takes nothing until it is let go; whether somebody waits for that.
+/// Blocks the management area until it is released. Also returns a flag that is set when a caller is blocked.
 fn stuck(pair: &Pair) -> (Arc<(Mutex<bool>, Condvar)>, Arc<AtomicBool>) {
     let gate = Arc::new((Mutex::new(false), Condvar::new()));
     let waits = Arc::new(AtomicBool::new(false));
@@ -40,7 +40,7 @@ fn r34_a_write_that_waits_for_the_log_is_answered_when_the_io_fails_and_changes_
         let door = pair.promote(0).await;
         write(&door, 0, block(1)).await.unwrap();
         let (gate, waits) = stuck(&pair);
-        // In a region that the log does not name yet.
+        // In a region that is not in the activity log yet.
         let begun = begin_write(&door, 8 << 20, block(2)).await;
         until(|| waits.load(Ordering::SeqCst)).await;
         pair.up(0).volume.fail_io();

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use crate::path_common::{Cable, EXTENT, SIZE, Wire, begin_write, block, flush, read, run, write};
 
-/// A cable to each server.
+/// A link to each server.
 #[derive(Clone)]
 struct Cables(BTreeMap<ServerName, Arc<Cable>>);
 
@@ -64,7 +64,7 @@ impl Three {
         &self.cables.0[&self.servers[number].name]
     }
 
-    /// Opens the volume on a server with these peers, all of them in step.
+    /// Opens the volume on a server with these peers, all in sync.
     async fn promote(&self, number: usize, epoch: u64, peers: &[usize]) -> VolumeHandle {
         let server = &self.servers[number];
         server.volume.store_epoch(Epoch(epoch)).await.unwrap();
@@ -93,7 +93,7 @@ impl Three {
         self.servers[number].said.borrow().len()
     }
 
-    /// Waits until a server's data path says this, after what was seen.
+    /// Waits for a matching event from a server's data path, after the first `seen` events.
     async fn says(&self, number: usize, seen: usize, what: impl Fn(&VolumeEvent) -> bool) {
         let mut said = self.servers[number].said.clone();
         said.wait_for(|said| said[seen..].iter().any(&what)).await.unwrap();
@@ -214,7 +214,7 @@ fn r31_a_primary_that_one_of_two_peers_has_left_for_another_acknowledges_nothing
         let door = three.promote(0, 1, &[1, 2]).await;
         write(&door, 0, block(1)).await.unwrap();
         flush(&door).await.unwrap();
-        // Before the new primary has been seen here, one of the peers has heard of it.
+        // One peer learns the new epoch before this server hears of the new primary.
         let seen = three.seen(0);
         three.servers[2].volume.store_epoch(Epoch(2)).await.unwrap();
         three.says(0, seen, |event| is_lost(event, three.name(2))).await;

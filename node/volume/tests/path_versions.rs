@@ -22,14 +22,14 @@ const OLD: WireVersions = WireVersions::only(1);
 const BOTH: WireVersions = WireVersions { oldest: 1, newest: 2 };
 const NEW: WireVersions = WireVersions::only(2);
 
-/// The server's program is another one from its next start on.
+/// Gives the server other protocol versions from its next start.
 async fn install(pair: &mut Pair, number: usize, wires: WireVersions) {
     pair.kill(number).await;
     pair.wires[number] = wires;
     pair.boot(number);
 }
 
-/// The version that the peer of this primary has chosen, each time that it was met.
+/// The version that this primary's peer chose in each handshake.
 fn chosen(pair: &Pair, number: usize) -> Vec<u32> {
     let said = pair.up(number).said.borrow();
     let met = |event: &VolumeEvent| match event {
@@ -52,7 +52,7 @@ fn refusals(pair: &Pair, number: usize) -> Vec<HandshakeRefusal> {
 fn a_rolling_upgrade_keeps_both_replicas() {
     run(async {
         let mut pair = Pair::new(None);
-        // Each step: what the two programs speak, and what they speak with each other.
+        // Each step: the versions of both servers, and the negotiated one.
         for (step, (kiki, lala, common)) in
             [(OLD, OLD, 1), (OLD, BOTH, 1), (BOTH, OLD, 1), (BOTH, BOTH, 2), (BOTH, NEW, 2)]
                 .into_iter()
@@ -94,7 +94,7 @@ fn without_a_common_version_the_primary_goes_on_alone_and_has_the_peer_back_afte
     });
 }
 
-/// What a server answers to a greeting that was made by hand.
+/// A server's reply to a greeting that the test builds.
 async fn greet(pair: &Pair, number: usize, wire: WireVersions) -> (Body, u64) {
     let hello = Hello {
         lineage: Lineage::from("line"),

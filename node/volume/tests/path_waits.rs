@@ -6,7 +6,7 @@ use tasuki_volume::path::VolumeEvent;
 
 use crate::path_common::{Pair, begin_write, block, flush, run, write};
 
-/// How often it was said that a peer is waited for, and that this is over.
+/// The number of events that report a wait for the peer, and of those that report its end.
 fn told(said: &[VolumeEvent]) -> (usize, usize) {
     let count = |wanted| {
         let is =
@@ -36,7 +36,7 @@ fn writes_waiting_for_a_slow_peer_are_reported_and_no_peer_is_evicted() {
         pair.cable.hold(false);
         waiting.await.unwrap().unwrap();
         said.wait_for(|said| told(said) == (1, 1)).await.unwrap();
-        // It is over as well when the peer is lost in the end: then the cluster decides.
+        // The wait also ends if the peer is lost: then the cluster decides.
         pair.cable.hold(true);
         let waiting = begin_write(&door, 0, block(3)).await;
         said.wait_for(|said| told(said) == (2, 1)).await.unwrap();

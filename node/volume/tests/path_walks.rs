@@ -48,7 +48,7 @@ proptest! {
     }
 }
 
-/// So many walks; `WALKS=5000` for more.
+/// The number of walks; set `WALKS=5000` for more.
 fn walks() -> u32 {
     std::env::var("WALKS").ok().and_then(|walks| walks.parse().ok()).unwrap_or(60)
 }
@@ -57,7 +57,7 @@ fn walk(steps: &[Step], planted: Option<Planted>) {
     walk::walk(|| Pair::new(planted), &BLOCKS, steps);
 }
 
-/// Walks without a rule, until something is lost or the copies differ; how many walks that took.
+/// Runs walks without a rule until data is lost or the replicas differ. Returns the number of walks needed.
 fn noticed(planted: Planted) -> Option<usize> {
     let mut runner = TestRunner::deterministic();
     let steps = prop::collection::vec(step(), 10..40);
@@ -68,8 +68,8 @@ fn noticed(planted: Planted) -> Option<usize> {
     })
 }
 
-/// Not R32: which flush is under way when the power goes is the threads' choice, so that 400 walks notice
-/// it sometimes only. Its story is in `path_rules`, and `vm_power` takes it out on a real disk.
+/// Except R32: which flush is in flight at the power loss depends on scheduling, so 400 walks detect it only
+/// sometimes. `path_rules` has its scenario, and `vm_power` disables it on a real disk.
 #[test]
 fn walks_notice_when_a_rule_is_taken_out() {
     for planted in [Planted::R29NoLog, Planted::R29ForgetUnflushed, Planted::R30NoUnion] {

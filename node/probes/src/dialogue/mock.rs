@@ -162,7 +162,7 @@ pub(crate) async fn sick(kind: &str, own: &[(&str, Value)]) {
     let why = seen(kind, strange.at, own, LIMIT).await.unwrap_err();
     assert!(why.contains("HTTP/1.1 400 Bad Request"), "{why}");
 
-    // Each line would go on with the next.
+    // Every line announces a continuation.
     let endless = serve("220-more\r\n".repeat(1 << 18), |_| "").await;
     let began = Instant::now();
     let why = seen(kind, endless.at, own, LIMIT).await.unwrap_err();

@@ -1,3 +1,5 @@
+//! Tests of the dialogue with a server, against mock servers.
+
 #![allow(clippy::unwrap_used)]
 
 use rcgen::{CertificateParams, Issuer, KeyPair};
@@ -16,7 +18,7 @@ use super::{
     *,
 };
 
-/// A server's certificate for `shop.example`, and the one of its authority.
+/// A server certificate for `shop.example`, and its CA certificate.
 pub(crate) fn certified() -> (TlsAcceptor, String) {
     let authority_key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(Vec::new()).unwrap();

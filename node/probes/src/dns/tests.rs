@@ -1,3 +1,5 @@
+//! Tests of the `dns` probe against mock name servers.
+
 #![allow(clippy::unwrap_used)]
 
 use tokio::{task::JoinHandle, time::Instant};
@@ -7,7 +9,7 @@ use crate::dialogue::mock::{LIMIT, SHORT, order, seen, text};
 
 const HEAD: usize = 12;
 
-/// Ends with its test.
+/// Stops on drop.
 struct Mock(SocketAddr, JoinHandle<()>);
 
 impl Drop for Mock {
@@ -16,7 +18,7 @@ impl Drop for Mock {
     }
 }
 
-/// A name server that answers a packet with these, one after the other.
+/// A name server that replies to each query with the packets from `answer`, in order.
 async fn serve(answer: impl Fn(&[u8]) -> Vec<Vec<u8>> + Send + 'static) -> Mock {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let at = socket.local_addr().unwrap();
@@ -32,13 +34,13 @@ async fn serve(answer: impl Fn(&[u8]) -> Vec<Vec<u8>> + Send + 'static) -> Mock 
     Mock(at, task)
 }
 
-/// An answer with this code, and with records of this kind and class.
+/// A reply with this response code and these records.
 fn answer(asked: &[u8], code: u8, records: &[(u16, &[u8])]) -> Vec<u8> {
     let mut answer = asked.to_vec();
     (answer[2], answer[3]) = (0x81, 0x80 | code);
     answer[7] = u8::try_from(records.len()).unwrap();
     for (kind, data) in records {
-        answer.extend([0xC0, 12]); // the name stands at 12
+        answer.extend([0xC0, 12]); // pointer to the name at offset 12
         answer.extend(kind.to_be_bytes());
         answer.extend([0, 1, 0, 0, 0, 60]);
         answer.extend(u16::try_from(data.len()).unwrap().to_be_bytes());
@@ -98,7 +100,7 @@ async fn a_silent_absent_or_unrelated_server_is_reported() {
     assert!(why.contains("refused"), "{why}");
 }
 
-/// What somebody else sent, in the hope that it is believed, is not; and a lost question is asked again.
+/// Spoofed replies are ignored, and a lost query is retransmitted.
 #[tokio::test]
 async fn only_the_answer_to_the_question_counts() {
     let asked_before = std::sync::atomic::AtomicBool::new(false);
@@ -129,7 +131,7 @@ fn an_answer_that_is_damaged_anywhere_is_read_without_harm() {
         assert_eq!(read(&whole[..end], &asked), None, "{end}");
         let mut cut = whole[..end].to_vec();
         if end > HEAD + asked.len() {
-            cut[2] |= 2; // it says so itself
+            cut[2] |= 2; // the TC (truncated) flag
             assert!(read(&cut, &asked).unwrap().cut);
         }
         for damage in [1, 0x3F, 0x80, 0xFF] {

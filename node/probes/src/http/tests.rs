@@ -23,7 +23,7 @@ use super::*;
 
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Ends with its test.
+/// Stops on drop.
 struct Server {
     at: SocketAddr,
     asked: Arc<std::sync::Mutex<String>>,
@@ -47,7 +47,7 @@ async fn serve(answer: &'static str, tls: Option<TlsAcceptor>) -> Server {
             match &tls {
                 None => reply(stream, answer, &noted).await,
                 Some(tls) => {
-                    // A client that does not trust us goes away.
+                    // A client that rejects the certificate disconnects.
                     if let Ok(stream) = tls.accept(stream).await {
                         reply(stream, answer, &noted).await;
                     }
@@ -115,7 +115,7 @@ async fn no_more_is_waited_for_than_is_needed() {
 
 #[tokio::test]
 async fn required_text_is_searched_in_the_whole_response() {
-    // Without a length: the end of the connection is the end of the answer.
+    // Without a length, the body ends when the connection closes.
     let well = serve("HTTP/1.1 200 OK\r\n\r\n<html><title>Shop</title>\n<p>all is ready</p>", None).await;
     let url = format!("http://{}", well.at);
     assert_eq!(seen(&[("url", &url), ("contains", "is ready")]).await, Ok(()));
@@ -133,7 +133,7 @@ async fn a_silent_absent_or_non_http_server_is_named() {
     let strange = serve("220 mail.example ESMTP\r\n", None).await;
     let why = seen(&[("url", &format!("http://{}/", strange.at))]).await.unwrap_err();
     assert!(why.starts_with(&format!("the response from {}: ", strange.at)), "{why}");
-    // The port was free a moment ago, and its listener is closed when this line has ended.
+    // A closed port: the listener is dropped at the end of this statement.
     let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let why = seen(&[("url", &format!("http://{gone}/"))]).await.unwrap_err();
     assert!(why.contains("refused"), "{why}");

@@ -62,7 +62,7 @@ async fn a_query_has_to_be_answered_without_an_error() {
     assert_eq!(why, format!("the query at {}: \"ERROR 1317: Stopped\"", server.at));
     let why = seen("mysql", server.at, &ask("DO 3"), LIMIT).await.unwrap_err();
     assert!(why.ends_with("the server requested a local file"), "{why}");
-    // As many rows as one likes are no error.
+    // Any number of rows is accepted.
     let endless = serve(hello(can::USUAL), move |asked| match asked {
         [_, _, _, 0, 3, ..] => {
             [packet(1, &[1]), packet(2, &[3; 30]), end(3), packet(4, &[b'x'; 4096]).repeat(1000)].concat()
@@ -73,7 +73,7 @@ async fn a_query_has_to_be_answered_without_an_error() {
     assert_eq!(seen("mysql", endless.at, &ask("SELECT 1"), LIMIT).await, Ok(()));
 }
 
-/// Neither to the server, where others could listen, nor to people.
+/// The password is neither sent over an unencrypted connection nor shown in messages.
 #[tokio::test]
 async fn the_password_is_not_told() {
     let own = [("user", text("watch")), ("password", text("pencil"))];

@@ -15,7 +15,7 @@ use super::*;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// No test, but what a helper does that the tests below start.
+/// Not a test: the helper process for the tests below.
 #[test]
 #[ignore = "a role, for the tests beside it"]
 fn plays_a_helper() {
@@ -25,7 +25,7 @@ fn plays_a_helper() {
     }
 }
 
-/// Looks whose helpers are known by a word.
+/// A pool whose helpers have the marker argument `word`.
 fn looks(word: &'static str) -> ProbePool {
     ProbePool::start(move |_| {
         let mut program = Command::new("/proc/self/exe");
@@ -86,7 +86,7 @@ async fn the_probe_helper_has_few_privileges() {
     }
 }
 
-/// Helpers that end, and that stand still.
+/// Covers a helper that exits and one that hangs.
 #[tokio::test]
 async fn a_helper_is_replaced_and_its_probes_are_late() {
     for (word, signal) in [("helper-of-end", Signal::KILL), ("helper-of-hang", Signal::STOP)] {
@@ -94,7 +94,7 @@ async fn a_helper_is_replaced_and_its_probes_are_late() {
         looks.look(order(format!("{server}/well"))).await.unwrap();
         let first = helper(word).unwrap();
         let (asking, silent) = (looks.clone(), order(format!("{server}/silent")));
-        // From there, as monitors do.
+        // On the pool's thread, as monitors do.
         let late = looks.thread().spawn(async move { asking.look(silent).await });
         sleep(Duration::from_millis(100)).await;
         kill_process(Pid::from_raw(first).unwrap(), signal).unwrap();
@@ -105,7 +105,7 @@ async fn a_helper_is_replaced_and_its_probes_are_late() {
     }
 }
 
-/// As on a machine that is too busy for it, or was paused.
+/// As on an overloaded or paused machine.
 #[tokio::test]
 async fn time_that_a_helper_does_not_get_is_no_finding() {
     let (looks, listener) = (looks("helper-of-patience"), TcpListener::bind("127.0.0.1:0").await.unwrap());
@@ -117,7 +117,7 @@ async fn time_that_a_helper_does_not_get_is_no_finding() {
     kill_process(helper, Signal::STOP).unwrap();
     sleep(limit * 2).await;
     kill_process(helper, Signal::CONT).unwrap();
-    // After it has gone on, so that it finds nothing there at first.
+    // Reply after the helper has resumed, so that its first read finds nothing.
     sleep(limit / 10).await;
     stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
     assert!(look.await.unwrap().is_ok());
@@ -127,7 +127,7 @@ async fn time_that_a_helper_does_not_get_is_no_finding() {
 async fn an_abandoned_probe_ends() {
     let (looks, listener) = (looks("helper-of-nobody"), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let order = order(format!("http://{}/", listener.local_addr().unwrap()));
-    let asking = looks.clone(); // the helper goes on
+    let asking = looks.clone(); // keeps the helper alive
     let look = tokio::spawn(async move { asking.look(order).await });
     let (mut stream, _) = listener.accept().await.unwrap();
     let began = Instant::now();

@@ -53,7 +53,7 @@ async fn a_query_has_to_be_answered_without_an_error() {
     assert_eq!(seen("postgresql", server.at, &ask("SELECT 1"), LIMIT).await, Ok(()));
     let why = seen("postgresql", server.at, &ask("SELECT 2"), LIMIT).await.unwrap_err();
     assert_eq!(why, format!("the query at {}: \"ERROR: no such table\"", server.at));
-    // As many rows as one likes are no error.
+    // Any number of rows is accepted.
     let endless = serve("", |asked| match asked {
         [b'Q', ..] => message(b'D', &[b'x'; 4096]).repeat(1000),
         _ => ready(),
@@ -62,7 +62,7 @@ async fn a_query_has_to_be_answered_without_an_error() {
     assert_eq!(seen("postgresql", endless.at, &ask("SELECT 1"), LIMIT).await, Ok(()));
 }
 
-/// Neither to the server, where others could listen, nor to people.
+/// The password is neither sent over an unencrypted connection nor shown in messages.
 #[tokio::test]
 async fn the_password_is_not_told() {
     let own = [("user", text("watch")), ("password", text("pencil"))];
@@ -84,7 +84,7 @@ async fn tls_is_asked_for_first_and_not_done_without() {
     let why = seen("postgresql", without.at, &tls, LIMIT).await.unwrap_err();
     assert_eq!(why, format!("the TLS request to {}: the server does not support TLS", without.at));
     without.was_told(b"\0\0\0\x08\x04\xD2\x16\x2F").await;
-    // What comes before TLS may be anybody's.
+    // Data before the TLS handshake is unauthenticated.
     let mixed = serve("", |_| "SZ").await;
     let why = seen("postgresql", mixed.at, &tls, LIMIT).await.unwrap_err();
     assert!(why.starts_with(&format!("TLS with {}", mixed.at)), "{why}");

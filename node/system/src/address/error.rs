@@ -78,7 +78,7 @@ impl AddressError {
         }
     }
 
-    /// What to do about it, in one sentence.
+    /// The remedy, in one sentence.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {

@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(steps(&looks), [Step::Rest, Step::Rest, Step::PutBack { ask: false }]);
         let looks = [(0, UP), (10, ALL_GONE), (1010, ALL_GONE)];
         assert_eq!(steps(&looks)[2], Step::PutBack { ask: true });
-        // Where there never was one, nothing is waited for.
+        // An interface that never had another address does not wait for one.
         let alone = AddressState { others: false, ..UP };
         assert_eq!(steps(&[(0, alone), (10, ALL_GONE)])[1], Step::PutBack { ask: false });
     }

@@ -179,7 +179,7 @@ mod tests {
         let groups = [group.clone()];
         let mut service = start();
         let ends = std::thread::spawn(move || {
-            // Longer than it has to be: this machine may be busy.
+            // A generous deadline, since the machine may be busy.
             let ended = end_all(&groups, Duration::from_secs(1), clock::now() + Duration::from_secs(10));
             ended.map_err(|error| error.to_string())
         });

@@ -50,7 +50,7 @@ pub(super) struct Cleaner {
     /// Stopped parts whose records remain. Removing a record may block on a file system, so it comes last.
     gone: Vec<(Name, Part)>,
     file: LeftoverFile,
-    /// What the file holds; `None` while that is unknown.
+    /// The file's content; `None` while that is unknown.
     published: Option<Leftovers>,
 }
 

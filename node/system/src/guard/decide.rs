@@ -167,7 +167,7 @@ pub struct Decider {
     node: Node,
     /// The guard was asked to exit.
     ending: bool,
-    /// What follows an announced shutdown, kept in case the node dies before it completes.
+    /// The action after an announced shutdown, kept in case the node dies before it completes.
     to_leave: Option<AfterStop>,
     /// Consecutive nodes that exited soon after their start.
     early_ends: u32,
@@ -534,7 +534,7 @@ impl Decider {
         }
     }
 
-    /// What follows the stop, if no new node is to start.
+    /// The action after the stop, if no new node is to start.
     fn end(&self) -> Option<AfterStop> {
         self.to_leave.or(self.ending.then_some(AfterStop::Nothing))
     }

@@ -90,7 +90,7 @@ pub enum ConfinementChoice {
     Marked,
 }
 
-/// What a guard is started with.
+/// The guard's start-up settings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GuardOptions {
     pub data_dir: PathBuf,

@@ -20,8 +20,8 @@ struct Directory {
     modified: [Option<SystemTime>; 2],
     /// Inode and content. A record is replaced by a rename, which changes the inode.
     files: BTreeMap<PathBuf, (u64, Vec<u8>)>,
-    /// What the last refresh found deleted: that may have been the start of an `rm -r`. Restoring a record
-    /// whose resource has stopped is harmless.
+    /// Records that the last refresh found deleted: that may have been the start of an `rm -r`. Restoring a
+    /// record whose resource has stopped is harmless.
     deleted: BTreeMap<PathBuf, (u64, Vec<u8>)>,
 }
 

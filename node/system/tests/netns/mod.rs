@@ -11,7 +11,7 @@ use std::{
 
 use nix::sched::{CloneFlags, setns};
 
-/// Why such tests cannot run here, if so.
+/// The reason why these tests cannot run here, if any.
 pub fn impossible() -> Option<&'static str> {
     if !nix::unistd::geteuid().is_root() {
         return Some("network namespaces need root");
@@ -31,7 +31,7 @@ pub fn impossible() -> Option<&'static str> {
     (!made).then_some("this machine's kernel has no bridges")
 }
 
-/// Leaves the test, saying so, when namespaces are impossible here.
+/// Skips the test with a notice if namespaces are unavailable.
 #[macro_export]
 macro_rules! needs_namespaces {
     () => {
@@ -59,7 +59,7 @@ impl Namespace {
         })
     }
 
-    /// Runs `ip` with these words in the namespace, which must succeed; its output.
+    /// Runs `ip` with these arguments in the namespace, and returns its output. It must succeed.
     pub fn ip(&self, words: &str) -> String {
         let done = Command::new("ip").args(["-n", &self.name]).args(words.split(' ')).output().unwrap();
         assert!(done.status.success(), "ip {words}: {}", String::from_utf8_lossy(&done.stderr));
@@ -135,17 +135,17 @@ impl Switch {
         self.host(n).ip(&format!("addr add fd88::{n}/64 dev eth0 nodad"));
     }
 
-    /// Takes the interface of host `n` away, as when a bond or a VLAN is made anew.
+    /// Deletes the interface of host `n`, as when a bond or a VLAN is recreated.
     pub fn delete_interface(&self, n: usize) {
         self.hub.ip(&format!("link del port{n}"));
     }
 
-    /// Pulls the cable of host `n` at the switch.
+    /// Takes the link of host `n` down at the switch.
     pub fn cut(&self, n: usize) {
         self.hub.ip(&format!("link set port{n} down"));
     }
 
-    /// Puts it back.
+    /// Brings the link up again.
     pub fn heal(&self, n: usize) {
         self.hub.ip(&format!("link set port{n} up"));
     }
@@ -159,7 +159,7 @@ impl Switch {
     }
 }
 
-/// Waits until `condition` holds; how long that took.
+/// Waits until `condition` holds, and returns how long that took.
 pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) -> Duration {
     let start = Instant::now();
     while !condition() {

@@ -58,7 +58,7 @@ pub const TESTS: &[Test] = &[
     ("a_guard_that_leads_its_session_takes_a_larger_share_for_it_and_for_no_program", session_share),
 ];
 
-/// From `sched(7)`: the highest priority, and the policy under which it counts.
+/// The highest real-time priority and its policy: see `sched(7)`.
 const HIGHEST: [&str; 2] = ["99", "2"];
 
 fn priority() {
@@ -70,7 +70,7 @@ fn priority() {
     let stat = format!("/proc/{}/stat", guard.child.id());
     eventually("the guard has the highest priority", || {
         let stat = fs::read_to_string(&stat).unwrap();
-        // What follows the name, which may have spaces, is the third field.
+        // The name may contain spaces. The third field follows it.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
         (fields[37..39] == HIGHEST).then_some(())
     });
@@ -100,7 +100,7 @@ pub fn play(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     })
 }
 
-/// A running guard, killed at the end.
+/// A running guard, killed on drop.
 pub struct Guard {
     child: Child,
     pub place: ServerDirs,
@@ -143,7 +143,7 @@ impl Guard {
         Timestamp(self.ask(&format!("renew {millis}")).parse().unwrap())
     }
 
-    /// Starts a program with a daemon beside it; returns its processes.
+    /// Starts a program that also spawns a daemon, and returns its processes.
     pub fn start_program(&self) -> Vec<ProcessId> {
         let text = "setsid sleep 1111 >/dev/null 2>&1 &\nsleep 2222 &\nwait";
         let script = self.place.script("serve.sh", text);
@@ -255,7 +255,7 @@ fn stand_down() {
     assert_eq!(guard.ask("lease"), "None");
 }
 
-/// Under a guard that leaves its machine as it is: the reset itself would end the tests.
+/// The guard is set not to reset the machine, which would end the tests.
 fn reset() {
     let guard = Guard::start(ServerDirs::new(false));
     guard.renew(20_000);
@@ -292,7 +292,7 @@ fn guard_replaced_late() {
         guard.renew(20_000);
         let before = guard.start_program();
         let place = guard.kill();
-        // As if the lease had ended meanwhile, and as if nothing were known of it.
+        // An empty lease file: the lease is unknown, and counts as expired.
         std::fs::write(place.layout.lease(), "").unwrap();
         let guard = Guard::start(place);
         assert_eq!(guard.ask("lease"), "None");
@@ -306,7 +306,7 @@ fn ip(arguments: &str) -> Option<String> {
     output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
 }
 
-/// A network namespace, removed at the end.
+/// A network namespace, removed on drop.
 struct Network(String);
 
 impl Network {
@@ -331,7 +331,7 @@ impl Drop for Network {
     }
 }
 
-/// Also what takes longer than the budget, or fails at first.
+/// Includes stop commands that exceed the budget, or fail at first.
 fn undone() {
     each_confinement(|marked| {
         let place = ServerDirs::new(marked);
@@ -395,7 +395,7 @@ fn addresses() {
     eventually("no record", || records.all().unwrap().is_empty().then_some(()));
 }
 
-/// The test stands for systemd: it makes the group of a service, and starts programs in it.
+/// The test acts as systemd: it creates a service's cgroup, and starts programs in it.
 fn units() {
     let path = format!("tasuki-test-guard-{}", std::process::id());
     let made = UnitGroup::at(&path).filter(|group| std::fs::create_dir(group.path()).is_ok());
@@ -461,7 +461,7 @@ fn session_share() {
         assert_eq!(session_nice(program.pid.try_into().unwrap()), Some(0), "{program:?}");
     }
     drop(guard);
-    // Started by hand, it shares its session with others and leaves it as it is.
+    // A guard started manually shares its session with other processes, and leaves it unchanged.
     let guard = Guard::start(ServerDirs::new(false));
     guard.node();
     assert_eq!((session_nice(guard.child.id()), session_nice(std::process::id())), (own, own));

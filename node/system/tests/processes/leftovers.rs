@@ -199,7 +199,7 @@ fn real_time_limit() {
             .map(str::to_owned)
     };
     assert_eq!(policy().unwrap(), "2");
-    // What the kernel sends at that limit.
+    // The signal that the kernel sends at that limit.
     send(guard.pid(), Signal::SIGXCPU);
     eventually("ordinary priority", || policy().filter(|policy| policy == "0"));
     stand_down(&guard);

@@ -73,7 +73,7 @@ async fn obey(words: &[&str], guard: &GuardClient, launcher: &Launcher) -> Strin
         }
         ["lease"] => format!("{:?}", guard.lease_end().map(|end| end.0)),
         ["start", name, script] => start(launcher, name, script, AtLeaseEnd::Stop, 1).await,
-        // As a group with a policy of its own, under an ownership.
+        // Starts it as a group with its own quorum-loss policy and an ownership epoch.
         ["start", name, script, policy, epoch] => {
             let at_lease_end = match *policy {
                 "stop" => AtLeaseEnd::Stop,
@@ -151,7 +151,7 @@ fn program<'a>(
     }
 }
 
-/// Tells the node something, as soon as there is one, and returns its answer.
+/// Sends a command to the node as soon as one is running, and returns its reply.
 pub fn ask(run: &Path, command: &str) -> String {
     crate::support::eventually(&format!("an answer to {command}"), || {
         let mut connection = UnixStream::connect(run.join("control")).ok()?;

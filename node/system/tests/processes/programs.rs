@@ -87,7 +87,7 @@ impl Resource {
     }
 }
 
-/// One runtime for all: what a launcher spawned goes on between two calls.
+/// One shared runtime, so that a launcher's tasks keep running between calls.
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     static RUNTIME: std::sync::LazyLock<tokio::runtime::Runtime> =
         std::sync::LazyLock::new(|| tokio::runtime::Runtime::new().unwrap());
@@ -172,7 +172,7 @@ fn daemons() {
 fn wiped_environment() {
     each_confinement(|marked| {
         let place = ServerDirs::new(marked);
-        // One that lost its environment, one that also left the session while its parent lives.
+        // One child clears its environment; another also leaves the session while its parent lives.
         let text = "env -i sleep 1111 &\nenv -i setsid sleep 2222 &\nsleep 3333 &\nwait";
         let resource = Resource::new(config(&place.script("start.sh", text), false));
         resource.start(&place.launcher()).unwrap();
@@ -198,7 +198,7 @@ fn adoption() {
         else {
             panic!("not adopted")
         };
-        // Starting what is up changes nothing.
+        // Starting a running program changes nothing.
         drop(resource.start(&next).unwrap());
         assert_eq!(resource.members(&place), before);
         block_on(next.stop(resource.program())).unwrap();
@@ -275,7 +275,7 @@ fn stop_of_what_only_configures() {
     let resource = Resource::new(config);
     resource.start(&place.launcher()).unwrap();
     fs::remove_file(&set).unwrap();
-    // Nobody else can say whether it is undone.
+    // Only the stop command can confirm the stop.
     let error = block_on(place.launcher().stop(resource.program())).unwrap_err().to_string();
     assert!(error.contains("unset.sh: exit code 1"), "{error}");
     fs::write(&set, "").unwrap();
@@ -312,7 +312,7 @@ fn brought_back() {
     let elsewhere = cgroup.with_file_name("elsewhere");
     fs::create_dir_all(&elsewhere).unwrap();
     let procs = elsewhere.join("cgroup.procs").display().to_string();
-    // As `su -` does where a login session gets a control group of its own.
+    // As `su -` does where each login session gets its own cgroup.
     let text = format!(
         "env -i PATH=$PATH setsid sh -c 'echo 0 >{procs}; exec sleep 1111' &\n\
          until [ -n \"$(cat {procs})\" ]; do sleep 0.01; done"
@@ -325,7 +325,7 @@ fn brought_back() {
     assert!(resource.members(&place).is_empty());
     assert_eq!(fs::read_to_string(elsewhere.join("cgroup.procs")).unwrap(), "");
 
-    // One that stays in the foreground, a moment after its start.
+    // A foreground program that escapes just after its start.
     let text = format!("echo 0 >{procs}; exec sleep 1111");
     let resource = Resource::new(config(&place.script("serve.sh", &text), false));
     let _ended = resource.start(&place.launcher()).unwrap();
@@ -339,7 +339,7 @@ fn brought_back() {
 fn lives_elsewhere() {
     let place = ServerDirs::new(false);
     let runs = place.path().join("runs");
-    // To the launcher a file is as far away as another service manager's daemon.
+    // The file stands for another service manager's daemon: the launcher tracks neither.
     let mut config = config(&place.script("start.sh", &format!("touch {}", runs.display())), true);
     config.stop =
         Some(vec![place.script("stop.sh", &format!("rm {}", runs.display())).display().to_string()]);
@@ -364,12 +364,12 @@ fn postgres_without_its_disk() {
     let place = ServerDirs::new(false);
     let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/scripts/postgres/stop.sh");
     let ended = place.path().join("ended-by-quit");
-    // What answers 4 when its folder cannot be read, and a server that runs all the same.
+    // A `pg_ctl` that exits with 4, as for an unreadable data directory, although the server is running.
     place.script("pg_ctl", "[ \"$3\" = status ] && exit 4; exit 1");
     let server =
         format!("trap 'touch {}; exit' QUIT\ntouch ready\nwhile :; do sleep 0.05; done", ended.display());
     let server = place.script("postgres", &server);
-    // Not with `&`: what a shell puts into the background is deaf to SIGQUIT.
+    // Not with `&`: a shell's background jobs ignore SIGQUIT.
     let start = format!("setsid -f {}; until [ -e ready ]; do sleep 0.01; done", server.display());
     let start = place.script("start.sh", &start);
     let mut config = config(&start, true);
@@ -442,7 +442,7 @@ fn limits() {
         let locked = getrlimit(Limit::Memlock);
         let unlimited = Rlimit { current: None, maximum: None };
         let may_lock = setrlimit(Limit::Memlock, unlimited).is_ok();
-        // And whose guard may outrank everybody.
+        // That guard may also use real-time priority.
         let _as_permitted = setrlimit(Limit::Rtprio, Rlimit { current: Some(9), maximum: Some(9) });
         let text = "awk '/^Max realtime priority/ { print $4, $5 }' /proc/self/limits; ulimit -l; ulimit -n; \
                     ulimit -H -n; test -d \"$CLP_PATH\" && uname -r | grep -Fx \"$CLP_OSVER\"";
@@ -459,19 +459,19 @@ fn limits() {
         let cell = place.confinement().cell(&"g".into(), &"r".into(), Part::Main);
         match cell.cgroup().map(|cgroup| fs::read_to_string(cgroup.join("memory.max"))) {
             Some(Ok(held)) => assert_eq!((held.trim(), &started.remarks[..]), ("67108864", &[][..])),
-            // No control group, or none that controls memory: it runs, and that is said.
+            // Without a cgroup that controls memory, the program runs with a warning.
             _ => assert!(started.remarks.iter().any(|said| said.contains("TSK-1084")), "{started:?}"),
         }
         block_on(place.launcher().stop(resource.program())).unwrap();
 
-        // More than the kernel allows anybody.
+        // Above the kernel's maximum.
         config.limits = ProgramLimits { open_files: Some(u32::MAX), ..ProgramLimits::default() };
         let error = Resource::new(config).start(&place.launcher()).unwrap_err().to_string();
         assert!(error.contains("4294967295 open files"), "{error}");
     });
 }
 
-/// A look with this script.
+/// A health check that runs this script.
 fn looking<'a>(
     command: &'a [String],
     environment: &'a BTreeMap<String, String>,
@@ -484,7 +484,7 @@ fn command(script: &Path) -> Vec<String> {
     vec![script.display().to_string()]
 }
 
-/// Whether a process runs that has this word in its command line.
+/// Whether a running process has `word` in its command line.
 fn runs(word: &str) -> bool {
     let lines =
         fs::read_dir("/proc").unwrap().filter_map(|entry| fs::read(entry.ok()?.path().join("cmdline")).ok());
@@ -496,7 +496,7 @@ const LONG: Duration = Duration::from_secs(10);
 fn look() {
     let place = ServerDirs::new(false);
     let environment = [("CLP_EVENT".to_owned(), "START".to_owned())].into();
-    // What it leaves in the background keeps its output open: the end of the program counts.
+    // A background child keeps the output open, but the check ends when the program exits.
     let text = "echo; echo \"  half of $CLP_EVENT\"; echo more; sleep 7654 & exit 4";
     let script = command(&place.script("check.sh", text));
     let began = Instant::now();

@@ -27,10 +27,10 @@ pub const TESTS: &[Test] = &[
     ("what_is_frozen_can_be_stopped", stop),
 ];
 
-/// Long enough for what is to be started within it, in milliseconds.
+/// In milliseconds; long enough to start the test's programs.
 const LEASE: u64 = 2500;
 
-/// A program that counts in a file, as fast as it can be seen to.
+/// A program that keeps counting in a file, so that its progress is visible.
 struct Counter {
     name: &'static str,
     file: PathBuf,
@@ -75,7 +75,7 @@ impl Counter {
     }
 }
 
-/// A guard with groups that can be frozen, where there are any.
+/// A guard that can freeze groups; `None` if this machine cannot.
 fn guard() -> Option<Guard> {
     let place = ServerDirs::new(false);
     if !place.confinement().can_freeze() {
@@ -85,7 +85,7 @@ fn guard() -> Option<Guard> {
     Some(Guard::start(place))
 }
 
-/// Lets the lease end with a counter that is to be frozen, and waits for the next node.
+/// Lets the lease expire with a counter that is to be frozen, and waits for the next node.
 fn frozen(guard: &Guard) -> (Counter, Vec<ProcessId>) {
     let end = guard.renew(LEASE);
     let counter = Counter::new(guard, "r");
@@ -147,7 +147,7 @@ fn run_on() {
     assert!(writes.stands_still());
     assert!(!reads.stands_still(), "it runs on");
     assert_eq!(guard.ask("left"), "g/reads 7");
-    // A guard that starts again does not take it for something that runs without a lease.
+    // A restarted guard does not mistake it for a program that runs without a lease.
     let guard = Guard::start(guard.kill());
     assert_eq!(guard.ask("lease"), "None");
     assert!(!reads.stands_still());

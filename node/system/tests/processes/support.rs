@@ -10,7 +10,7 @@ use std::{
 use tasuki_core::config::ExecConfig;
 use tasuki_system::{clock, confinement::Confinement, exec::Launcher, layout::Layout};
 
-/// A server's folders, removed with everything that still runs in them.
+/// A server's directories. Dropping them also kills the processes that still run there.
 pub struct ServerDirs {
     folder: tempfile::TempDir,
     pub layout: Layout,
@@ -19,7 +19,7 @@ pub struct ServerDirs {
 
 impl ServerDirs {
     pub fn new(marked: bool) -> Self {
-        // In memory, as the run folder of a real server is.
+        // In memory, like a real server's runtime directory.
         let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let (data, run) = (folder.path().join("data"), folder.path().join("run"));
         let layout = Layout::open(&data, &run).unwrap();
@@ -59,7 +59,7 @@ impl Drop for ServerDirs {
     }
 }
 
-/// Both kinds of confinement, where there are both.
+/// Runs the test with each kind of confinement that is available.
 pub fn each_confinement(test: impl Fn(bool)) {
     let place = ServerDirs::new(false);
     if place.confinement().is_marked() {
@@ -70,7 +70,7 @@ pub fn each_confinement(test: impl Fn(bool)) {
     test(true);
 }
 
-/// Waits for a condition that nothing announces.
+/// Polls until `look` returns a value.
 pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {

@@ -228,7 +228,7 @@ pub fn fail(why: &str) -> ! {
 
 /// Checks a disk image after a reset. The writes up to `flushed` were known to be flushed.
 pub fn image(path: &Path, seed: u64, flushed: u64) {
-    // The checks open it for writing, the file is the test's own.
+    // The checks open it for writing; the file belongs to the test.
     let disk: Arc<dyn Area> = Arc::new(FileArea::data(path, None).unwrap());
     let written = Written::upto(seed, flushed + 4096);
     let line = newest_line(&*disk);

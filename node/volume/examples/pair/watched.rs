@@ -101,7 +101,7 @@ impl Watched {
         let said = match block {
             Block::Log { left } if left > 0 => Some(format!("MARK evicted {left} in log {}", course.logs)),
             Block::Log { .. } if course.logs % RING == 0 => Some(format!("MARK round {}", course.rounds())),
-            // Once for all that are written together.
+            // Once per batch of map pages.
             Block::Map if *before != Some(Block::Map) => {
                 Some(format!("MARK map {} {}", if course.is_full() { "full" } else { "small" }, course.maps))
             }

@@ -25,7 +25,7 @@ pub struct ExportInfo {
     pub name: String,
     /// Size in bytes.
     pub size: u64,
-    /// What clients should align to, in bytes.
+    /// The preferred alignment for clients, in bytes.
     pub block: u32,
 }
 

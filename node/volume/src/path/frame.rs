@@ -143,8 +143,8 @@ pub enum Body {
 
 impl Body {
     /// The protocol version that introduced this message. A new message needs a version above the previous
-    /// newest of [`Wires::OURS`](tasuki_core::mirror::wire::Wires::OURS), and its sender must check the
-    /// stream's version first.
+    /// newest of [`WireVersions::OURS`](tasuki_core::mirror::wire::WireVersions::OURS), and its sender must
+    /// check the stream's version first.
     #[must_use]
     pub fn since(&self) -> u32 {
         match self {

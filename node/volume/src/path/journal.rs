@@ -319,7 +319,7 @@ mod tests {
         let mut it = journal();
         it.join(0);
         let (mut early, last) = (0, ONE_BY_ONE as u64 + 100);
-        // Not next to each other, so that each is remembered for itself.
+        // Not adjacent, so that each is tracked separately.
         for count in 0..last {
             let number = write(&mut it, count % 500 * 2);
             if count == 50 {

@@ -49,7 +49,7 @@ pub fn name(number: usize) -> ServerName {
     ServerName::from(["kiki", "lala"][number])
 }
 
-/// What the registry would know.
+/// The state that the registry would hold.
 #[derive(Debug)]
 pub struct Facts {
     pub epoch: Epoch,
@@ -58,18 +58,18 @@ pub struct Facts {
     pub generation: u64,
 }
 
-/// The cable: cut, or holding what is sent.
+/// The simulated link. It can be cut, or hold packets back.
 pub struct Cable {
     pub cut: watch::Sender<u64>,
     pub down: AtomicBool,
     pub held: watch::Sender<bool>,
     pub receptions: Mutex<BTreeMap<ServerName, Arc<StreamAcceptor>>>,
     pub delivered: AtomicU64,
-    /// Ends streams of resyncs beside others.
+    /// Ends the resync streams only.
     pub cut_beside: watch::Sender<u64>,
-    /// How many of them were begun.
+    /// The number of resync streams opened.
     pub besides: AtomicU64,
-    /// A server can be called once only.
+    /// Allows only one stream to a server.
     pub single: AtomicBool,
     standing: Arc<AtomicU64>,
 }
@@ -89,7 +89,7 @@ impl Cable {
         })
     }
 
-    /// Every stream ends, and what was on its way is lost; no new one begins.
+    /// Ends every stream, drops packets in flight, and refuses new streams.
     pub fn cut(&self) {
         self.down.store(true, Ordering::SeqCst);
         self.cut.send_modify(|count| *count += 1);
@@ -99,7 +99,7 @@ impl Cable {
         self.down.store(false, Ordering::SeqCst);
     }
 
-    /// What is sent stays on its way until it is released.
+    /// Holds packets back until they are released.
     pub fn hold(&self, hold: bool) {
         self.held.send_replace(hold);
     }
@@ -118,7 +118,7 @@ struct CutSource {
 struct CutSink {
     inner: Box<dyn PacketSink>,
     cut: watch::Receiver<u64>,
-    /// Until the first frame has said which stream it is.
+    /// True until the first frame identifies the kind of stream.
     new: bool,
     beside: Option<watch::Receiver<u64>>,
     cable: Arc<Cable>,
@@ -215,7 +215,6 @@ impl Dialer for Wire {
     }
 }
 
-/// One server.
 pub struct Host {
     pub data: MemoryArea,
     pub management: MemoryArea,
@@ -227,7 +226,7 @@ pub struct Up {
     pub volume: Arc<Volume>,
     pub reception: Arc<StreamAcceptor>,
     pub door: Option<VolumeHandle>,
-    /// What its path says, also to the driver.
+    /// The events of its data path, which the driver also reads.
     pub said: watch::Sender<Vec<VolumeEvent>>,
     pub driver: Option<JoinHandle<()>>,
     listener: JoinHandle<()>,
@@ -239,22 +238,22 @@ pub struct Pair {
     pub facts: Arc<Mutex<Facts>>,
     pub changed: Arc<Notify>,
     pub planted: Option<Planted>,
-    /// Places in the activity log.
+    /// Slots in the activity log.
     slots: usize,
     folder: Arc<tempfile::TempDir>,
-    /// As the next boot has it.
+    /// Takes effect at the next boot.
     pub peer_timeout: Duration,
-    /// The versions of the frames, as the next boot of each has them.
+    /// Each server's protocol versions, from its next boot.
     pub wires: [WireVersions; 2],
 }
 
 impl Pair {
-    /// Two servers, both up, nobody primary, both good.
+    /// Two running servers, both secondary and up to date.
     pub fn new(planted: Option<Planted>) -> Self {
         Self::sized(planted, SIZE, LOG_SLOTS)
     }
 
-    /// The same, of so many bytes, and with so many places in the activity log.
+    /// The same, with this size in bytes and this many activity log slots.
     pub fn sized(planted: Option<Planted>, size: u64, slots: usize) -> Self {
         let host = |number| {
             let management = MemoryArea::new(10 << 20);
@@ -284,7 +283,7 @@ impl Pair {
         self.folder.path().to_owned()
     }
 
-    /// The node of a server starts.
+    /// Starts a server's node.
     pub fn boot(&mut self, number: usize) {
         let management = Arc::new(self.hosts[number].management.clone());
         let management = Management::open(management, &owner(number)).unwrap();
@@ -318,7 +317,7 @@ impl Pair {
         self.hosts[number].up.as_ref().unwrap()
     }
 
-    /// A server decides nothing any more; its data path goes on.
+    /// Stops a server's driver; its data path keeps running.
     pub async fn still(&mut self, number: usize) {
         let driver = self.hosts[number].up.as_mut().and_then(|up| up.driver.take());
         if let Some(driver) = driver {
@@ -327,7 +326,7 @@ impl Pair {
         }
     }
 
-    /// The node of a server is killed; its disks stay.
+    /// Kills a server's node; its disks are kept.
     pub async fn kill(&mut self, number: usize) {
         let Some(up) = self.hosts[number].up.take() else { return };
         self.cable.receptions.lock().unwrap().remove(&name(number));
@@ -335,7 +334,7 @@ impl Pair {
             driver.abort();
             let _aborted = driver.await;
         }
-        // What it had begun on its disks ends or not; nothing of it comes later.
+        // Disk I/O in flight may or may not complete, but none happens later.
         up.volume.fail_io();
         up.volume.close().await;
         drop(up.door);
@@ -347,7 +346,7 @@ impl Pair {
         until(|| gone.strong_count() == 0).await;
     }
 
-    /// The same, and what was not durable is lost where `survives` says so.
+    /// A power loss: kills the node, and keeps only the unflushed sectors that `survives` selects.
     pub async fn power(&mut self, number: usize, mut survives: impl FnMut(u64) -> bool) {
         self.kill(number).await;
         for area in [&self.hosts[number].data, &self.hosts[number].management] {
@@ -355,7 +354,7 @@ impl Pair {
         }
     }
 
-    /// Opens the volume on a server, with its peer if that can be met, and drives it from then on.
+    /// Opens the volume on a server, with its peer if that is reachable, and starts its driver.
     pub async fn promote(&mut self, number: usize) -> VolumeHandle {
         let epoch = {
             let mut facts = self.facts.lock().unwrap();
@@ -380,7 +379,7 @@ impl Pair {
         let seen = up.said.borrow().len();
         let mut said = up.said.subscribe();
         up.volume.connect(&peer, &[], epoch);
-        // Met, or put out before the first read (R28).
+        // The peer is connected, or marked outdated, before the first read (R28).
         let first = said.wait_for(|said| {
             said[seen..].iter().any(|event| {
                 matches!(
@@ -407,14 +406,14 @@ impl Pair {
         door
     }
 
-    /// Closes the volume in order.
+    /// Closes the volume cleanly.
     pub async fn demote(&mut self, number: usize) {
         let up = self.hosts[number].up.as_mut().unwrap();
         drop(up.door.take());
         doing("quiet");
         up.volume.quiet().await.unwrap();
         doing("let go");
-        // Peers that are let go are not lost.
+        // A clean disconnect must not count as a lost peer.
         if let Some(driver) = up.driver.take() {
             driver.abort();
         }
@@ -422,7 +421,7 @@ impl Pair {
         doing("demoted");
     }
 
-    /// Waits until both copies are good.
+    /// Waits until both replicas are up to date.
     pub async fn both_good(&self) {
         self.facts_are(|facts| facts.good.len() == 2).await;
     }
@@ -469,7 +468,7 @@ impl Driver {
         }
     }
 
-    /// Changes the facts, if this is still the owner; the new generation.
+    /// Changes the facts if this server is still the owner, and returns the new generation.
     fn commit(&self, change: impl FnOnce(&mut Facts)) -> Option<u64> {
         let mut facts = self.facts.lock().unwrap();
         if facts.epoch != self.epoch {
@@ -495,7 +494,7 @@ impl Driver {
         }
     }
 
-    #[allow(clippy::collapsible_match)] // a guard that waits would hide what it does
+    #[allow(clippy::collapsible_match)] // an await in a match guard would hide its effect
     async fn on(&self, event: VolumeEvent) {
         let other = 1 - self.me;
         let peer = name(other);
@@ -541,7 +540,7 @@ impl Driver {
     }
 }
 
-/// Waits for something that has no signal.
+/// Polls until the condition holds.
 pub async fn until(mut is: impl FnMut() -> bool) {
     while !is() {
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -561,7 +560,7 @@ pub async fn begin_write(door: &VolumeHandle, offset: u64, data: Vec<u8>) -> Ans
     begin(door, offset, data, false).await
 }
 
-/// A write that is durable when it is answered.
+/// Begins a FUA write.
 pub async fn begin_durable(door: &VolumeHandle, offset: u64, data: Vec<u8>) -> Answered {
     begin(door, offset, data, true).await
 }
@@ -590,7 +589,7 @@ pub fn block(value: u8) -> Vec<u8> {
     vec![value; EXTENT as usize]
 }
 
-/// What a test is doing, for the message when it does not come to an end.
+/// The test's current step, for the timeout message.
 pub static DOING: Mutex<String> = Mutex::new(String::new());
 
 pub fn doing(what: &str) {

@@ -11,35 +11,35 @@ use crate::path_common::{self, EXTENT, Pair, begin_durable, begin_write, block, 
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     Write(usize),
-    /// Written, not waited for.
+    /// A write that is not awaited.
     Begin(usize),
-    /// Written so that it is durable when it is answered.
+    /// A FUA write.
     Durable(usize),
     Flush,
-    /// Written and flushed so often that the next write's flush begins with it; and written once more.
+    /// Enough write and flush pairs that the next flush is predicted, then one more write.
     Row(usize),
     Cut,
     Mend,
-    /// The node of the primary is killed, and the other server opens the volume if its copy is good;
-    /// otherwise the same one does again.
+    /// The primary's node is killed. The other server opens the volume if its replica is up to date;
+    /// otherwise the same server reopens it.
     KillPrimary,
     KillPeer,
     PeerPower(u8),
-    /// Both lose their power; whoever is good opens again.
+    /// Both lose power; a server with an up-to-date replica reopens the volume.
     AllPower(u8),
     Move,
     BothGood,
 }
 
-/// So often is enough, also where a write was under way as the first one came.
+/// Enough pairs to trigger flush prediction, even if a write was in flight at the first.
 const ROW: usize = 9;
 
-/// What a block may hold.
+/// The permitted contents of a block.
 #[derive(Clone, Debug, Default)]
 struct Known {
-    /// The last write that was flushed after it was answered.
+    /// The last write that was acknowledged and then flushed.
     flushed: u8,
-    /// Every write since, answered or not, oldest first, with whether it was answered.
+    /// Every later write, oldest first, and whether it was acknowledged.
     since: Vec<(u8, bool)>,
 }
 
@@ -50,10 +50,9 @@ struct Walk {
     primary: usize,
     door: Option<VolumeHandle>,
     known: BTreeMap<usize, Known>,
-    /// The peer lost its power, and perhaps nobody noticed: when the primary fails too, only what was
-    /// flushed is promised.
+    /// The peer lost power, perhaps unnoticed. If the primary fails too, only flushed writes are guaranteed.
     doubt: bool,
-    /// Writes that were begun and not waited for.
+    /// Writes that were begun and not awaited.
     begun: Vec<oneshot::Receiver<Result<(), BlockError>>>,
     next: u8,
 }
@@ -80,7 +79,7 @@ impl Walk {
         *path_common::DOING.lock().unwrap() = text;
     }
 
-    /// Long after a write has begun, that it still waits is strange.
+    /// Starts a task that reports the volumes' state if a write is still pending much later.
     fn look_later(&self) {
         let volumes: Vec<_> = self
             .pair
@@ -123,7 +122,7 @@ impl Walk {
                 self.look_later();
                 let written = begin_durable(self.door(), self.blocks[at] * EXTENT, block(value)).await;
                 written.await.unwrap().unwrap();
-                // Whatever was begun there before is over: writes to one place follow each other.
+                // Earlier writes to this block have completed, since overlapping writes are serialised.
                 *self.known.get_mut(&at).unwrap() = Known { flushed: value, since: Vec::new() };
             }
             Step::Flush => {
@@ -131,7 +130,7 @@ impl Walk {
                 for known in self.known.values_mut() {
                     if let Some(last) = known.since.iter().rposition(|(_, answered)| *answered) {
                         known.flushed = known.since[last].0;
-                        // Those before it are over; later ones were begun and not answered.
+                        // Earlier writes have completed; later ones are unacknowledged.
                         known.since.drain(..=last);
                     }
                 }
@@ -195,7 +194,7 @@ impl Walk {
             }
             Step::Move => {
                 let other = 1 - self.primary;
-                // A peer that is good is required: closing waits for it or for its being put out.
+                // An up-to-date peer is required: closing waits until it replies or is marked outdated.
                 self.door = None;
                 self.pair.demote(self.primary).await;
                 let good = self.pair.facts.lock().unwrap().good.contains(&other);
@@ -215,7 +214,7 @@ impl Walk {
         }
     }
 
-    /// Opens, reads every block, and remembers what was seen: it must not change by itself.
+    /// Opens the volume, reads every block, and records the contents, which must not change without a write.
     async fn open(&mut self, number: usize, power: bool) {
         let power = std::mem::take(&mut self.doubt) || power;
         self.door = Some(self.pair.promote(number).await);
@@ -223,7 +222,7 @@ impl Walk {
         for (at, place) in self.blocks.clone().into_iter().enumerate() {
             let bytes = read(self.door(), place * EXTENT, EXTENT as u32).await.unwrap();
             let seen = bytes[0];
-            // In memory, a sector of the lost power may be torn; a client that never flushed may see that.
+            // A power loss may tear a block; a client that never flushed may see that.
             let torn = bytes.iter().any(|byte| *byte != seen);
             let known = self.known.get_mut(&at).unwrap();
             let answered = known.since.iter().rposition(|(_, answered)| *answered);
@@ -235,7 +234,7 @@ impl Walk {
             }
             if torn {
                 assert!(power && bytes.iter().all(|byte| allowed.contains(byte)), "torn block {at}");
-                // Written again, as a client does with what it cannot read.
+                // Rewrite it, as a client does with a corrupt block.
                 let value = self.fresh();
                 write(self.door(), self.blocks[at] * EXTENT, block(value)).await.unwrap();
                 self.known.insert(at, Known { flushed: value, since: Vec::new() });
@@ -245,12 +244,12 @@ impl Walk {
             assert!(allowed.contains(&seen), "block {at} holds {seen}, allowed are {allowed:?}, {known:?}");
             *known = Known { flushed: seen, since: Vec::new() };
         }
-        // What was seen is durable from here on only when it is flushed; walks go on from there.
+        // Flush, so that the contents just read are durable for the rest of the walk.
         flush(self.door()).await.unwrap();
     }
 }
 
-/// Which sectors a lost power leaves.
+/// Selects the sectors that survive a power loss.
 fn chance(seed: u8) -> impl FnMut(u64) -> bool {
     let mut state = u64::from(seed).wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     move |sector| {
@@ -261,19 +260,20 @@ fn chance(seed: u8) -> impl FnMut(u64) -> bool {
     }
 }
 
-/// Walks between these two servers, over these blocks.
+/// Runs the steps on this pair, over these blocks.
 pub fn walk(pair: impl FnOnce() -> Pair, blocks: &[u64], steps: &[Step]) {
     run(async {
         let mut walk = Walk::new(pair(), blocks).await;
         for step in steps {
             walk.step(*step).await;
         }
-        // While a write is under way, one copy may have it and the other not yet.
+        // While a write is in flight, only one replica may have it.
         path_common::doing("writes that were not waited for");
         for begun in walk.begun.drain(..) {
             let _answered_or_its_primary_was_killed = begun.await;
         }
-        // A flush is answered by a good peer, or after it was put out: then it has to come back first.
+        // A flush completes once the peer has confirmed it or is marked outdated. An outdated peer must
+        // resync first.
         loop {
             walk.step(Step::BothGood).await;
             walk.step(Step::Flush).await;

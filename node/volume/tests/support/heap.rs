@@ -10,7 +10,7 @@ use std::{
 static NOW: AtomicUsize = AtomicUsize::new(0);
 static MOST: AtomicUsize = AtomicUsize::new(0);
 
-/// See the module.
+/// The counting allocator.
 pub struct Counting;
 
 unsafe impl GlobalAlloc for Counting {
@@ -36,7 +36,7 @@ impl Since {
         Self(now)
     }
 
-    /// How many bytes more there were at most since.
+    /// The peak growth of the heap since then, in bytes.
     pub fn most(&self) -> usize {
         MOST.load(Relaxed).saturating_sub(self.0)
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tasuki_volume::block::{BlockError, Request, Size, VolumeHandle};
 use tokio::sync::{mpsc, watch};
 
-/// What a volume was asked.
+/// Counts of the requests received.
 #[derive(Debug, Default)]
 pub struct Counts {
     pub reads: AtomicU64,
@@ -35,7 +35,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Serves so many bytes of zeroes on the current runtime.
+    /// Serves `size` zero bytes on the current runtime.
     pub fn serve(size: usize) -> (Self, VolumeHandle) {
         let (requests, mut asked) = mpsc::channel(128);
         let memory = Self {
@@ -48,7 +48,7 @@ impl Memory {
         let served = memory.clone();
         tokio::spawn(async move {
             while let Some(request) = asked.recv().await {
-                // Answers need not come in the order of the questions.
+                // Requests may complete out of order.
                 tokio::spawn(served.clone().answer(request));
             }
         });
@@ -65,7 +65,7 @@ impl Memory {
         self.frozen.send_replace(frozen);
     }
 
-    /// Requests that have come and are not answered.
+    /// The number of pending requests.
     pub fn waiting(&self) -> u64 {
         self.waiting.load(Ordering::SeqCst)
     }
@@ -83,7 +83,7 @@ impl Memory {
         let counts = &self.counts;
         let one = |count: &AtomicU64| count.fetch_add(1, Ordering::SeqCst);
         let span = |offset: u64, length: u64| offset as usize..(offset + length) as usize;
-        // Who asked may be gone: that is no concern of a volume.
+        // The requester may be gone.
         match request {
             Request::Read { offset, length, answer } => {
                 one(&counts.reads);

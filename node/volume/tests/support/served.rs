@@ -24,11 +24,11 @@ use tasuki_volume::{
 use tempfile::TempDir;
 use tokio::sync::mpsc::{self, Receiver};
 
-/// Where the child works; set for the child only.
+/// The variable that names the child's directory; set for the child only.
 pub const FOLDER: &str = "TASUKI_TEST_KILLED";
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The folder of the test, with a file system in it; `None` where there are no devices, said aloud.
+/// The test's directory, with a file system image in it. `None`, with a notice, if devices are unavailable.
 pub fn folder() -> Option<TempDir> {
     let ways = probe();
     let way = ways.iter().find(|way| way.backend == DeviceBackend::Loop)?;
@@ -47,17 +47,17 @@ pub fn folder() -> Option<TempDir> {
     Some(folder)
 }
 
-/// A device outlives the process that served it until somebody removes it, as the next node does.
+/// Removes the device that the killed process left, as the next node would.
 pub fn clean(folder: &TempDir) {
     let _removed = clean_up_left(&folder.path().join("run"), |_| true);
 }
 
-/// In the child: its folder.
+/// The test's directory, if this process is the child.
 pub fn child() -> Option<PathBuf> {
     env::var_os(FOLDER).map(Into::into)
 }
 
-/// A program that is killed at the latest when the test ends.
+/// A child process, killed on drop.
 pub struct Running(pub Child);
 
 impl Drop for Running {
@@ -74,7 +74,8 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// In the child: a device over the folder's file, which answers all or only what is read; its node.
+/// In the child: serves the directory's file as a device, and returns the device node. Unless `answering` is
+/// set, only reads complete.
 pub fn attach(folder: &Path, answering: &Arc<AtomicBool>) -> PathBuf {
     let data = File::options().read(true).write(true).open(folder.join("data")).unwrap();
     let (requests, asked) = mpsc::channel(128);
@@ -91,7 +92,7 @@ pub fn attach(folder: &Path, answering: &Arc<AtomicBool>) -> PathBuf {
     runtime.spawn(answer(data, asked, answering.clone(), folder.join("silent")));
     let device = runtime.block_on(Device::attach(order)).unwrap();
     let node = device.node().to_owned();
-    // Both go on until the process is killed.
+    // Both run until the process is killed.
     std::mem::forget((device, runtime));
     node
 }

@@ -9,19 +9,19 @@ const KIKI: u64 = 0x11;
 const LALA: u64 = 0x22;
 const MOMO: u64 = 0x33;
 
-/// What all servers see.
+/// The disk's state, shared by all servers.
 #[derive(Default)]
 struct Shared {
     /// By initiator.
     keys: Vec<(&'static str, u64)>,
     held: Option<DiskReservation>,
-    /// Answered once, instead of the next command.
+    /// A unit attention, returned once in place of the next command's result.
     attention: bool,
     forgets_at_power_loss: bool,
     deaf: bool,
 }
 
-/// The disk as one server reaches it.
+/// One initiator's path to the disk.
 struct Path<'a>(&'a mut Shared, &'static str);
 
 impl Shared {
@@ -79,7 +79,7 @@ impl Disk for Path<'_> {
             self.0.keys.push((me, other));
             return Ok(());
         }
-        // Everything else is only for who is registered under the key that it names.
+        // All other actions require the initiator to be registered with the key that it gives.
         if self.own() != Some(key) {
             return Err(ScsiError::Conflict);
         }
@@ -122,7 +122,7 @@ fn r37_a_server_that_was_cut_off_cannot_write_and_the_others_can() {
     assert_eq!(disk.held.unwrap().key, LALA, "the reservation did not end with its holder");
 }
 
-/// One disk over these paths; what is not there cannot be opened.
+/// One of several paths to the same disk.
 struct Over<'a>(&'a std::cell::RefCell<Shared>, &'static str);
 
 impl Disk for Over<'_> {

@@ -15,7 +15,7 @@ use super::*;
 
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// A program in a folder of its own, where it also keeps what it remembers.
+/// A program in its own directory, where it also keeps its state.
 struct Device {
     folder: TempDir,
     program: PathBuf,
@@ -27,8 +27,8 @@ impl Device {
         let folder = TempDir::new().unwrap();
         let program = folder.path().join("device");
         let text = format!("#!/bin/sh\ncd {}\n{text}\n", folder.path().display());
-        // Written by another process: a file that this one has open for writing cannot be executed, also
-        // not when a program that another test starts at that moment has inherited it.
+        // Written by another process. A file that is open for writing cannot be executed, and a child that
+        // another test spawns at that moment could inherit our descriptor.
         let wrote = std::process::Command::new("/bin/sh")
             .args(["-c", "printf %s \"$1\" > \"$2\" && chmod 755 \"$2\"", "sh", &text])
             .arg(&program)
@@ -41,7 +41,7 @@ impl Device {
         Self { folder, program, parameters: parameters.into() }
     }
 
-    /// A fence agent that keeps what it was told, then goes on with `text`; `$action` is set.
+    /// A fence agent that records its input, then runs `text` with `$action` set.
     fn agent(text: &str) -> Self {
         let read = "cat > told; cat told >> all; action=$(sed -n 's/^action=//p' told | tail -1)";
         Self::new(&format!("{read}\n{text}"))
@@ -117,7 +117,7 @@ async fn a_timed_out_agent_is_killed_with_its_children() {
     let child = device.read("child").trim().to_owned();
     assert!(!child.is_empty());
     let gone = async {
-        // Killed, and then reaped by whoever adopted it.
+        // It is killed, then reaped by the process that adopted it.
         while fs::read_to_string(format!("/proc/{child}/stat")).is_ok_and(|stat| !stat.contains(") Z ")) {
             sleep(Duration::from_millis(5)).await;
         }

@@ -11,7 +11,7 @@ pub struct WatchdogRule {
     pub timeout: Duration,
     /// The guard's time to stop everything after lease expiry.
     pub budget: Duration,
-    /// What a slow watchdog adds to the takeover wait: see [`watchdog_cost`].
+    /// The time that a slow watchdog adds to the takeover wait: see [`watchdog_cost`].
     pub cost: Duration,
 }
 

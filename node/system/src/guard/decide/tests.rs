@@ -1,3 +1,5 @@
+//! Tests of the guard's state machine.
+
 use super::*;
 
 const BUDGET: Duration = Duration::from_millis(100);
@@ -8,7 +10,7 @@ fn at(millis: u64) -> Timestamp {
     Timestamp(millis * 1_000_000)
 }
 
-/// A guard whose node runs since 0 with a lease until 800 ms.
+/// A guard whose node started at 0, with a lease until 800 ms.
 fn serving() -> Decider {
     let mut guard = Decider::new(BUDGET, LEASE);
     let started = Event::Started { remembered: None, runs: false, old_node: false };
@@ -54,7 +56,7 @@ fn r38_a_clock_jump_ends_the_lease_at_once() {
     let mut guard = serving();
     let actions = guard.on(Event::ClockJumped, at(10));
     assert_eq!(actions, [Action::KillNode, Action::Remember(None), stop(Cause::ClockJumped, 110)]);
-    // What the node sent before it was killed is void.
+    // Messages that the node sent before it was killed are ignored.
     assert_eq!(guard.on(Event::Renewed { end: at(900) }, at(11)), []);
     assert_eq!(guard.on(Event::AllStopped, at(12)), [Action::Remember(None), Action::StartNode]);
     assert_eq!(guard.on(Event::ClockJumped, at(13)), [], "without a lease nothing runs");
@@ -189,7 +191,7 @@ fn a_requested_stop_completes_though_the_node_died_before_reporting_it() {
     guard.on(Event::ToLeave { after: Some(after) }, at(10));
     assert_eq!(guard.on(Event::NodeEnded, at(20))[2], stop(Cause::Leaving, 120), "it crashed");
     ends(&mut guard);
-    // The shutdown was called off.
+    // The shutdown was cancelled.
     let mut guard = serving();
     guard.on(Event::ToLeave { after: Some(after) }, at(10));
     guard.on(Event::ToLeave { after: None }, at(15));
@@ -296,7 +298,7 @@ fn alive(part: WatchedComponent, millis: u64) -> Event {
     Event::Alive { part, at: at(millis) }
 }
 
-/// A guard whose node has a long lease and whose parts were all heard at 100 ms.
+/// A guard whose node has a long lease, and whose watched components all sent a heartbeat at 100 ms.
 fn watching() -> Decider {
     let mut guard = serving();
     guard.on(Event::Renewed { end: at(60_000) }, at(2));
@@ -335,7 +337,7 @@ fn a_part_silent_for_misscount_ends_everything_whatever_the_lease() {
 #[test]
 fn a_watcher_that_hung_is_noticed_at_the_latest_when_the_hang_ends() {
     let mut guard = watching();
-    // The guard itself did not run meanwhile, and reads what was said in order.
+    // The guard itself was stalled meanwhile, and reads the queued heartbeats in order.
     assert_eq!(guard.on(alive(WatchedComponent::Sync, 500), at(1500)), []);
     assert_eq!(guard.on(alive(WatchedComponent::Sync, 1200), at(1500)), []);
     assert!(hung(&guard.on(alive(WatchedComponent::Agent, 1400), at(1500))).is_some());

@@ -69,7 +69,7 @@ impl Control {
     }
 }
 
-/// What we need of `struct ublksrv_ctrl_dev_info`.
+/// The fields of `struct ublksrv_ctrl_dev_info` that are used here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Info {
     /// The device's id.
@@ -196,7 +196,7 @@ mod tests {
         let mut wished = Info::new_device_request(0x1234_5678_9abc);
         let info = Info { device: u32::MAX, waits: false, able: true, mark: 0x1234_5678_9abc };
         assert_eq!(Info::read(&wished), info);
-        // A driver that cannot copy data by reads and writes takes that flag away.
+        // A driver that cannot copy data by reads and writes clears that flag.
         wished[24] &= !128;
         assert!(!Info::read(&wished).able);
     }

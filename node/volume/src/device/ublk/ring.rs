@@ -40,8 +40,8 @@ impl Ring {
 
     fn push_all(&mut self, file: &File, command: u32, words: [u8; 80], number: u64) -> io::Result<()> {
         let entry = UringCmd80::new(Fd(file.as_raw_fd()), command).cmd(words).build().user_data(number);
-        // SAFETY: a command's words are copied with its entry. What a control command points to outlives
-        // it: `control` waits for its end. I/O commands point to nothing.
+        // SAFETY: a command's bytes are copied with its entry. The memory that a control command points to
+        // outlives it: `control` waits for its completion. I/O commands point to nothing.
         let pushed = unsafe { self.0.submission().push(&entry) };
         pushed.map_err(|_| io::Error::other("the ring is full"))
     }
@@ -89,13 +89,13 @@ pub(super) struct Descriptors {
     tags: u16,
 }
 
-// SAFETY: the pages are only read, and belong to whoever has this value.
+// SAFETY: the pages are only read, and belong to the owner of this value.
 unsafe impl Send for Descriptors {}
 
 impl Descriptors {
     pub(super) fn map(file: &File, tags: u16) -> io::Result<Self> {
         let length = (usize::from(tags) * DESCRIPTOR).next_multiple_of(4096);
-        // SAFETY: a new mapping where the kernel likes it, which nobody else knows.
+        // SAFETY: a new mapping at an address that the kernel chooses, so nothing else refers to it.
         let at = unsafe {
             mmap(
                 ptr::null_mut(),
@@ -115,8 +115,8 @@ impl Descriptors {
             return None;
         }
         let mut bytes = [0_u8; DESCRIPTOR];
-        // SAFETY: the descriptor lies inside the mapping; the kernel does not write it between its word
-        // and our answer.
+        // SAFETY: the descriptor lies inside the mapping; the kernel does not write it between announcing the
+        // request and our reply.
         unsafe {
             ptr::copy_nonoverlapping(
                 self.at.add(usize::from(tag) * DESCRIPTOR),
@@ -130,7 +130,7 @@ impl Descriptors {
 
 impl Drop for Descriptors {
     fn drop(&mut self) {
-        // SAFETY: mapped by us with this length, and read by nobody any more.
+        // SAFETY: mapped by us with this length, and no longer read.
         if let Err(error) = unsafe { munmap(self.at.cast(), self.length) } {
             tracing::warn!(%error, "cannot unmap the ublk descriptors");
         }

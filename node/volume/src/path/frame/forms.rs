@@ -117,7 +117,7 @@ fn every_frame_has_the_bytes_that_programs_in_use_read() {
     assert_eq!(forms, FORMS, "a frame in use has changed:\n{forms}");
 }
 
-/// What a program of the first version reads and says.
+/// The messages of the first protocol version.
 mod first {
     use super::*;
 
@@ -149,7 +149,7 @@ mod first {
     }
 }
 
-/// What one program reads of what the other says.
+/// Decodes one version's message as the other version does.
 fn read<T: DeserializeOwned>(said: &impl Serialize) -> T {
     postcard::from_bytes(&postcard::to_stdvec(said).unwrap()).unwrap()
 }
