@@ -79,7 +79,7 @@ impl Walk {
         *path_common::DOING.lock().unwrap() = text;
     }
 
-    /// Starts a task that reports the volumes' state if a write is still pending much later.
+    /// Starts a task that records the volumes' state after 30 s, for the timeout message.
     fn look_later(&self) {
         let volumes: Vec<_> = self
             .pair
