@@ -196,7 +196,7 @@ async fn certificates_from_before_are_seen_and_can_be_refused_and_root_always_ma
     kiki.json(&["cluster", "certificate", "revoke", "--unlisted", "--yes"]).await;
     refused(status(&rin).await, "TSK-1126");
 
-    // Root needs none, and makes a new one.
+    // Root needs no certificate, and issues a new one.
     let folder = kiki.data.path().join("new");
     let words = ["cluster", "certificate", "aoi", "--role", "admin", "--out", folder.to_str().unwrap()];
     assert_eq!(kiki.json(&words).await["listed"], true);

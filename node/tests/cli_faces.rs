@@ -77,7 +77,7 @@ addresses = ["192.168.102.2"]
 recovery = { target = "failover", restarts = 0, failovers = 1, final = "none" }
 "#;
 
-/// Made of this file, with both servers up and nothing running yet.
+/// A registry with this configuration, both servers up and nothing running yet.
 pub fn made(text: &str) -> Registry {
     let mut registry = Registry::default();
     let config = tasuki_config::parse(text, "example.toml").unwrap().config;
@@ -90,7 +90,7 @@ pub fn made(text: &str) -> Registry {
     registry.at_newest_level()
 }
 
-/// A cluster at whose shell the commands are.
+/// A cluster with the compatibility commands installed.
 pub struct Cluster {
     node: Arc<FakeNode>,
     folder: tempfile::TempDir,
@@ -116,7 +116,7 @@ impl Cluster {
 
     /// Runs a command line through the links.
     pub async fn typed(&self, line: &str) -> Done {
-        // What stands in double quotes is one word.
+        // Text in double quotes is one argument.
         let parts = line.split('"').enumerate();
         let words = parts.flat_map(|(at, part)| match at % 2 {
             0 => part.split(' ').filter(|word| !word.is_empty()).map(str::to_owned).collect::<Vec<_>>(),
@@ -167,7 +167,7 @@ impl Cluster {
     }
 }
 
-/// The words of a line, without what a scan does to dots and spaces.
+/// The words of a line, ignoring the dots and spaces that a scanned manual garbles.
 fn words(line: &str) -> Vec<String> {
     line.replace(['*', '='], " ").split_whitespace().map(|word| word.trim_matches('.').to_owned()).collect()
 }
@@ -236,13 +236,13 @@ async fn the_cluster_is_suspended_resumed_stopped_and_started_with_clpcl() {
     cluster.ok("clpcl --suspend").await;
     assert!(cluster.ok("clpstat").await.contains("   *kiki ............: Suspend"));
     cluster.ok("clpcl --resume").await;
-    // One server: its groups go to the other.
+    // Shutting down one server moves its groups to the other.
     cluster.ok("clpcl -t").await;
     assert_eq!(cluster.owner("failover").as_deref(), Some("lala"));
     assert!(cluster.ok("clpstat").await.contains("   *kiki ............: Offline"));
     cluster.ok("clpcl -s").await;
     assert!(cluster.ok("clpstat").await.contains("   *kiki ............: Online"));
-    // All of them: nothing moves, all stops.
+    // Shutting down all servers stops everything and moves nothing.
     cluster.ok("clpcl -t -a").await;
     assert_eq!((cluster.owner("failover"), cluster.owner("WebManager")), (None, None));
     let off = cluster.ok("clpstat -s").await;

@@ -7,7 +7,7 @@ use crate::{
     support::golden,
 };
 
-/// Addresses of servers and of the cluster, each with what listens there.
+/// Per-server and cluster-wide addresses, each with its listener.
 const DOORS: &str = r#"
 [[resource]]
 name = "public-net"

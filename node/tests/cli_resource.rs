@@ -370,7 +370,7 @@ async fn each_role_may_do_what_it_should() {
     ] {
         assert_eq!(denied.code(), "TSK-1630", "{denied}");
     }
-    // A server asks for the administrator who adds one.
+    // Adding a server needs the administrator role.
     let (server, many) = (tasuki_app::Caller::server(&"lala".into()), vec!["/dev/sdz".into(); 17]);
     assert!(app.vote_check_here(&server, &many[..16]).await.is_ok());
     assert_eq!(app.vote_check_here(&may(Role::Admin), &many).await.unwrap_err().code(), "TSK-1601");

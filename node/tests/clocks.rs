@@ -37,7 +37,7 @@ impl WallClock for Led {
     }
 }
 
-/// lala, whose clock is kept right.
+/// lala, whose clock is accurate.
 struct Lala(Arc<Led>);
 
 #[async_trait]

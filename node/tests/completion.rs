@@ -68,7 +68,7 @@ fn fish_offers_names() {
     ] {
         let words = format!("source ./script; complete -C '{words}'");
         let Some(said) = said("fish", folder.path(), &words) else { return };
-        // A description of the option may stand behind.
+        // A description of the option may follow.
         assert!(said.lines().any(|line| line.split('\t').next() == Some("database")), "{said}");
         assert_eq!(fs::read_to_string(folder.path().join("asked")).unwrap(), asks);
     }

@@ -139,7 +139,7 @@ fn links(package: &Package) -> BTreeMap<String, String> {
     all.map(|message| (message.name.clone(), message.name.to_lowercase())).collect()
 }
 
-/// A type, with the last word of it as a link where the page explains it.
+/// A type, whose last word links to its description on the page.
 fn linked(of: &str, links: &BTreeMap<String, String>) -> String {
     let (before, name) = of.rsplit_once(' ').map_or(("", of), |(before, name)| (before, name));
     let name = match links.get(name) {
@@ -149,7 +149,7 @@ fn linked(of: &str, links: &BTreeMap<String, String>) -> String {
     format!("{before} {name}").trim().to_owned()
 }
 
-/// Text that stands in a table.
+/// Formats text for a table cell.
 fn cell(text: &str) -> String {
     text.replace('|', "\\|")
 }

@@ -75,7 +75,7 @@ async fn every_call_is_for_the_role_that_its_comment_names() {
                 let status = raw::ask(channel.clone(), &path).await;
                 let (code, said) =
                     status.map_or((Code::Ok, String::new()), |it| (it.code(), it.message().to_owned()));
-                // `Join` asks for a token instead, and says that an empty one is none.
+                // `Join` requires a token instead, and rejects an empty one.
                 let admitted = needs.is_none() || *has >= needs;
                 let refused = match code {
                     Code::Unauthenticated => has.is_none() && said.contains("TSK-1631"),

@@ -207,7 +207,7 @@ async fn a_refused_join_is_never_proposed() {
     let long = call(&cluster, "x".repeat(20_000)).await;
     assert_eq!(long.code(), Code::OutOfRange, "{long}");
     assert_eq!(cluster.node.joins.load(Ordering::Relaxed), 0);
-    // The token is as good as before.
+    // The token is still valid.
     cluster.join("new", "lala", &open).await.unwrap();
 }
 

@@ -19,7 +19,7 @@ use nix::{
 };
 use serde_json::Value;
 
-/// A busy machine takes its time.
+/// Long enough for a busy host.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The user `nobody` on most systems; any non-root uid would do.
 const NOBODY: u32 = 65534;
@@ -31,7 +31,7 @@ struct Lab {
     child: Child,
     lines: mpsc::Receiver<String>,
     folder: PathBuf,
-    /// What marks the programs of its servers.
+    /// The markers that identify its servers' processes.
     instances: Vec<String>,
     _parent: tempfile::TempDir,
     _alone: MutexGuard<'static, ()>,
@@ -73,7 +73,7 @@ impl Lab {
         lab
     }
 
-    /// Waits until it prints a line with this in it.
+    /// Waits until it prints a line that contains this text.
     fn line(&self, part: &str) -> String {
         let end = Instant::now() + PATIENCE;
         loop {
@@ -99,7 +99,7 @@ impl Lab {
         serde_json::from_str(&self.done(&["status", "--json"])).unwrap()
     }
 
-    /// Waits until the status is as wanted.
+    /// Waits until the status satisfies a condition.
     fn until(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let end = Instant::now() + PATIENCE;
         loop {
@@ -112,7 +112,7 @@ impl Lab {
         }
     }
 
-    /// Who answers the client now.
+    /// The server that currently answers the client.
     fn active(&self) -> String {
         let status = self.until("the service answers", |status| status["answered_by"].is_object());
         status["answered_by"]["server"].as_str().unwrap().to_owned()
@@ -162,7 +162,7 @@ impl Lab {
 }
 
 impl Drop for Lab {
-    /// A test that failed leaves nothing behind either.
+    /// Cleans up after a failed test too.
     fn drop(&mut self) {
         if self.folder.exists() {
             let _ = tasuki(&self.folder, &["down"]);
@@ -270,7 +270,7 @@ fn leftovers_of_a_killed_lab_are_removed() {
     let mut lab = Lab::up(None);
     lab.signal(Signal::SIGKILL);
     lab.wait();
-    // The servers go on, and the verbs still work.
+    // The servers keep running, and the commands still work.
     let active = lab.active();
     refused(&lab.run(&["up"]), 4, "TSK-1691");
     lab.done(&["kill", &active]);
@@ -303,7 +303,7 @@ fn mistakes_change_nothing() {
     refused(&lab.run(&["start", "mimi"]), 4, "mimi is on already");
     assert!(lab.done(&["heal"]).contains("no link was cut"));
     assert!(all_up(&lab.status()));
-    // Suspended as by Ctrl-Z, it is taken down nevertheless.
+    // It can be shut down even while suspended, as by Ctrl-Z.
     lab.signal(Signal::SIGSTOP);
     lab.done(&["down"]);
     lab.wait();

@@ -95,7 +95,7 @@ fn dig(question: &str) -> String {
     said(&format!("dig +time=20 +tries=1 @10.53.0.53 {question}"))
 }
 
-/// A network and a resolver's configuration that only this thread and what it starts have.
+/// Gives this thread and its children a private network and resolver configuration.
 fn apart(resolver: &std::path::Path) {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
     let nothing = None::<&str>;
@@ -158,7 +158,7 @@ fn servers_groups_and_the_cluster_have_names_that_programs_find() {
             let settings = NameSettings::parse("ha.example 10.53.0.53").unwrap().unwrap();
             let (_keeps, registry) = watch::channel(Arc::new(registry.0));
             tokio::select! {
-                biased; // it listens before anybody asks
+                biased; // it listens before the first query
                 () = serve(settings, registry) => unreachable!(),
                 asked = async { spawn_blocking(ask).await } => asked.unwrap(),
             }

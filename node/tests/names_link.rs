@@ -61,7 +61,7 @@ fn is_there(program: &str) -> bool {
     Command::new("which").arg(program).output().is_ok_and(|found| found.status.success())
 }
 
-/// A machine with a network and a `/run` of its own, and what runs there.
+/// A machine with its own network and `/run`, and its processes.
 struct Neighbour(Vec<Child>);
 
 impl Neighbour {
@@ -72,7 +72,7 @@ impl Neighbour {
         machine.args(["--pdeathsig", "KILL", "unshare", "--net", "--mount", "--", "sh", "-c", script]);
         let neighbour = Self(vec![machine.spawn().unwrap()]);
         let pid = neighbour.0[0].id();
-        // It has its network once it sleeps there.
+        // Its network namespace exists once `sleep` runs.
         await_true("the neighbour", || {
             fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.trim() == "sleep")
         });

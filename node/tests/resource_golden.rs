@@ -22,7 +22,7 @@ fn all(registry: &Registry) -> Vec<resources::ResourceView> {
     resources::all(&registry.0, LATER)
 }
 
-/// Everything that differs from ONLINE, each once.
+/// Every state other than ONLINE, once each.
 fn eventful() -> Registry {
     let mut registry = engine();
     registry.join("mimi");

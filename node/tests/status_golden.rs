@@ -253,7 +253,7 @@ fn a_server_that_leaves_takes_no_groups() {
     golden("explain/leaving.txt", &explained(&registry));
 }
 
-/// One line each, as monitoring gets it.
+/// The one-line output for monitoring systems.
 #[test]
 fn monitoring_output_reports_overall_health() {
     let told = |registry: &Registry, heard: &[&str], confirmed: bool| {

@@ -41,7 +41,7 @@ fn registry(identity: &Identity) -> Registry {
 }
 
 impl Server {
-    /// With this registry.
+    /// A web manager in front of this registry.
     fn before(registry: Registry) -> Self {
         let mut registry = registry.at_newest_level();
         let data = tempfile::tempdir().unwrap();
@@ -74,7 +74,7 @@ impl Server {
         Self { _data: data, identity, node, app, web }
     }
 
-    /// Another server of the cluster, which has applied the same.
+    /// Another server of the cluster, with the same registry.
     fn another(&self, name: &str) -> Self {
         let data = tempfile::tempdir().unwrap();
         let (server, token) = (ServerName::new(name), self.identity.new_token().unwrap());
@@ -107,7 +107,7 @@ impl Server {
         self.ask(request.body(Body::from(form.to_owned())).unwrap()).await
     }
 
-    /// Logs in by a link; the cookie.
+    /// Logs in by a link, and returns the cookie.
     async fn log_in(&self, name: &str, role: Role, key: Option<Fingerprint>) -> String {
         let link = self.app.web_login(&Caller { name: name.into(), role }, key).unwrap().link;
         let path = link.strip_prefix(HERE).unwrap();
@@ -255,7 +255,7 @@ async fn a_plan_precedes_its_action_and_is_shown_again_when_it_has_changed() {
         "{again}"
     );
     assert_eq!(server.app.applied().revision, before, "nothing was done");
-    // What is shown now can be done.
+    // The updated plan can be confirmed.
     let to = "do=move&group=web&to=kiki";
     let (_, plan) = server.get(&format!("/plan?{to}"), &cookie).await;
     assert!(plan.contains("<code>tasuki group move web --to kiki</code>"), "{plan}");

@@ -285,7 +285,7 @@ async fn a_plan_of_what_cannot_be_is_one_clear_error() {
 async fn a_decision_is_made_again_online_and_offline_and_a_different_one_is_loud() {
     let served = served(registry()).await;
     let (data, dir) = (served.data.path(), served.data.path().join("journal"));
-    // mimi is fit, kiki is gone: web goes on.
+    // Without kiki, web fails over to mimi, which is eligible.
     let mut registry = registry();
     let gone =
         Registered::ServerGone { server: "kiki".into(), incarnation: tasuki_core::ids::Incarnation(1) };
@@ -369,7 +369,7 @@ async fn history_and_explanations_go_by_any_name() {
     let kiki = run(data, &["history", "kiki", "--json"]).await;
     let count = |output: &Output| json(output).as_array().unwrap().len();
     assert!(count(&web) < count(&all) && count(&kiki) < count(&all) && count(&kiki) > 0);
-    // A resource of a group is about its group.
+    // A query about a group's resource covers its group.
     let app = run(data, &["history", "app", "--json"]).await;
     assert_eq!(json(&app), json(&web));
     let one = run(data, &["history", "-n", "1"]).await;

@@ -73,7 +73,7 @@ impl Pair {
         WitnessRegister::new(identity.clone(), &self.config.settings.timing, Cuts::from_environment())
     }
 
-    /// Waits until the witness answers one way or the other.
+    /// Waits until the witness gives any answer.
     async fn answers(&self, client: &WitnessRegister) -> Result<Option<Record>, RegisterError> {
         let began = Instant::now();
         loop {
@@ -88,14 +88,14 @@ impl Pair {
     }
 }
 
-/// Lets a member in, without any node.
+/// Admits a member without a node.
 fn member(issuer: &Identity, name: &str, raft_id: u64, data: &Path) -> Identity {
     let token = issuer.new_token().unwrap();
     let request = KeyRequest::new(data, &name.into()).unwrap();
     let (key, raft_id) = (request.public_key(), RaftId(raft_id));
     let mut welcome = issuer.issue(&name.into(), raft_id, &[], &key, Incarnation(0)).unwrap();
     if name == "mimi" {
-        welcome.ca_key = String::new(); // as a member hands it out to a witness
+        welcome.ca_key = String::new(); // as a member issues it to a witness
     }
     request.store(welcome, &token).unwrap()
 }
@@ -178,7 +178,7 @@ async fn r14_acknowledged_swaps_survive_kills_in_the_middle_of_swaps() {
         let process = Process::start(folder.path());
         let client = pair.client(&pair.kiki);
         let found = pair.answers(&client).await.unwrap();
-        // Either what was acknowledged last, or the one swap whose answer was never seen.
+        // Either the last acknowledged value, or the one swap whose reply was lost.
         let number = |record: &Option<Record>| record.as_ref().map_or(0, |record| record.number);
         let ahead = number(&found) - number(&acknowledged);
         assert!(ahead <= 1, "round {round}: {acknowledged:?} became {found:?}");
@@ -215,7 +215,7 @@ async fn r24_unauthenticated_peers_are_refused_with_the_reason() {
     let _process = Process::start(folder.path());
     assert_eq!(pair.answers(&pair.client(&pair.kiki)).await, Ok(None));
 
-    // A server of another cluster: neither side takes the other's certificate.
+    // A server of another cluster: neither side accepts the other's certificate.
     let Err(RegisterError::Unusable(why)) = pair.answers(&pair.client(&other.kiki)).await else {
         panic!("another cluster's server got an answer")
     };

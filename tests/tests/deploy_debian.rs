@@ -53,7 +53,7 @@ fn impossible() -> Option<String> {
     (!built.status.success()).then(|| format!("no image could be made: {}", said(&built)))
 }
 
-/// A package of the program that was built with this test.
+/// Builds a package of the binary under test.
 fn package(version: &str, to: &Path) -> PathBuf {
     let built = Command::new(here().join("build.sh"))
         .arg("--program")

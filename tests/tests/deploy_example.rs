@@ -96,7 +96,7 @@ fn firewall(of: &str) -> String {
     )
 }
 
-/// A partition of a disk that the page speaks of.
+/// A disk partition that the page mentions.
 struct Partition {
     device: PathBuf,
 }

@@ -21,7 +21,7 @@ fn said(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-/// A file with the scripts beside it, as the documents say to put them.
+/// Checks a file with its scripts next to it, as the manual describes.
 fn check(config: &Path) {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().join("cluster.toml");
@@ -30,7 +30,7 @@ fn check(config: &Path) {
         let pair = pair.unwrap();
         copy_folder(&pair.path(), &folder.path().join("scripts").join(pair.file_name()));
     }
-    // The program is installed where others look for it.
+    // Install the binary in a directory of its own, for the search path.
     let program = program().unwrap();
     let installed = folder.path().join("bin");
     fs::create_dir(&installed).unwrap();
@@ -114,13 +114,13 @@ fn tour_without(what: &str) -> (bool, String) {
     );
     fs::write(&docker, body).unwrap();
     fs::set_permissions(&docker, fs::Permissions::from_mode(0o755)).unwrap();
-    // What the tour calls, and nothing that could make an image or start a container.
+    // Only the tools that the tour calls, and none that could build an image or start a container.
     for tool in ["bash", "dirname", "id", "cat"] {
         let from = ["/usr/bin", "/bin"].map(|folder| Path::new(folder).join(tool));
         std::os::unix::fs::symlink(from.iter().find(|file| file.exists()).unwrap(), folder.path().join(tool))
             .unwrap();
     }
-    // The script by its own shell: `env` is not among them.
+    // Run the shell directly, because `env` is not among them.
     let toured = Command::new(folder.path().join("bash"))
         .arg(deploy().join("tour.sh"))
         .env("PATH", folder.path())
@@ -155,7 +155,7 @@ fn the_tour_of_the_lab_finds_what_it_promises() {
     let toured = Command::new("bash")
         .arg(deploy().join("tour.sh"))
         .env("TASUKI_BINARY", program().unwrap())
-        // Where no other test has a server.
+        // Use a port that no other test uses.
         .env("LAB_PORT", "29901")
         // The tour tests behaviour, not speed, and the host may be busy.
         .env("DETECT", std::env::var("DETECT").unwrap_or_else(|_| "8s".to_owned()))

@@ -11,7 +11,7 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// `TSK-nnnn`, wherever it stands in a text.
+/// Every `TSK-nnnn` in a text.
 fn codes(text: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for (at, _) in text.match_indices("TSK-") {
@@ -43,7 +43,7 @@ fn sources(folder: &Path, found: &mut BTreeMap<String, PathBuf>) {
 fn in_the_program() -> BTreeMap<String, PathBuf> {
     let mut found = BTreeMap::new();
     sources(&root(), &mut found);
-    // The configuration's codes are put together by a macro.
+    // A macro generates the configuration's codes.
     for code in tasuki_config::Code::ALL {
         found.entry(code.to_string()).or_insert_with(|| "node/config/src/problem.rs".into());
     }

@@ -154,7 +154,7 @@ fn own_addresses(folder: &std::path::Path) -> String {
         )
 }
 
-/// Waits until `resource status` says this of a server's own address.
+/// Waits until `resource status` shows this state for a server's own address.
 fn await_state(cluster: &Cluster, resource: &str, wanted: &str) {
     let mut said = String::new();
     let found = await_true(wanted, || {

@@ -95,7 +95,7 @@ fn disk(folder: &Path) -> io::Result<SharedDisk> {
     Ok(disk)
 }
 
-/// `Filesystem`, `mysql` and `nginx`, the latter two with all that they have on the disk.
+/// `Filesystem`, `mysql` and `nginx`; the latter two keep all their files on the disk.
 fn stack(folder: &Path, device: &Path) -> String {
     let (folder, device) = (folder.display(), device.display());
     format!(

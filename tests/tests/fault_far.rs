@@ -59,6 +59,6 @@ fn a_voter_in_another_town_makes_a_quorum() {
     assert_eq!(cluster.active_and_leader().unwrap(), (0, 0), "nothing was elected anew until here");
     cluster.power_off(1).unwrap();
     let before = cluster.service(0).unwrap().pid;
-    std::thread::sleep(DETECT * 8); // as many leases as that: each has to be renewed
+    std::thread::sleep(DETECT * 8); // several leases long, so renewals must succeed
     assert_eq!(cluster.service(0).unwrap().pid, before, "{}", cluster.last_words(20));
 }

@@ -25,12 +25,12 @@ fn number(variable: &str, otherwise: u64) -> u64 {
     env::var(variable).map_or(otherwise, |text| text.parse().unwrap())
 }
 
-/// Ended when dropped.
+/// Background load, which stops on drop.
 struct Load(Vec<Child>);
 
 impl Load {
-    /// A loop for each core, a writer that syncs, and forecasts of a whole new configuration, one after
-    /// the other, as a viewer may ask for them.
+    /// Starts a busy loop for each core, a writer that syncs, and continuous forecasts of a whole new
+    /// configuration, which any viewer may request.
     fn start(cluster: &Cluster, config: &Path) -> Self {
         let cores = available_parallelism().unwrap().get();
         let mut busy: Vec<Command> = (0..cores).map(|_| script("while :; do :; done")).collect();
@@ -71,7 +71,7 @@ impl Drop for Load {
     }
 }
 
-/// The cluster's own configuration with so many groups of two programs more.
+/// The cluster's configuration with `count` more groups of two programs each.
 fn with_groups(cluster: &Cluster, count: u64) -> String {
     let mut config = cluster.config();
     for group in 1..=count {

@@ -68,7 +68,7 @@ fn check(stage: &MirroredCluster, writer: &Writer, after: &str) {
     println!("{after}: {acknowledged} acknowledged lines, none is missing");
 }
 
-/// The active server loses its power; the other goes on, and the one that returns is brought up to date.
+/// The active server loses power; the other takes over, and the first resyncs on its return.
 fn lose_power(stage: &MirroredCluster, writer: &Writer) {
     let lost = done(stage.active());
     let struck = Instant::now();
@@ -87,7 +87,7 @@ fn lose_power(stage: &MirroredCluster, writer: &Writer) {
     check(stage, writer, "power back");
 }
 
-/// The node of the active server is killed: its device goes with it, and the group is started again.
+/// The active server's node is killed, which removes its device, and the group is restarted.
 fn lose_the_node(stage: &MirroredCluster, writer: &Writer) {
     let struck = Instant::now();
     stage.cluster.node(done(stage.active())).unwrap().signal(Signal::SIGKILL).unwrap();

@@ -77,7 +77,7 @@ fn an_unusable_area_is_named_and_left_alone_and_the_service_continues() {
         println!("{screen}");
     };
 
-    // The mirror port, before the node is there.
+    // The mirror port is taken before the node starts.
     stage.cluster.lab().power_on(back).unwrap();
     let place = SocketAddr::new(Network::Interconnect.address(back), 29051);
     let listen = |machine: &tasuki_tests::network::Machine| machine.on_network(|| TcpListener::bind(place));
@@ -95,7 +95,7 @@ fn an_unusable_area_is_named_and_left_alone_and_the_service_continues() {
     let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&meta).status().unwrap();
     assert!(made.success());
     refused("TSK-1823", "zero its first 10 MB");
-    // Something else has written over a part of it.
+    // The area is partly overwritten.
     fs::write(&meta, &good).unwrap();
     File::options().write(true).open(&meta).unwrap().write_all_at(&[0xee; 4096], 0).unwrap();
     refused("TSK-1824", "zero the first 10 MB");
@@ -176,7 +176,7 @@ fn grows(stage: &MirroredCluster, active: usize) {
     done(stage.await_disk("copies of the new size", |_| (0..2).all(|server| size(server) == Some(64 << 20))));
     let device = done(stage.on_disk(active, "blockdev --getsize64 /dev/tasuki/md"));
     assert_eq!(device.trim(), (64 << 20).to_string(), "the kernel sees it");
-    // More than there was space for before, where there is space now.
+    // Write more than the old size allowed.
     let fill = match stage.on_disk(active, "resize2fs /dev/tasuki/md") {
         Err(error) if error.to_string().contains("Permission denied to resize") => {
             println!("skipped in part, because resizing a mounted ext4 needs CAP_SYS_RESOURCE");
@@ -203,7 +203,7 @@ fn grows(stage: &MirroredCluster, active: usize) {
     assert_eq!((size(0), size(1)), (Some(64 << 20), Some(64 << 20)));
 }
 
-/// A file system of its own under the areas of a server: a small one.
+/// A small, separate file system for a server's areas.
 struct Small(std::path::PathBuf);
 
 impl Small {

@@ -229,14 +229,14 @@ fn others_use_it(stage: &MirroredCluster, active: usize) {
     }
 }
 
-/// A Python that knows libnbd: `nbdsh` takes the first one there is.
+/// A Python that has libnbd; `nbdsh` just uses the first on the path.
 fn python() -> Option<&'static str> {
     ["python3", "/usr/bin/python3"].into_iter().find(|python| {
         Command::new(python).args(["-c", "import nbd"]).output().is_ok_and(|it| it.status.success())
     })
 }
 
-/// What a server has sent to the other one so far, in bytes.
+/// The bytes that a server has sent to its peer so far.
 fn sent(stage: &MirroredCluster, server: usize) -> u64 {
     let table = text(&stage.cluster.lab().run(server, &["cat", "/proc/net/dev"]).unwrap());
     let line = table.lines().find_map(|line| line.trim().strip_prefix("interconnect:"));
@@ -300,7 +300,7 @@ fn create(stage: &MirroredCluster) {
     assert!(ok && done(disk())[0].is_null(), "it was only tried: {said}");
     let (ok, said) = done(stage.said(active, &words));
     assert!(ok, "{said}");
-    // What is new in a group that runs is started with the group.
+    // A resource added to a running group starts when the group is started.
     let (ok, said) = done(stage.said(active, &["group", "stop", GROUP]));
     assert!(ok, "{said}");
     let (ok, said) = done(stage.said(active, &["group", "start", GROUP, "--no-wait"]));
@@ -337,7 +337,7 @@ fn create(stage: &MirroredCluster) {
     println!("{said}");
 }
 
-/// Many long writes at once, for the figures of memory.
+/// Many large concurrent writes, to measure memory use.
 fn load(stage: &MirroredCluster, active: usize) {
     if is_there("fio") {
         let job = "--rw=write --bs=1M --iodepth=64 --ioengine=libaio --direct=1 --size=16m --loops=8";
@@ -346,7 +346,7 @@ fn load(stage: &MirroredCluster, active: usize) {
     }
 }
 
-/// What the nodes hold in memory.
+/// Reports the nodes' memory use.
 fn memory(stage: &MirroredCluster, when: &str) {
     for (server, name) in NAMES.iter().enumerate().take(2) {
         let pid = done(stage.cluster.node(server)).pid;

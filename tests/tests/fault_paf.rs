@@ -13,7 +13,7 @@ use tasuki_tests::{
 const ADDRESS: &str = "10.77.0.241";
 const POSTGRES: &str = "/usr/lib/postgresql/15/bin";
 
-/// A database on every server, and a group that has one of them promoted.
+/// A database on every server, and a group that promotes one of them.
 fn config(folder: &Path) -> String {
     let own = |server: &str| {
         let place = folder.join(server).display().to_string();
@@ -59,7 +59,7 @@ struct Databases {
 }
 
 impl Databases {
-    /// The first server has a database that was shut down, and the others a copy.
+    /// Gives the first server a cleanly stopped database, and the others a copy.
     fn new() -> Self {
         let folder = tempfile::Builder::new().prefix("tasuki-paf-").tempdir().unwrap();
         fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
@@ -130,7 +130,7 @@ END
         found.unwrap_or_else(|error| panic!("{error}: {last:?}\n{}", self.cluster.last_words(60)));
     }
 
-    /// Waits until the group is up, on the server whose database takes writes.
+    /// Waits until the group is online on the server whose database accepts writes.
     fn promoted(&self) -> usize {
         let found = await_some("a promoted database", || {
             let Ok(status) = self.cluster.status() else { return Ok(None) };
@@ -172,7 +172,7 @@ END
         moved.unwrap_or_else(|error| panic!("{error}\n{}", self.cluster.last_words(60)));
     }
 
-    /// The first process of a database dies.
+    /// Kills a database's main process.
     fn crash(&self, server: usize) {
         let file = self.folder.path().join(SERVERS[server]).join("data/postmaster.pid");
         let first = fs::read_to_string(file).unwrap().lines().next().unwrap().to_owned();
@@ -191,7 +191,7 @@ fn shell(folder: &Path, lines: &str) -> Result<(), String> {
 
 #[test]
 fn a_database_under_paf_is_recovered_in_place_moves_and_survives_its_server() {
-    let _turn = turn::alone(); // its copies of databases hold up every sync on this disk, also those of votes
+    let _turn = turn::alone(); // copying databases delays every sync on this disk, including Raft's
     let needed = ["/usr/lib/ocf/resource.d/heartbeat/pgsqlms".to_owned(), format!("{POSTGRES}/initdb")];
     let missing = needed.iter().find(|path| !Path::new(path).exists());
     if let Some(why) = Lab::impossible().or(missing.map(|path| format!("{path} is not installed"))) {

@@ -60,8 +60,8 @@ struct Shared {
 }
 
 impl Shared {
-    /// Served at this socket until the test ends. A thread for each caller: a frozen one may have
-    /// sent half a line.
+    /// Serves this socket until the test ends, with one thread per caller: a frozen one may have sent half a
+    /// line.
     fn start(socket: &Path, checks: bool) -> Self {
         let shared = Self { lines: Arc::default(), checks };
         let (listener, it) = (UnixListener::bind(socket).unwrap(), shared.clone());
@@ -105,7 +105,7 @@ impl Shared {
     }
 }
 
-/// A client that counts: the next number only when the one before was answered.
+/// A client that sends each number only after the previous one was answered.
 fn count(target: SocketAddr, stop: &AtomicBool) -> u64 {
     let patience = Duration::from_millis(250);
     let ask = |number: u64| {
@@ -246,7 +246,7 @@ fn unimportant(detect: Duration) -> Cluster {
     Cluster::start(ClusterOptions { groups: Groups::OnEveryServer, nice: 19, ..make }).unwrap()
 }
 
-/// Whether every server's node lives through this many seconds beside busy loops, and in how many terms.
+/// Whether every node survives this many seconds next to busy loops, and the number of Raft terms.
 fn lives_beside(
     loops: usize,
     cluster: &Cluster,

@@ -143,7 +143,7 @@ fn one_of_two_goes_on_with_everything_that_was_acknowledged() {
     let writer = Writer::start(stage.cluster.lab().clone(), stage.cluster.target());
     done(stage.await_lines(&writer, SOME));
 
-    // Witness and active server are lost together: the other one may not go on by itself.
+    // The witness and the active server are both lost, so the survivor cannot continue by itself.
     let lost = done(stage.active());
     let left = 1 - lost;
     witness.kill().unwrap();

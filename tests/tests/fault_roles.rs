@@ -36,7 +36,7 @@ fn know(cluster: &Cluster, server: usize, names: &Path) {
     show(cluster, server, names, "/etc/hosts");
 }
 
-/// Redis on every server, and a group that has one of them promoted.
+/// Redis on every server, and a group that promotes one instance.
 fn replicated(folder: &Path) -> String {
     let own = |server: &str| {
         let place = folder.join(server).display().to_string();
@@ -154,7 +154,7 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
 
 const POSTGRES: &str = "/usr/lib/postgresql/15/bin";
 
-/// PostgreSQL on two servers with the same data to begin with, and a group that has one of them promoted.
+/// PostgreSQL on two servers with the same initial data, and a group that promotes one instance.
 fn databases(folder: &Path) -> String {
     let own = |server: &str| {
         let place = folder.join(server).display().to_string();
@@ -282,7 +282,7 @@ fn a_replica_of_a_database_is_promoted_when_the_server_with_the_first_is_lost() 
 
 const GALERA: &str = "/usr/lib/galera/libgalera_smm.so";
 
-/// A MariaDB on every server that takes writes, each of them promoted.
+/// A writable MariaDB on every server, with all instances promoted.
 fn galera(folder: &Path) -> String {
     let own = |server: &str| {
         let place = folder.join(server).display().to_string();

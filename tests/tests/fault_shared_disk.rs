@@ -85,7 +85,7 @@ impl Outside {
     }
 }
 
-/// As the server's guard has it: its programs share its mounts.
+/// Checks the mounts of the server's guard, which its programs share.
 fn is_mounted(lab: &Lab, server: usize, mount: &str) -> bool {
     let Ok(guards) = lab.processes(server, &["tasuki", "run"]) else { return false };
     guards.iter().any(|guard| {

@@ -42,7 +42,7 @@ fn versions() -> Versions {
     Versions { older, newer }
 }
 
-/// The level of the registry, as every server has applied it.
+/// The registry's feature level, as every server has applied it.
 fn levels(cluster: &Cluster) -> BTreeSet<u32> {
     (0..cluster.size()).filter_map(|at| Some(cluster.calls().status(&cluster.data(at)).ok()?.level)).collect()
 }
@@ -51,7 +51,7 @@ fn status_of(cluster: &Cluster, at: usize) -> wire::ClusterStatusResponse {
     cluster.calls().status(&cluster.data(at)).unwrap()
 }
 
-/// Stops a server in order.
+/// Stops a server cleanly.
 fn stop(cluster: &Cluster, at: usize) {
     cluster.calls().shut_down(&cluster.data(at), NAMES[at]).unwrap();
     cluster.await_guard_end(at).unwrap();

@@ -44,7 +44,7 @@ fn a_voting_file_that_not_every_server_finds_is_refused_and_taken_out_of_use_aga
     assert!(said.contains("TSK-1747") && said.contains("lala") && !said.contains("mimi"), "{said}");
     assert_eq!(configured(&cluster), 0);
 
-    // And now another file: a voting file too, but not this one.
+    // Now the path leads to a different voting file.
     run(&cluster, 1, &["truncate", "-s", "2M", &file]);
     let said = text(&add());
     assert!(said.contains("TSK-1747") && said.contains("lala"), "{said}");

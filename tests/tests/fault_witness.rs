@@ -49,7 +49,7 @@ fn lose_the_witness(cluster: &Cluster, witness: &mut Witness<'_>, what: &str) {
     cluster.await_whole().unwrap();
     let after = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();
     assert_eq!(before, after, "the service noticed");
-    // On a busy machine one question or the other gets no answer in time, witness or not.
+    // On a busy host some requests time out, with or without the witness.
     let history = client.finish();
     let longest = history.outage(struck, Instant::now()).map_or(Duration::ZERO, |gap| gap.length());
     println!(

@@ -28,7 +28,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// So many commits show that the database works.
+/// Enough commits to show that the database works.
 const SOME: usize = 30;
 const LIMIT: Duration = Duration::from_secs(180);
 /// The maximum delay from in-sync replicas to the power loss, in milliseconds.
@@ -50,8 +50,8 @@ fn impossible() -> Option<String> {
     MirroredCluster::impossible().or_else(no_postgres).or_else(all)
 }
 
-/// Makes the database at the very first start, and runs it in the foreground. Each start writes a log of
-/// its own, outside of all machines.
+/// Creates the database on the first start, and runs it in the foreground. Each start writes its own log,
+/// outside the machines.
 fn script(folder: &Path, bin: &Path) -> io::Result<PathBuf> {
     let path = folder.join("postgres.sh");
     fs::create_dir(folder.join("starts"))?;
@@ -238,8 +238,8 @@ fn await_ready<T>(stage: &MirroredCluster, mut what: impl FnMut() -> io::Result<
     stage.told(tried.map_err(|error| io::Error::other(format!("{error}: {said:?}"))))
 }
 
-/// The copies are equal; once the group has stopped, the file system of each has no fault, and no page of
-/// the database has a wrong checksum.
+/// Asserts that the replicas are equal and, once the group has stopped, that each has a clean file system and
+/// valid page checksums.
 fn both_copies(stage: &MirroredCluster, bin: &Path) {
     let active = done(stage.active());
     let (ok, text) = done(stage.said(active, &["mirror", "verify", DISK]));
@@ -260,10 +260,10 @@ fn both_copies(stage: &MirroredCluster, bin: &Path) {
     }
 }
 
-/// What `pg_checksums` says of the database in an image.
+/// The output of `pg_checksums` for the database in an image.
 fn pages(folder: &Path, image: &Path, bin: &Path) -> String {
     fs::create_dir_all(folder).unwrap();
-    // Mounted in a namespace of its own: it ends with it.
+    // Mount it in a private namespace, so that the mount ends with the command.
     let inside = r#"mount -o ro,loop "$0" "$1" && "$2" --check -D "$1/pg"; code=$?; umount "$1"; exit $code"#;
     let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-c", inside]);

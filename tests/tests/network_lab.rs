@@ -31,7 +31,7 @@ fn lab(names: &[&str]) -> Option<Arc<Lab>> {
     Some(Arc::new(Lab::start(names).unwrap()))
 }
 
-/// Not a test of its own: what the other tests start on their servers.
+/// Not a test: the service that the other tests start on their servers.
 #[test]
 fn service_inside() {
     let Ok(name) = std::env::var(SERVICE) else { return };
@@ -44,7 +44,7 @@ fn service_inside() {
     }
 }
 
-/// Dropped, it ends with its machine.
+/// The process ends with its machine, even if the handle is dropped.
 struct Service(Child);
 
 impl Drop for Service {
@@ -156,7 +156,7 @@ fn a_power_loss_leaves_nothing_but_the_disk() {
         assert_eq!(kill(Pid::from_raw(process.pid), None), Err(Errno::ESRCH), "{process:?}");
     }
     assert!(client.wait_for(Duration::from_millis(300), |_| true).is_none(), "nobody answers");
-    // A dead machine refuses nothing.
+    // A dead machine does not even refuse connections.
     let history = client.finish();
     let outcomes: Vec<_> =
         history.samples().iter().rev().take(20).map(|sample| sample.outcome.clone()).collect();

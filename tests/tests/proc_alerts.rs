@@ -52,7 +52,7 @@ impl Mock {
     }
 }
 
-/// A mail server that takes one mail.
+/// A mail server that accepts one mail.
 fn mail(stream: TcpStream) -> io::Result<String> {
     let (mut said, mut lines) = (stream.try_clone()?, BufReader::new(stream));
     said.write_all(b"220 mail.example\r\n")?;
@@ -61,7 +61,7 @@ fn mail(stream: TcpStream) -> io::Result<String> {
         let answer = match line.as_str() {
             "DATA\r\n" => "354 go on\r\n",
             "QUIT\r\n" => return Ok(text),
-            // An end of the mail, or a command.
+            // Either the end of the mail, or a command.
             _ if text.is_empty() || line == ".\r\n" => "250 2.0.0 queued\r\n",
             _ => "",
         };
@@ -74,7 +74,7 @@ fn mail(stream: TcpStream) -> io::Result<String> {
     Ok(text)
 }
 
-/// A web server that takes one request.
+/// A web server that accepts one request.
 fn request(mut stream: TcpStream) -> io::Result<String> {
     let mut lines = BufReader::new(stream.try_clone()?);
     let (mut head, mut length) = (String::new(), 0);
@@ -160,7 +160,7 @@ struct Exim {
 }
 
 impl Exim {
-    /// At this address, with the certificate of the server that has it.
+    /// Listens at this address, with the certificate of the server that owns it.
     fn start(program: &Path, user: &User, at: IpAddr, identity: &Path) -> Self {
         let folder = tempfile::Builder::new().prefix("tasuki-exim-").tempdir_in("/tmp").unwrap();
         let port = TcpListener::bind((at, 0)).unwrap().local_addr().unwrap().port();
@@ -202,7 +202,7 @@ impl Exim {
         Self { folder, port, runs }
     }
 
-    /// What a mail program shows of the mails: subject, kind and text of each.
+    /// The subject, content type and text of each mail, as a mail client shows them.
     fn mails(&self) -> String {
         let read = "import email, email.policy, mailbox, sys\n\
                     take = lambda file: email.message_from_binary_file(file, policy=email.policy.default)\n\
@@ -210,7 +210,7 @@ impl Exim {
                     print(mail['to'], mail['subject'], mail.get_content_type(), mail.get_content(), sep='\\n')";
         let python =
             Command::new("python3").args(["-c", read]).arg(self.folder.path().join("mailbox")).output();
-        // There is no box before the first one is in it.
+        // The mailbox does not exist before the first delivery.
         succeeded(&python.unwrap()).unwrap_or_default()
     }
 }

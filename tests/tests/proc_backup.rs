@@ -70,7 +70,7 @@ fn desired_state_is_restored_on_a_running_cluster_and_after_total_loss() {
     let is_served = || TcpStream::connect(serves).is_ok();
     await_true("the service", || Ok(is_served())).unwrap();
 
-    // Each server has begun by itself.
+    // Each server has made an automatic backup.
     for server in &trio.servers {
         await_true("a backup that nobody asked for", || {
             Ok(json(server, &["registry", "backups"]).as_array().is_some_and(|all| !all.is_empty()))
@@ -109,7 +109,7 @@ fn desired_state_is_restored_on_a_running_cluster_and_after_total_loss() {
     assert!(epoch(kiki) >= before);
     let before = epoch(kiki);
 
-    // All machines are lost; one is new, and has the backup.
+    // All machines are lost; a new one has the backup.
     let mut new = Server::new("kiki", trio.folder().join("new"));
     let from = ["cluster", "recover", "--from", file, "--server", "kiki", "--lost-are-off", "lala,mimi"];
     refused(&new, &from, &["TSK-1209", "kiki at", "lala at"]);

@@ -78,7 +78,7 @@ fn a_directory_of_another_server_is_left_unchanged() {
     // The token was not used up by any of this.
     succeeded(&trio.servers[1].tasuki(&join).unwrap()).unwrap();
 
-    // lala's identity over kiki's registry: the store says whose it is.
+    // lala's identity with kiki's registry: the store records its owner.
     trio.servers[0].stop().unwrap();
     let (kiki, lala) = (trio.servers[0].data().to_owned(), trio.servers[1].data().to_owned());
     copy(&kiki.join("registry"), &lala.join("registry"));
@@ -136,7 +136,7 @@ fn tokens_serve_once_and_expire() {
     let said = refused(&join(2, answer["token"].as_str().unwrap()));
     says(&said, &["TSK-1", "expired", "tasuki cluster token"]);
 
-    // For another server, and one that is none.
+    // A token for another server, and an invalid one.
     let token = trio.calls.token(trio.servers[0].data(), "lala").unwrap();
     says(&refused(&join(2, &token)), &["TSK-1", "issued for another server"]);
     says(&refused(&join(2, "no-token")), &["TSK-1", "not a join token"]);
@@ -171,7 +171,7 @@ fn a_client_without_a_cluster_certificate_gets_nothing() {
     says(&said, &["TSK-1", "another cluster", &member]);
     // The same with our authority's certificate: now it is the server that refuses.
     fs::copy(ours.join("ca.pem"), folder.join("identity/ca.pem")).unwrap();
-    // It may close the connection before its reason is heard.
+    // It may close the connection before the client reads the reason.
     let said = refused(&status(&folder.join("identity")));
     says(&said, &["TSK-1622"]);
     assert!(
@@ -248,7 +248,7 @@ fn a_second_cluster_on_the_same_network_does_not_interfere() {
     );
 }
 
-/// The revisions that changed the configuration: others come and go by themselves.
+/// The revisions that changed the configuration; others occur in the background.
 fn configurations(trio: &Trio) -> Vec<u64> {
     let all = trio.calls.history(trio.servers[0].data(), 1000).unwrap();
     let set = all.into_iter().filter(|change| change.what == "set configuration");

@@ -16,7 +16,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// Has the browser do what a part of `build.py` says.
+/// Runs one part of `build.py` in the browser.
 fn browse(part: &str, link: &str, folder: &Path) -> bool {
     let Some(browser) = Browser::find(Path::new(env!("CARGO_TARGET_TMPDIR"))) else { return false };
     let begin = |python: &Path| Ok(Command::new(python));

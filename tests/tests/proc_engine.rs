@@ -14,7 +14,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// What the first server's command line says as JSON.
+/// The JSON output of a command on the first server.
 fn json(trio: &Trio, words: &[&str]) -> Value {
     let mut all = vec!["--json"];
     all.extend(words);
@@ -78,7 +78,7 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
     let config = trio.subnet.config("engine", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();
 
-    // A type of one's own, two resources that belong together.
+    // A user-defined type, and two dependent resources.
     must(
         &trio,
         &[
@@ -148,7 +148,7 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
     must(&trio, &["resource", "start", "db"]);
     await_true("app comes back", || Ok(instances(&trio, "app")[0].starts_with("ONLINE on "))).unwrap();
 
-    // A move takes along what must be on the same server.
+    // A move includes the resources that must run on the same server.
     let here = place(&trio, "db");
     let there = SERVERS.iter().find(|server| **server != here).unwrap();
     must(&trio, &["resource", "relocate", "db", "--to", there]);
@@ -216,7 +216,7 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
     };
     let with_app = now().to_string();
     must(&trio, &["resource", "delete", "app"]);
-    // It is shown for as long as it stops.
+    // It stays listed until it has stopped.
     await_true("app is forgotten", || {
         Ok(!trio.servers[0].tasuki(&["resource", "status", "app"])?.status.success())
     })
@@ -239,7 +239,7 @@ fn pools_are_filled_again_and_a_monitor_has_a_resource_restarted() {
     trio.found_all(&config).unwrap();
     let flag = trio.folder().join("bad");
 
-    // One server for the front, whichever; the founder stays out so that it can be asked.
+    // Any one server for the front pool, except the founder, which must stay available for queries.
     must(
         &trio,
         &["pool", "add", "front", "--min", "1", "--max", "1", "--importance", "9", "--servers", "lala,mimi"],
@@ -274,7 +274,7 @@ fn pools_are_filled_again_and_a_monitor_has_a_resource_restarted() {
     let first = running(&trio).remove(0);
     assert!(must(&trio, &["pool", "status"]).contains(&first));
 
-    // A monitor that is pushed with the file: while it is bad the resource is restarted, once.
+    // Push a monitor with the file. While it fails, the resource is restarted once.
     let shown = must(&trio, &["config", "show"]);
     let monitor = format!(
         "\n[[monitor]]\nname = \"flag\"\ntype = \"exec\"\ncommand = \"/usr/bin/test ! -e {}\"\n\

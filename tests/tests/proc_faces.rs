@@ -72,7 +72,7 @@ fn a_day_with_the_commands_that_operators_know() {
     assert!(here("clpstat").contains("   *kiki ............: Suspend"));
     here("clpcl --resume");
 
-    // All of it stops, from any server, and starts again from another one.
+    // Stop the whole cluster from one server, and start it from another.
     here("clpcl -t -a");
     let off = here("clpstat -s");
     assert!(off.contains("   *kiki ............: Offline") && off.contains("current        : None"), "{off}");

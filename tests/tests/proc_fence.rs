@@ -17,7 +17,8 @@ use tasuki_tests::{
     turn,
 };
 
-/// The outlet: `NAME.guard` beside it holds the process that everything of a server descends from.
+/// The fencing script. `NAME.guard`, next to it, holds the pid from which all of a server's processes
+/// descend.
 const OUTLET: &str = r#"#!/bin/sh
 cd "$(dirname "$0")" || exit 1
 echo "$*" >> outlet.log
@@ -37,7 +38,7 @@ status)
 esac
 "#;
 
-/// Three servers on one outlet.
+/// Three servers on one power switch.
 fn on_an_outlet() -> Trio {
     let mut trio = Trio::new().unwrap();
     let outlet = trio.file("outlet", OUTLET).unwrap();

@@ -17,7 +17,7 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The example in Rust: as a build of the whole workspace has made it, or built here.
+/// The Rust example, from a workspace build or else built here.
 fn rust() -> Command {
     // target/debug/deps/NAME-HASH
     let exe = std::env::current_exe().unwrap();
@@ -49,7 +49,7 @@ fn python(trio: &Trio) -> io::Result<Command> {
         succeeded(&Command::new(&python).args(pip).arg(source.join("requirements.txt")).output()?)?;
         fs::write(&ready, &wanted)?;
     }
-    // In a copy, so that nothing is made in the work tree.
+    // Use a copy, so that nothing is created in the work tree.
     let folder = trio.folder().join("python");
     fs::create_dir(&folder)?;
     fs::copy(source.join("move_group.py"), folder.join("move_group.py"))?;

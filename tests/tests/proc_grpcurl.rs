@@ -15,9 +15,9 @@ use tasuki_tests::{
     turn,
 };
 
-/// As the page calls the server.
+/// The server's address on the page.
 const ON_THE_PAGE: &str = "10.1.0.85";
-/// As the page calls the group.
+/// The group's name on the page.
 const GROUP_ON_THE_PAGE: &str = "web";
 
 fn root() -> PathBuf {
@@ -97,7 +97,7 @@ impl Watch {
         Self { child, lines }
     }
 
-    /// Reads until a line says this, and returns what came before.
+    /// Reads until a line contains `part`, and returns the preceding output.
     fn until(&mut self, part: &str) -> String {
         let mut seen = String::new();
         for line in self.lines.by_ref() {
@@ -185,13 +185,13 @@ fn every_service_describes_itself(outside: &Outside<'_>) {
     assert!(say(&["describe", "tasuki.v1.ErrorDetail"]).contains("string remedy"));
 }
 
-/// The block of lines in `docs/grpc.md`, on our addresses.
+/// Runs the commands in `docs/grpc.md`, with our addresses.
 fn the_lines_of_the_page_run(outside: &Outside<'_>) {
     let page = fs::read_to_string(root().join("docs/grpc.md")).unwrap();
     let block = page.split("```sh\n").find(|block| block.starts_with("call()")).unwrap();
     let block = block.split("```").next().unwrap();
     assert!(block.lines().filter(|line| line.contains(ON_THE_PAGE)).count() >= 8, "{block}");
-    // It moves the group to lala: from somewhere else.
+    // The page moves the group to lala, so it must start elsewhere.
     move_to(outside, SERVERS[0]);
     let script = block.replace(ON_THE_PAGE, &outside.trio.subnet.address(0).to_string());
     let script = script.replace(GROUP_ON_THE_PAGE, GROUP);
@@ -209,7 +209,7 @@ fn move_to(outside: &Outside<'_>, to: &str) {
     await_true(&format!("web on {to}"), || {
         let place = outside.place();
         if place.as_deref().is_some_and(|place| place != to) {
-            // Refused where it is on its way already.
+            // The move is refused if it is already in progress.
             outside.ask_at(0, "tasuki.v1.Group/Move", &format!(r#"{{"group": "web", "to": "{to}"}}"#));
         }
         Ok(place.as_deref() == Some(to))
@@ -228,7 +228,7 @@ fn a_watch_shows_the_move(outside: &Outside<'_>) {
     command.args(["-d", &request, &outside.address(1), "tasuki.v1.Registry/Watch"]);
     let mut changes = Watch::new(command);
 
-    // Asked of a server that need not lead, and does not own the group either.
+    // Ask a server that need not be the leader and does not own the group.
     let moved = outside.ask_at(2, "tasuki.v1.Group/Move", r#"{"group": "web", "to": "mimi"}"#);
     let accepted: Value = serde_json::from_slice(&moved.stdout)
         .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&moved.stderr)));
@@ -244,7 +244,7 @@ fn a_watch_shows_the_move(outside: &Outside<'_>) {
 
 /// Foreign, expired and invalid certificates are rejected.
 fn certificates_are_looked_at(trio: &Trio, operator: &Outside<'_>) {
-    // Of another cluster with the same name and the same servers.
+    // A certificate of another cluster with the same name and servers.
     let theirs = trio.folder().join("theirs");
     let file = trio.folder().join("cluster.toml");
     let init = ["cluster", "init", "--config", file.to_str().unwrap(), "--server", "kiki"];
@@ -265,7 +265,7 @@ fn certificates_are_looked_at(trio: &Trio, operator: &Outside<'_>) {
         Ok(!short.ask_at(0, "tasuki.v1.Cluster/Status", "{}").status.success())
     })
     .unwrap();
-    // The others do not end with it.
+    // The other certificates remain valid.
     assert!(operator.ask_at(0, "tasuki.v1.Cluster/Status", "{}").status.success());
 }
 

@@ -9,7 +9,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// In bytes, and not optimised, as it is for tests.
+/// In bytes, for the unoptimised test build.
 const AT_MOST: u64 = 8 << 20;
 /// Libraries that only the node needs. A library that can panic leaves its path in the binary.
 const OF_THE_NODE: [&str; 6] = ["/openraft-", "/sled-", "/tonic-", "/rustls-", "/zbus-", "/clap_builder-"];
@@ -43,7 +43,7 @@ fn the_guards_program_is_small_and_has_nothing_of_the_node() {
     }
 }
 
-/// The file that a process runs, by its name.
+/// The file name of a process's executable.
 fn runs(process: Pid) -> String {
     let file = fs::read_link(format!("/proc/{process}/exe")).unwrap();
     file.file_name().unwrap().to_string_lossy().into_owned()

@@ -15,7 +15,7 @@ use nix::{
 use tasuki_core::timing::Timing;
 use tasuki_tests::{hosts::await_some, process::Trio, turn};
 
-/// The thread of a process that is called so.
+/// The thread of a process with this name.
 fn thread(process: Pid, name: &str) -> Option<Pid> {
     let tasks = fs::read_dir(format!("/proc/{process}/task")).ok()?;
     tasks.flatten().find_map(|task| {
@@ -27,7 +27,7 @@ fn thread(process: Pid, name: &str) -> Option<Pid> {
 /// The scheduling policy of a thread: 2 is round robin.
 fn policy(process: Pid, thread: Pid) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{process}/task/{thread}/stat")).ok()?;
-    // The name may hold blanks; what follows it begins with field 3, and the policy is field 41.
+    // The name may contain spaces. Field 3 follows it, and the policy is field 41.
     stat.rsplit_once(')')?.1.split_whitespace().nth(38)?.parse().ok()
 }
 

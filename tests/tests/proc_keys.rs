@@ -101,7 +101,7 @@ fn new_keys_while_everything_runs() {
     await_true("the old certificate is refused", || Ok(called(lala, old, &["cluster", "status"]).is_err()))
         .unwrap();
 
-    // It is there after a new start, and lets others in.
+    // The new keys survive a restart, and other servers can join.
     trio.servers[1].stop().unwrap();
     trio.servers[1].start().unwrap();
     fs::remove_dir_all(trio.servers[2].data()).unwrap();
@@ -167,7 +167,7 @@ fn a_member_with_a_certificate_of_before_gets_the_next_one_while_everything_runs
     })
     .unwrap();
 
-    // lala comes back as an older version has left it.
+    // lala returns with its data as an older version left it.
     trio.servers[1].stop().unwrap();
     let (data, name) = (trio.servers[1].data().to_owned(), ServerName::new("lala"));
     let identity = Identity::load(&data).unwrap();

@@ -14,7 +14,7 @@ fn must(server: &Server, words: &[&str]) -> String {
     succeeded(&server.tasuki(words).unwrap()).unwrap_or_else(|error| panic!("{words:?}: {error}"))
 }
 
-/// A program that needs three seconds to stop, and notes each time that it was given them.
+/// A program that needs three seconds to stop, and records each completed stop.
 fn slow(folder: &Path) -> String {
     let (pid, clean) = (folder.join("pid"), folder.join("clean"));
     let (pid, clean) = (pid.display(), clean.display());
@@ -25,7 +25,7 @@ fn slow(folder: &Path) -> String {
     )
 }
 
-/// Its state and incarnation, as another server has them.
+/// A server's state and incarnation, according to another server.
 fn kiki(trio: &Trio) -> (String, u64) {
     let servers: Value =
         serde_json::from_str(&must(&trio.servers[1], &["server", "list", "--json"])).unwrap();

@@ -87,7 +87,7 @@ fn scripts_on_all_servers_take_turns_and_none_goes_on_without_its_server() {
     let (code, text) = said(&lala.tasuki(&["lock", "two words", "--", "true"]).unwrap());
     assert!(code == Some(2) && text.contains("TSK-1850"), "{code:?} {text}");
 
-    // One holds it, and is killed: the next one has it.
+    // The holder is killed, and the next waiter gets the lock.
     let mut holder = begin(kiki, &["lock", "job", "--", "sleep", LONG]);
     await_programs(lala, &[("kiki", true)]);
     let (code, text) = said(&lala.tasuki(&["lock", "job", "--no-wait", "--", "true"]).unwrap());
@@ -254,7 +254,7 @@ fn r41_the_job_of_a_stopped_holder_ends_with_the_lease() {
     assert!(!has_cgroups || cgroup.contains("/tasuki%3alock."), "{cgroup}");
 }
 
-/// A TCP relay that can hold back what the node sends.
+/// A TCP relay that can delay the node's messages.
 struct Relay {
     address: SocketAddr,
     /// Nothing reaches the client before then.

@@ -63,7 +63,7 @@ impl Site {
     }
 }
 
-/// What `tasuki cluster status` says of the monitor, in as many lines as it takes.
+/// The lines of `tasuki cluster status` about the monitor.
 fn shown(server: &Server) -> io::Result<String> {
     let status = succeeded(&server.tasuki(&["cluster", "status"])?)?;
     let lines = status.lines().skip_while(|line| !line.starts_with("shop "));

@@ -50,7 +50,7 @@ fn interconnect(public: IpAddr) -> IpAddr {
     [a, n, 1, last].into()
 }
 
-/// The names of those that vote, as the first server sees it.
+/// The voters, according to the first server.
 fn voters(trio: &Trio) -> Vec<String> {
     let Ok(status) = trio.calls.status(trio.servers[0].data()) else { return Vec::new() };
     status.servers.into_iter().filter(|server| server.voter).map(|server| server.name).collect()
@@ -62,7 +62,7 @@ fn state(trio: &Trio, name: &str) -> Option<ServerState> {
     ServerState::try_from(server.state).ok()
 }
 
-/// The members whose keys the registry has, as the first server says.
+/// The members with a registered key, according to the first server.
 fn known_by_key(trio: &Trio) -> Vec<String> {
     let said = trio.servers[0].tasuki(&["cluster", "certificate", "list", "--json"]).unwrap();
     let said: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
@@ -170,7 +170,7 @@ fn servers_come_and_go_and_the_service_runs_on() {
     assert!(mimi.log().contains("tasuki server add mimi"), "{}", mimi.log());
     trio.servers[2].stop().unwrap();
 
-    // A machine that lost its disk: the store says so, and how it comes back.
+    // A machine lost its disk: the error says so, and explains how to rejoin.
     trio.servers[1].stop().unwrap();
     fs::remove_dir_all(trio.servers[1].data().join("registry")).unwrap();
     trio.servers[1].start().unwrap();
@@ -187,7 +187,7 @@ fn servers_come_and_go_and_the_service_runs_on() {
     await_true("lala is up", || Ok(state(&trio, "lala") == Some(ServerState::Up))).unwrap();
     await_true("lala votes again", || Ok(voters(&trio) == ["kiki", "lala", "nana"])).unwrap();
 
-    // One that is up, stopped in order by the same command.
+    // The same command shuts down a running server cleanly.
     let said = must(&trio.servers[0], &["server", "remove", "nana", "--stop", "--yes"]);
     assert!(said.contains("nana is no longer a member"), "{said}");
     nana.stop().unwrap();

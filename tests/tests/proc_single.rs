@@ -14,7 +14,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// Other programs on this machine may have the usual ones at 127.0.0.1.
+/// Other programs on this host may use the default ports on 127.0.0.1.
 const PORT: u16 = 29_051;
 
 fn must(server: &Server, words: &[&str]) -> String {

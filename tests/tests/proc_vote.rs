@@ -67,7 +67,7 @@ fn voting_files_of_a_running_cluster() {
     let text = |path: &Path| path.display().to_string();
     let (ta, tb, tc, td) = (text(&a), text(&b), text(&c), text(&d));
 
-    // Nothing is overwritten at the founding.
+    // Initialisation overwrites nothing.
     let owner = Owner { lineage: Lineage::from("theirs"), cluster: "theirs".into() };
     create(&a, &owner, WallTime(1), Overwrite::Blank).unwrap();
     let file = trio.file("cluster.toml", &config).unwrap();
@@ -119,7 +119,7 @@ fn voting_files_of_a_running_cluster() {
     println!("{}", succeeded(&say(kiki, &["vote", "check"])).unwrap());
     assert_eq!(checked.iter().filter(|file| file["server"] == "mimi").count(), 3);
 
-    // A push does not change them; what is shown can be pushed again.
+    // A push does not change them, and the displayed configuration can be pushed again.
     refused(
         &say(kiki, &["config", "push", &trio.file("old.toml", &config).unwrap()]),
         &["TSK-1743", "tasuki vote"],
@@ -127,7 +127,7 @@ fn voting_files_of_a_running_cluster() {
     let now = succeeded(&say(kiki, &["config", "show"])).unwrap();
     succeeded(&say(kiki, &["config", "push", &trio.file("now.toml", &now).unwrap()])).unwrap();
 
-    // One for another, on another server; the old one may be used again.
+    // Replace one, through another server; the old file can be reused.
     fs::remove_file(&d).unwrap();
     let lala = &trio.servers[1];
     refused(&say(lala, &["vote", "remove", &tb]), &["TSK-1740"]);
@@ -137,7 +137,7 @@ fn voting_files_of_a_running_cluster() {
     let paths: Vec<Value> = until_online(kiki, 3).iter().map(|file| file["path"].clone()).collect();
     assert_eq!(paths, [ta.clone(), tc.clone(), td.clone()]);
 
-    // A file that is gone is shown, and a majority of three servers stops for none of it.
+    // A missing file is reported, but does not stop a cluster of three.
     fs::remove_file(&c).unwrap();
     await_true("the lost file is OFFLINE for whoever looks", || {
         Ok(shown(lala, "list").iter().any(|file| file["path"] == tc.as_str() && file["online"] == false))
@@ -170,7 +170,7 @@ fn lose_power(server: &Server) {
     }
 }
 
-/// Waits until the registry has it that the record is in this file, and names both.
+/// Waits until the registry shows that the record is in this file and names both servers.
 fn until_noted(server: &Server, file: &Path) {
     await_true("the record names both", || {
         let output = say(server, &["--json", "registry", "get", "cluster/tie_break"]);

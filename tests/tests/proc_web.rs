@@ -60,7 +60,7 @@ fn pages_of_four_hundred_resources_are_seen_soon() {
     seen.unwrap_or_else(|error| panic!("{error}\n{}", trio.servers[0].log()));
 }
 
-/// What a mirrored disk needs and this machine lacks.
+/// Why this host cannot run a mirrored disk, if it cannot.
 fn lacks_for_a_disk() -> Option<String> {
     let lacks = |path: &str| (!Path::new(path).exists()).then(|| format!("this machine has no {path}"));
     let mkfs = Command::new("mkfs.ext4").arg("-V").output().is_err();

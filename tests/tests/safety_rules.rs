@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Rules that no single test can show: R36 is what all of them together promise.
+/// Rules that no single test can show: R36 follows from all the others together.
 const PROMISED: [u32; 1] = [36];
 
 fn root() -> PathBuf {

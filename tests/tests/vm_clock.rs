@@ -14,7 +14,7 @@ use tasuki_tests::{
     vm::{Kit, Machine, VmExit, VmRecording},
 };
 
-/// Between two marks there are commands too.
+/// Allows for the commands that run between two marks.
 const SLACK_US: i64 = 2_500;
 
 /// Compiles a program or a preload library from `tests/vm`.

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::pair;
 
-/// One that stays in a few regions.
+/// A seed whose writes stay within a few regions.
 const SEED: u64 = 1003;
 /// The gap between the write numbers of two openings.
 const APART: u64 = 10_000;
@@ -56,19 +56,18 @@ impl Bench {
         Some(Self { kit, program, folder, packed })
     }
 
-    /// From its next boot on this one copies as fast as it can.
+    /// Removes this machine's resync rate limit from its next boot.
     fn quick(&mut self, number: usize) {
         self.packed[number] = pack(&self.kit, &self.program, &self.folder, number, 3, 1 << 30);
     }
 
-    /// Boots one.
     fn boot(&self, number: usize) -> RunningVm {
         let live = self.packed[number].boot(NAMES[number]).unwrap();
         live.until(0, "MARK up", 1).unwrap();
         live
     }
 
-    /// How a copy is, by its own record.
+    /// A replica's state, according to its own metadata.
     fn state(&self, number: usize) -> String {
         let meta = area(&self.folder, "meta", number);
         said(&self.program, &["state", meta.to_str().unwrap(), NAMES[number]]).unwrap()
@@ -117,12 +116,12 @@ fn said(program: &Path, words: &[&str]) -> Result<String, String> {
     if done.status.success() { Ok(text(&done.stdout)) } else { Err(text(&done.stderr)) }
 }
 
-/// The number behind the last line that begins so.
+/// The number on the last line with this prefix.
 fn last(lines: &[String], begin: &str) -> u64 {
     lines.iter().rev().find_map(|line| line.strip_prefix(begin)?.trim().parse().ok()).unwrap()
 }
 
-/// Both are up, and the first one writes; the number of a line from where on it does.
+/// Boots both and starts writing on the first; returns the console line from which it writes.
 fn begun(bench: &Bench) -> (RunningVm, RunningVm) {
     let lala = bench.boot(1);
     let mut kiki = bench.boot(0);
@@ -144,7 +143,7 @@ fn left_alone(kiki: &RunningVm, lala: RunningVm) -> usize {
 #[test]
 fn r29_r30_a_secondary_that_loses_its_power_amid_writes_and_amid_a_resync_has_all_in_the_end() {
     let _turn = turn::beside();
-    // So slow that it is still under way when its line was read.
+    // The resync is slow enough to be still in progress when its line is read.
     let Some(bench) = Bench::new(5, 384 * 1024) else { return };
     let (kiki, lala) = begun(&bench);
     let alone = left_alone(&kiki, lala);
@@ -160,8 +159,8 @@ fn r29_r30_a_secondary_that_loses_its_power_amid_writes_and_amid_a_resync_has_al
     bench.both_have(kiki, lala, &[], 1);
 }
 
-/// The primary's power goes; the secondary has every write that was answered, and goes on; the old primary
-/// comes back.
+/// The primary loses power. The secondary has every acknowledged write and takes over; the old primary
+/// returns.
 #[test]
 fn r29_r30_acked_writes_survive_on_the_secondary_and_the_reset_primary_returns() {
     let _turn = turn::beside();
@@ -208,7 +207,7 @@ fn r29_r30_a_primary_that_loses_its_power_amid_a_resync_has_what_was_flushed_and
     bench.both_have(kiki, lala, &[(1, flushed)], from);
 }
 
-/// Both lose their power amid writes, one after the other, and the one that was secondary is opened.
+/// Both lose power during writes, one after the other, and the former secondary is opened.
 #[test]
 #[ignore = "more of two machines: just vm-mirror"]
 fn r29_r32_flushed_data_is_on_both_replicas_after_both_lose_power() {

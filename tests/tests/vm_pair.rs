@@ -21,18 +21,18 @@ use tasuki_tests::{
 };
 use tempfile::TempDir;
 
-/// What `pair.sh` configures.
+/// As configured in `pair.sh`.
 const DETECT: Duration = Duration::from_secs(20);
 const WATCHDOG: Duration = Duration::from_secs(10);
-/// What the console and QEMU's own end may take, on a machine that is busy.
+/// The allowance for console output and QEMU's exit on a busy host.
 const SLACK: Duration = Duration::from_millis(1500);
-/// Room for a voting file, and for the disk that the service counts into.
+/// Large enough for a voting file, and for the service's counter.
 const DISK: u64 = 2 << 20;
 /// Their numbers in the configuration, and in the voting file.
 const KIKI: u32 = 1;
 const LALA: u32 = 2;
 
-/// The times of the machines' cluster.
+/// The timing of the machines' cluster.
 fn timing() -> Timing {
     let mut timing = Timing::from_detect(DETECT);
     timing.watchdog = WATCHDOG;
@@ -61,7 +61,7 @@ fn disks() -> io::Result<(TempDir, [PathBuf; 2])> {
     Ok((folder, disks))
 }
 
-/// The voting file on a machine's disk, as the server of this number has it.
+/// The voting file on a machine's disk, opened as the server with this number.
 fn voting_file(disk: &Path, number: u32) -> io::Result<VotingFile> {
     match examine(disk).map_err(io::Error::other)? {
         FileInspection::Voting(header) => {
@@ -167,14 +167,14 @@ fn r10_a_server_that_is_frozen_and_does_not_read_its_eviction_is_reset_by_its_wa
     assert_eq!(kiki.evicts, BTreeMap::from([("lala".into(), Incarnation(1))]), "{}", consoles(&seen));
 }
 
-/// R9, R36: the survivor waits until the other one's own watchdog has done its work for certain.
+/// R9, R36: the survivor waits until the other machine's watchdog has certainly reset it.
 #[test]
 #[ignore = "two machines that need the processor for themselves: just vm-pair"]
 fn r36_a_fence_by_watchdog_confirms_a_server_whose_guard_was_killed() {
     let _turn = turn::alone();
     let Some((seen, _)) = pair("dog") else { return };
     let began = reset_before_the_service_began(&seen);
-    // The last lease was granted a beat or two before.
+    // The last lease was granted one or two heartbeat intervals earlier.
     let timing = timing();
     assert!(began + timing.beat * 4 >= timing.takeover_wait(), "{began:?}:\n{}", consoles(&seen));
     let confirmed = seen[0].lines.iter().any(|(_, line)| line.contains("dog: confirmed"));

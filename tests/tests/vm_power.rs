@@ -61,7 +61,7 @@ fn sparse(path: &Path, size: u64) {
     fs::File::create(path).unwrap().set_len(size).unwrap();
 }
 
-/// The size of the disk that the program wants.
+/// The disk size that the program needs.
 fn size(pair: &Path) -> u64 {
     let table = Command::new(pair).arg("table").output().unwrap();
     let table = String::from_utf8(table.stdout).unwrap();
@@ -96,13 +96,13 @@ fn reset(seed: u64, at: &str, count: usize) -> Option<(VmRecording, String)> {
     Some((seen, said))
 }
 
-/// The last line that begins so: which it is, and the rest of it.
+/// The last line with this prefix: its number, and the text after the prefix.
 fn last<'a>(seen: &'a VmRecording, begin: &str) -> Option<(usize, &'a str)> {
     let lines = seen.lines.iter().enumerate();
     lines.filter_map(|(at, (_, line))| Some((at, line.strip_prefix(begin)?))).next_back()
 }
 
-/// How many regions the log of the first copy names.
+/// The number of regions in the first replica's activity log.
 fn regions(said: &str) -> u64 {
     let (_, rest) = said.split_once("the log names ").unwrap();
     rest.split(' ').next().unwrap().parse().unwrap()
@@ -132,12 +132,11 @@ fn r29_flushed_data_survives_a_reset_while_a_full_log_forces_a_map_write() {
     let _turn = turn::beside();
     let Some((seen, said)) = reset(0, "MARK map full", 2) else { return };
     assert!(last(&seen, "MARK out") > last(&seen, "MARK back"), "{}", seen.console());
-    // Before that the log went round its ring. Whether regions left it first depends on how fast the machine is.
+    // The log has wrapped by then. Whether regions were evicted first depends on the machine's speed.
     assert!(last(&seen, "MARK round").is_some(), "{}", seen.console());
     assert!(regions(&said) > 900, "{said}");
 }
 
-/// At any moment, and again and again.
 #[test]
 #[ignore = "a dozen machines: just vm-mirror"]
 fn r29_r32_flushed_data_survives_a_reset_at_any_moment_and_differences_are_named() {
@@ -154,8 +153,8 @@ fn r29_r32_flushed_data_survives_a_reset_at_any_moment_and_differences_are_named
     }
 }
 
-/// Every write and every flush of the disk is recorded; at each flush the power is taken, and of what was
-/// not durable any sectors survive, in any order.
+/// Records every write and flush, then simulates a power loss at each flush. Any subset of the unflushed
+/// sectors survives, in any order.
 fn replay(rule: &str, writes: u64) -> Option<Result<String, String>> {
     let (_, pair, _) = parts()?;
     let work = tempfile::tempdir().unwrap();

@@ -8,12 +8,12 @@ use tasuki_tests::{
     vm::{Kit, VmExit, VmRecording},
 };
 
-/// What the scenarios configure.
+/// As configured in the scenarios.
 const DETECT: Duration = Duration::from_secs(10);
-/// What the console and QEMU's own end may take, on a machine that is busy.
+/// The allowance for console output and QEMU's exit on a busy host.
 const SLACK: Duration = Duration::from_millis(1500);
 
-/// The times of the machines' cluster.
+/// The timing of the machines' cluster.
 fn timing() -> Timing {
     let mut timing = Timing::from_detect(DETECT);
     timing.watchdog = Duration::from_secs(5);
@@ -32,12 +32,12 @@ fn run(scenario: &str) -> Option<VmRecording> {
     }
 }
 
-/// Seconds of the machine's own clock at the end of a mark.
+/// The guest's clock in seconds, from the end of a mark.
 fn inside(rest: &str) -> f64 {
     rest.split_whitespace().last().and_then(|word| word.parse().ok()).unwrap_or(f64::NAN)
 }
 
-/// The machine was reset, and in time: the other servers wait no longer than this.
+/// Asserts that the machine was reset within the time that the other servers wait.
 fn reset_in_time(seen: &VmRecording, by: &str) {
     assert_eq!(seen.ended, VmExit::Reset, "{}", seen.console());
     let Some((now, _)) = seen.mark("MARK now") else { panic!("nothing was done:\n{}", seen.console()) };

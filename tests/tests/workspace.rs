@@ -12,7 +12,7 @@ struct Metadata {
     packages: Vec<Package>,
 }
 
-/// One of our crates.
+/// A crate of the workspace.
 #[derive(Deserialize)]
 pub struct Package {
     pub name: String,
@@ -24,11 +24,11 @@ pub struct Package {
 #[derive(Deserialize)]
 pub struct Dependency {
     pub name: String,
-    /// None for an ordinary one.
+    /// `None` for a normal dependency.
     pub kind: Option<String>,
 }
 
-/// A library or a program of it.
+/// A library or binary target.
 #[derive(Deserialize)]
 pub struct Target {
     pub kind: Vec<String>,
@@ -37,10 +37,10 @@ pub struct Target {
     pub doctest: bool,
 }
 
-/// All of our crates.
+/// All crates of the workspace.
 pub fn packages() -> Vec<Package> {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml");
-    // Without dependencies: what the manifests say, whatever is installed.
+    // Read only the manifests, without resolving dependencies.
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--no-deps", "--offline", "--manifest-path"])
         .arg(manifest)

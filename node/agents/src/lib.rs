@@ -1,5 +1,9 @@
-//! Dispatches resource operations to the agent of each type. Each type has its own file, and a table-defined
-//! type (`tasuki_core::types`) also has a line in [`by_table`].
+//! The resource agents, which start, stop and probe resources on this server: programs, floating IP
+//! addresses, routes, shared and mirrored disks, systemd units, action scripts and OCF agents.
+//!
+//! The crate implements the actors' [`ResourceAgent`] port by dispatching each operation to the agent of the
+//! resource's type. Each type has its own file, and a table-defined type (`tasuki_core::types`) also has a
+//! line in `by_table`.
 
 mod disk;
 mod end_points;

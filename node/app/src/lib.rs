@@ -1,9 +1,12 @@
-//! The service layer: one method for each operation, named as on the command line. Front ends only translate
-//! to and from these methods.
+//! The service layer: [`App`] has one method for each operation, named as on the command line. The front ends
+//! (`tasuki-rpc`, `tasuki-web`, `tasuki-cli`) only translate to and from these methods.
 //!
 //! Reads come from the registry (confirmed by a quorum where it matters) and from this server's view. Writes
 //! are registry commands through the leader. A long operation returns the revision that started it, without
 //! blocking.
+//!
+//! [`ports`] has the traits that the program implements for this layer. [`local`] manages the files in a
+//! member's own data directory, such as its profile and backups.
 
 pub mod access;
 pub mod alerts;

@@ -1,7 +1,10 @@
 //! The command line: `tasuki NOUN VERB`, one file per noun. Data goes to stdout, messages to stderr.
 //!
-//! It has no cluster logic of its own: it queries a node through [`Client`] and prints the result. Offline
-//! commands call the same functions as the node.
+//! It has no cluster logic of its own: it queries a node through [`Client`] and prints the result, using
+//! `tasuki-render`. Offline commands call the same functions as the node.
+//!
+//! The crate also has the CLUSTERPRO and Oracle Clusterware commands ([`compat`]) and the local trial cluster
+//! ([`lab`]). The binary itself is in the `tasuki` crate.
 
 mod alert;
 pub mod args;

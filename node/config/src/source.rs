@@ -92,7 +92,7 @@ impl Source {
         let start = floor_char(&self.text, span.start);
         let (line_start, whole) = self.whole_line(span);
         let column = self.text[line_start..start].chars().count() + 1;
-        // What spans several lines is underlined on its first one only.
+        // A multi-line span is underlined on its first line only.
         let end =
             floor_char(&self.text, span.end).clamp(start, line_start + whole.len().max(start - line_start));
         let width = self.text[start..end].chars().count().max(1);

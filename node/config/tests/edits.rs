@@ -107,7 +107,7 @@ fn a_change_names_only_what_changes() {
     db.resource.on_start_failure.retries = 7;
     db.load = 3;
     assert_eq!(edited, expected);
-    // An empty text brings the default back.
+    // An empty value restores the default.
     let again = edit_modify(&edited, Kind::Resource, "db", &said(&[("load", "")])).unwrap();
     assert_eq!(again.resources[&"db".into()].load, 1);
 }
@@ -228,7 +228,7 @@ fn objects_with_dependents_are_not_removed() {
     assert_eq!(config.resources.len(), 1);
 }
 
-/// Every refusal as the operator reads it. `UPDATE=1` writes the text anew.
+/// Every refusal as the operator reads it. `UPDATE=1` regenerates the text.
 #[test]
 fn refusals_name_the_attribute() {
     let config = cluster();
@@ -306,7 +306,7 @@ fn a_server_is_appended_and_removed_without_renumbering_others() {
         Code::Missing
     );
 
-    // Whoever is removed from the middle leaves a gap, also in the file.
+    // Removing a server from the middle leaves a gap, also in the file.
     let (gone, _) = added.servers_by_number()[1];
     let removed = match edit_server_remove(&added, gone) {
         Ok(removed) => removed,
@@ -316,7 +316,7 @@ fn a_server_is_appended_and_removed_without_renumbering_others() {
     assert_eq!(removed.servers[&"nana".into()].number, count + 1);
     assert_eq!(parse(&to_toml(&removed), "again").unwrap().config, removed);
 
-    // The last of a group's servers is needed.
+    // A group's last server cannot be removed.
     let mut narrow = added.clone();
     let group = narrow.groups.values_mut().next().unwrap();
     group.servers = vec!["nana".into()];
@@ -330,7 +330,7 @@ fn a_program_of_another_service_manager_from_before_stays_and_a_new_one_is_refus
     let keys = "name = \"mysql\"\ntype = \"exec\"\nstart = \"systemctl start mysqld\"\n";
     let meant = format!("{keys}only_configures = true\n");
     let mut before = edit_add(&cluster(), Kind::Resource, &meant).unwrap();
-    // As a cluster has it that was made before such programs were refused.
+    // As in a cluster created before such programs were refused.
     let mysql = before.resources.get_mut(&"mysql".into()).unwrap();
     let ResourceKind::Exec(exec) = &mut mysql.resource.kind else { panic!() };
     exec.only_configures = false;

@@ -24,7 +24,7 @@ name = "lala"
 addresses = { public = "10.1.0.86" }
 "#;
 
-/// The manual's example, with what it leaves out.
+/// The manual's example, completed with the sections that it omits.
 fn example() -> Loaded {
     let page = include_str!("../../../docs/fencing.md");
     let section = page.split("## Configure devices\n").nth(1).unwrap();

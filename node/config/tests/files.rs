@@ -54,7 +54,7 @@ fn every_sample_is_right() {
     }
 }
 
-/// The reference's example, without its serial line.
+/// The worked example from CLUSTERPRO's manual, without its serial line.
 #[test]
 fn the_worked_example_reads_with_the_values_of_the_reference() {
     let text = include_str!("worked_example.toml");
@@ -106,7 +106,7 @@ fn the_worked_example_reads_with_the_values_of_the_reference() {
         (md.mount.as_deref(), md.device.as_deref()),
         (Some(Path::new("/oracle")), Some(Path::new("/dev/NMP1")))
     );
-    // C12: made by themselves, and only showing.
+    // These monitors are created implicitly, and only report.
     for (name, kind) in [("mdw1", MonitorKind::Mirror), ("mdnw1", MonitorKind::MirrorLink)] {
         let own = &config.monitors[&name.into()];
         assert_eq!((&own.kind, own.target.as_ref()), (&kind, Some(&"oracle-md".into())));
@@ -239,7 +239,7 @@ fn thousands_of_mistakes_are_counted_rather_than_shown() {
              [[group.resource]]\nname = \"run-{n}\"\ntype = \"exec\"\nstart = \"run {n}\"\n\n"
         )
     };
-    // Each waits for what is not there, and looks like another one.
+    // Each depends on an undefined resource whose name resembles a defined one.
     let resource = |n: usize| {
         format!(
             "[[resource]]\nname = \"run-{n}\"\ntype = \"exec\"\nstart = \"run {n}\"\n\

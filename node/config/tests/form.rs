@@ -6,7 +6,7 @@ use tasuki_config::{
 };
 
 const SAMPLE: &str = include_str!("three_servers.toml");
-/// What could be read otherwise than it was typed.
+/// Inputs that could be read back differently from how they were typed.
 const ODD: [&str; 6] =
     ["it's \"x\" <b>&amp;</b>", "two\nlines", "名前 \\ # no comment", "'''", "= [[group]]", "a, b"];
 
@@ -24,7 +24,7 @@ fn set(text: &str, place: &str, key: &str, typed: &str) -> String {
     now(text).set(place, &field(text, place, key), typed)
 }
 
-/// What could be typed into a field.
+/// Sample inputs for a field.
 fn examples(input: &Input) -> Vec<String> {
     let odd = ODD.map(str::to_owned).to_vec();
     let own = |own: &[&str]| own.iter().map(|text| (*text).to_owned()).collect();
@@ -47,7 +47,7 @@ fn examples(input: &Input) -> Vec<String> {
     }
 }
 
-/// Sets each field, reads it back, and takes it out again.
+/// Sets each field, reads it back, and clears it.
 fn each_field_of(text: &str, place: SectionRef) -> usize {
     let fields = now(text).fields(place);
     for field in &fields {
@@ -161,7 +161,7 @@ fn sections_come_and_go_with_their_comments() {
         [0, 1].map(|number| now(&first).text_of(SectionRef::of(SectionKind::Heartbeat, number), "network"));
     assert_eq!(networks, ["public", "interconnect"]);
     assert_eq!(parse(&first, "").unwrap().config.groups, parse(SAMPLE, "").unwrap().config.groups);
-    // What stands last has no empty line after it, and none is lost.
+    // The last section has no empty line after it, and no empty line is lost.
     let last = now(SAMPLE.trim_end()).earlier(member);
     assert_eq!(parse(&last, "").unwrap().config, parse(SAMPLE, "").unwrap().config);
 }

@@ -75,7 +75,8 @@ fn every_mistake_has_its_text() {
         Ok(_) => panic!("{name} was accepted"),
         Err(errors) => errors.to_string(),
     });
-    // What needs a file system is in tests/files.rs, what needs a running cluster in tests/edits.rs.
+    // Codes that need a file system are in tests/files.rs; those that need a running cluster in
+    // tests/edits.rs.
     let elsewhere = [Code::Unreadable, Code::Script, Code::StillNeeded];
     let covered: BTreeSet<Code> = Code::ALL
         .iter()

@@ -9,7 +9,7 @@ use tasuki_core::{
     registry::level::{Level, of_config},
 };
 
-/// A cluster with this at its end.
+/// A configuration with this text appended.
 fn read(end: &str) -> ClusterConfig {
     let text = format!(
         r#"

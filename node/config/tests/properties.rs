@@ -64,7 +64,7 @@ fn duration() -> impl Strategy<Value = Duration> {
     ]
 }
 
-/// Anything that a person may type, with quotes, control characters and other alphabets.
+/// Arbitrary text, with quotes, control characters and other alphabets.
 fn words() -> impl Strategy<Value = String> {
     "[ -~\n\t\r\u{1}\u{7f}\"\\\\éß襷'#]{0,12}"
 }
@@ -90,7 +90,7 @@ fn timing() -> impl Strategy<Value = Timing> {
     })
 }
 
-/// No time-out of a program is shorter.
+/// The minimum timeout of a program.
 const SHORTEST: Duration = Duration::from_millis(100);
 
 fn exec() -> impl Strategy<Value = ExecConfig> {
@@ -151,7 +151,7 @@ fn limits() -> impl Strategy<Value = ProgramLimits> {
         .prop_map(|(open_files, memory, cpu_percent)| ProgramLimits { open_files, memory, cpu_percent })
 }
 
-/// Everything of a resource that does not depend on its place in the cluster.
+/// The parts of a resource that do not depend on its position in the cluster.
 type Loose = (Option<ExecConfig>, String, (u32, u32, FinalAction), (u32, FinalAction), bool, bool);
 
 fn resource() -> impl Strategy<Value = Loose> {
@@ -161,7 +161,7 @@ fn resource() -> impl Strategy<Value = Loose> {
 
 type LooseGroup = (String, usize, (Startup, Automatic, Automatic), Vec<Loose>);
 
-/// A cluster with groups, and with everything of the resource engine put on top.
+/// A cluster with groups, extended with every feature of the resource engine.
 fn whole() -> impl Strategy<Value = ClusterConfig> {
     (config(), engine::engine(), mirror::disks())
         .prop_map(|(config, engine, disks)| mirror::put_on(engine::put_on(config, engine), disks))
@@ -254,7 +254,8 @@ fn build(
                         }),
                     };
                     let before = (0..r).map(|n| format!("g{g}-r{n}").as_str().into()).collect();
-                    // Addresses with an order of their own would wait for programs that wait for them.
+                    // Explicit dependencies of addresses would form a cycle with the programs that wait for
+                    // them.
                     let explicit = explicit && matches!(kind, ResourceKind::Exec(_));
                     let value = ResourceConfig {
                         comment,
@@ -306,7 +307,7 @@ proptest! {
         }
     }
 
-    /// A slip of the pen anywhere in a right file: never a panic, and every error has its place.
+    /// A typo anywhere in a valid file never causes a panic, and every error has a location.
     #[test]
     fn any_slip_is_reported_at_a_place_in_the_file(
         engine in any::<bool>(), at in 0usize..4000, with in ".{0,3}", remove in 0usize..20,
@@ -337,7 +338,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
-    /// An edit touches what it names, and nothing else.
+    /// An edit changes only the definition that it names.
     #[test]
     fn an_edit_changes_what_it_names(config in whole(), pick in 0usize..9, word in "[a-z]{1,9}") {
         let change = vec![("comment".to_owned(), word.clone())];
@@ -348,7 +349,7 @@ proptest! {
             expected.resources.get_mut(name).unwrap().resource.comment.clone_from(&word);
             prop_assert_eq!(edited, expected);
         }
-        // Those of mirrored disks come back by themselves.
+        // The monitors of mirrored disks are recreated implicitly.
         let monitors = config.monitors.iter().filter(|(_, monitor)| !monitor.kind.is_of_mirror());
         let monitors: Vec<_> = monitors.map(|(name, _)| name.clone()).collect();
         if let Some(name) = monitors.get(pick) {

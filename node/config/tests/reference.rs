@@ -92,7 +92,7 @@ recovery = { target = "web", restarts = 1 }
 ```
 "#;
 
-/// The sections in the order of the page: what comes first in a file comes first here.
+/// The sections in the order of the page, which is their order in a file.
 const SECTIONS: [&str; 21] = [
     "cluster",
     "network",
@@ -117,14 +117,14 @@ const SECTIONS: [&str; 21] = [
     "web",
 ];
 
-/// The name of a module in the text of another one, and what the page calls it.
+/// Module names that occur in head comments, and their replacements on the page.
 const LINKS: [(&str, &str); 3] = [
     ("`policies`", "[Failure handling](#failure-handling)"),
     ("`dependencies`", "[dependencies](#start_dependencies-and-stop_dependencies)"),
     ("the keys of `resource`", "the keys of a `[[group.resource]]`"),
 ];
 
-/// A part of the page: its heading, and what is below it.
+/// A heading of the page, with its text.
 struct Part {
     title: String,
     text: String,
@@ -182,7 +182,7 @@ fn table(of: &ResourceType) -> Part {
     part(text.trim_end())
 }
 
-/// A kind of monitor that is a table.
+/// Documents a table-defined kind of monitor.
 fn look(look: &ProbeType) -> Part {
     let mut text = format!("`[[monitor]]` with `type = \"{}\"`: {}.\n\n", look.name, look.doc);
     text.push_str("| key | meaning | default |\n|---|---|---|\n");
@@ -250,7 +250,7 @@ fn the_example_is_valid_and_has_no_warnings() {
     assert_eq!(loaded.warnings, []);
 }
 
-/// One of each, with a key that nothing is called like: the answer lists the keys that there are.
+/// One of each section, with an unknown key, so that the error lists the valid keys.
 const EVERYTHING: &str = include_str!("everything.toml");
 
 #[test]

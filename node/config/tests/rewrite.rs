@@ -8,7 +8,7 @@ use tasuki_config::{
 };
 use tasuki_core::config::{ClusterConfig, web_address};
 
-/// Comments in every place, and nothing spelled as the writer would.
+/// A file with comments everywhere, formatted unlike the writer's output.
 const OWN: &str = r##"# The lab of the third floor.
 [cluster]
 name = "lab"   # do not rename
@@ -87,7 +87,7 @@ fn said(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// The lines that went and came, after it was seen that the text means the new configuration.
+/// The removed and added lines. First asserts that the text parses to the new configuration.
 fn difference(change: impl FnOnce(&ClusterConfig) -> ClusterConfig) -> (Vec<String>, Vec<String>) {
     let before = means(OWN);
     let after = change(&before);
@@ -191,7 +191,7 @@ fn a_pushed_file_is_the_operators_own_with_paths_that_mean_the_same_everywhere()
     let absolute = |path: &str| Path::new(&here).join(path).display().to_string();
     assert_eq!(pushed(OWN), OWN.replace("scripts/start.sh", &absolute("scripts/start.sh")));
 
-    // Too long to be kept: what it says is sent all the same, with where it comes from.
+    // The text is too long to be stored, but its configuration is still pushed, with its base revision.
     let line =
         "# Revision 00000007 of 0a1b: keep this line, and a push of this file undoes nobody else's change";
     let long = format!("{line}\n{OWN}{}", "# more\n".repeat(20_000));
@@ -222,7 +222,7 @@ fn the_web_managers_group_follows_the_servers_and_keeps_its_short_form() {
         assert_eq!(means(&text), after);
     }
 
-    // A group that somebody has called so is theirs.
+    // A user's group of that name is left alone.
     let theirs = OWN.replace("name = \"mail\"", "name = \"WebManager\"");
     assert_eq!(web_address("WebManager", &means(&theirs).groups[&"WebManager".into()]), None);
     assert!(parse(&format!("{theirs}\n[web]\nfloating_ip = \"10.1.0.80\"\n"), "both").is_err());

@@ -84,7 +84,7 @@ per_server = { lala = { device = "/dev/sdc1" } }"#
     assert_eq!(parse(&written, "written.toml").unwrap_or_else(|errors| panic!("{errors}")).config, config);
 }
 
-/// What a registry of an earlier version keeps is kept in the same words.
+/// The stored form is the same as in earlier versions.
 #[test]
 fn a_typed_resource_is_stored_as_its_name_and_values() {
     let config = parse(FILE, "shared.toml").unwrap().config;
@@ -122,7 +122,7 @@ per_server = { lala = { parameters = { nic = "eth1" } } }"#;
     assert_eq!(parse(&written, "written.toml").unwrap_or_else(|errors| panic!("{errors}")).config, config);
 }
 
-/// A program of an earlier version, which does not know the type, writes each parameter by itself.
+/// An earlier version, which does not know the type, writes each parameter separately.
 #[test]
 fn parameters_are_read_one_by_one_too() {
     let dotted = "name = \"ip\"\ntype = \"ocf:heartbeat:IPaddr2\"\nparameters.ip = \"10.1.0.88\"";
@@ -156,7 +156,7 @@ fn agents_and_action_scripts_that_are_none_are_refused_with_what_to_write() {
     }
 }
 
-/// R37, wherever it stands.
+/// R37, wherever the resource is defined.
 #[test]
 fn a_file_system_outside_of_groups_needs_an_end_of_writing_too() {
     let head = FILE.split("[[type]]").next().unwrap();
@@ -172,7 +172,7 @@ fn a_file_system_outside_of_groups_needs_an_end_of_writing_too() {
     parse(&file("/dev/sdb1"), "alone.toml").unwrap_or_else(|errors| panic!("{errors}"));
 }
 
-/// What an agent takes is known by its name, here as in the group that runs.
+/// An agent's default start order follows from its name, in validation as at run time.
 #[test]
 fn agents_have_the_rank_of_what_they_run() {
     let more = "\n[[group.resource]]\nname = \"app\"\ntype = \"ocf:heartbeat:nginx\"\n";
@@ -250,7 +250,7 @@ fn dependencies_of_addresses_and_listeners_come_with_their_type() {
     assert_eq!(parse(&written, "written.toml").unwrap_or_else(|errors| panic!("{errors}")).config, config);
 }
 
-/// An upgrade takes no name away.
+/// An upgrade must not invalidate existing type names.
 #[test]
 fn types_of_ones_own_may_be_called_as_these() {
     let own = ["network", "vip", "scan_vip", "route", "listener", "scan_listener"].map(|name| {

@@ -89,7 +89,7 @@ pub fn check_name(name: &str) -> Result<(), IdentityError> {
     pki::check_label("operator", name)
 }
 
-/// What identifies a server, apart from its keys.
+/// A server's identifying data, apart from its keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct IdentityRecord {
     /// The format version of the identity directory.

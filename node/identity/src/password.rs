@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn it_is_the_usual_digest() {
-        // Of RFC 7914, section 11.
+        // A test vector from RFC 7914, section 11.
         let digest = "55ac046e56e3089fec1691c22544b605f94185216dde0465e68b9d57c20dacbc";
         let bytes: Vec<u8> =
             (0..64).step_by(2).map(|at| u8::from_str_radix(&digest[at..at + 2], 16).unwrap()).collect();

@@ -1,3 +1,5 @@
+//! Tests of a server's identity: its files, certificates, join tokens and TLS.
+
 #![allow(clippy::unwrap_used)]
 
 mod changes;
@@ -25,7 +27,7 @@ fn found(data: &Path) -> Identity {
     create_cluster(data, "demo", &"kiki".into(), &["10.1.0.1".parse().unwrap()]).unwrap()
 }
 
-/// The same with other keys.
+/// A copy of the identity with modified keys.
 fn with(identity: &Identity, change: impl FnOnce(&mut Pki)) -> Identity {
     let mut pki = Pki::clone(&identity.used());
     change(&mut pki);
@@ -169,7 +171,7 @@ fn incarnations_count_on_whatever_happens() {
     assert_eq!(next_incarnation(data.path()).unwrap(), Incarnation(2));
     fs::write(identity_folder(data.path()).join("incarnation"), "many").unwrap();
     assert_eq!(next_incarnation(data.path()).unwrap_err().code(), "TSK-1105");
-    // A server that comes back with an empty folder goes on above what the others remember.
+    // A server that returns with an empty directory continues above the incarnation that the others remember.
     join(&founder, &data.path().join("lala"), "lala");
     assert_eq!(next_incarnation(&data.path().join("lala")).unwrap(), Incarnation(42));
 }
@@ -184,7 +186,7 @@ fn a_joined_server_shares_what_the_cluster_shares() {
     assert_eq!((joined.raft_id(), joined.lineage()), (RaftId(2), founder.lineage()));
     assert_eq!(joined.used().link_key, founder.used().link_key);
     assert_eq!(joined.ca_fingerprint(), founder.ca_fingerprint());
-    // It can let the next one in.
+    // It can admit the next server.
     let third = join(&joined, &data.path().join("mimi"), "mimi");
     assert_eq!(third.ca_fingerprint(), founder.ca_fingerprint());
 }
@@ -216,7 +218,7 @@ fn certificates_identify_their_holder() {
         assert_eq!(caller(&issued.certificate, lineage).unwrap(), expected);
     }
     assert_eq!(caller_from_certificates(&[], lineage).unwrap(), Caller::Anonymous);
-    // The authority's own certificate is nobody's.
+    // The CA's own certificate identifies no caller.
     assert_eq!(caller(&identity.ca_pem(), lineage).unwrap_err().code(), "TSK-1111");
     let error = caller(&identity.used().server_pem, &"0".repeat(32).as_str().into()).unwrap_err();
     assert_eq!(error.code(), "TSK-1111");
@@ -267,7 +269,7 @@ fn a_certificate_is_issued_in_its_own_directory() {
     let pem = fs::read_to_string(folder.join("mei.pem")).unwrap();
     let expected = Caller::Operator { name: "mei".into(), role: Role::Viewer };
     assert_eq!(caller(&pem, identity.lineage()).unwrap(), expected);
-    // What is there is never replaced.
+    // Existing files are never replaced.
     let again = identity.hand_out(&folder, "aoi", Role::Admin, DAY).unwrap_err();
     assert_eq!(again.code(), "TSK-1120", "{again}");
     assert!(!folder.join("aoi.pem").exists());
@@ -276,7 +278,7 @@ fn a_certificate_is_issued_in_its_own_directory() {
         assert_eq!(refused.code(), "TSK-1106", "{refused}");
         assert!(!data.path().join(taken).exists());
     }
-    // The end is on a whole second, and not beyond the longest.
+    // The expiry is on a whole second, and within the maximum lifetime.
     assert_eq!(end.0 % 1000, 0);
     let far = identity.issue_operator("aoi", Role::Viewer, Duration::MAX).unwrap().1;
     assert!(far.0 - end.0 < u64::try_from(pki::LONGEST.as_millis()).unwrap());
@@ -301,7 +303,7 @@ async fn a_token_recognises_its_cluster_before_the_secret_is_sent() {
     let address = serve(&identity).await;
     let authority = verify_authority(address, &identity.new_token().unwrap(), PATIENCE).await.unwrap();
     assert_eq!(authority.server, ServerName::new("kiki"));
-    // Over that authority the second connection works, whatever address it goes to.
+    // With that CA the second connection works, whatever address it goes to.
     let endpoint = tonic::transport::Endpoint::from_shared(format!("https://{address}")).unwrap();
     let channel = authority.way(endpoint).unwrap().connect().await.unwrap();
     let mut health = tonic_health::pb::health_client::HealthClient::new(channel);
@@ -323,7 +325,7 @@ async fn an_operator_cannot_pass_for_a_server_before_a_token() {
     assert_eq!(error.code(), "TSK-1108", "{error}");
 }
 
-/// What a call with these credentials to `address` comes to.
+/// The result of a health check of `address` with these credentials.
 async fn health_with(
     address: std::net::SocketAddr,
     ca_pem: &str,
@@ -378,7 +380,7 @@ async fn a_certificate_that_has_ended_is_refused() {
 
 #[tokio::test]
 async fn a_copied_authority_certificate_is_not_enough() {
-    // Anybody may read the authority's certificate off the wire and send it along.
+    // The CA's certificate is public, so an impostor can send it too.
     let data = TempDir::new().unwrap();
     let identity = found(&data.path().join("one"));
     let other = found(&data.path().join("two"));

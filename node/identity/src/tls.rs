@@ -71,7 +71,7 @@ impl Identity {
         Arc::new(config)
     }
 
-    /// What a browser shows as the SHA-256 fingerprint of this server's certificate.
+    /// The SHA-256 fingerprint of this server's certificate, as a browser shows it.
     #[must_use]
     pub fn certificate_fingerprint(&self) -> String {
         let own = certificates(&self.used().server_pem).unwrap_or_default();

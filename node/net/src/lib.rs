@@ -1,5 +1,7 @@
-//! The network layer: listeners with mutual TLS, calls and heartbeats between servers, mirror streams and DNS.
-//! It knows nothing of operations; those are in `tasuki-app` and `tasuki-rpc`.
+//! The network layer: listeners with mutual TLS and connection limits, calls and heartbeats between servers,
+//! mirror streams, and the cluster's names over DNS and multicast DNS.
+//!
+//! Operators' operations are not defined here, but in `tasuki-app` and `tasuki-rpc`.
 
 pub mod connection_limits;
 pub mod listen;

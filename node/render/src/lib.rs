@@ -1,4 +1,5 @@
-//! Renders tables and text from the same values that `--json` prints.
+//! Tables and text for people, rendered from the same service-layer values that `--json` prints. The command
+//! line and the web manager share this crate.
 
 pub mod clocks;
 pub mod forecast;

@@ -1,4 +1,8 @@
-//! The gRPC API `tasuki.v1` for operators and programs. One macro generates both sides of each call.
+//! The gRPC API `tasuki.v1` for operators and programs. [`server`] authenticates callers and translates their
+//! calls to the service layer (`tasuki-app`); [`client`] offers the same operations remotely. One macro
+//! generates both sides of each call.
+//!
+//! The wire types are in `tasuki-proto`, and the listeners in `tasuki-net`.
 
 pub mod client;
 pub mod server;

@@ -25,7 +25,7 @@ pub const TESTS: &[Test] = &[
     ("mysql_makes_a_database_and_ends", mysql),
 ];
 
-/// Notes each call, and does what its parameters say.
+/// Records each call, and behaves as its parameters direct.
 const THING: &str = r#"
 runs="$HA_RSCTMP/$OCF_RESOURCE_INSTANCE"
 echo "$1 ${OCF_RESKEY_CRM_meta_interval}" >> "$OCF_RESKEY_log"
@@ -209,7 +209,7 @@ fn reloads() {
     assert_eq!(server.running(), 0);
 }
 
-/// Promoted while there is a file; `stuck` is not demoted.
+/// Promoted while a file exists; `stuck` fails to demote.
 const ROLES: &str = r#"
 echo "$1" >> "$OCF_RESKEY_log"
 runs="$HA_RSCTMP/$OCF_RESOURCE_INSTANCE"
@@ -395,7 +395,7 @@ fn filesystem() {
     run("losetup", &format!("-d {device}"));
 }
 
-/// What a web server on this port answers; empty when there is none.
+/// The response of the web server on this port; empty if there is none.
 fn page(port: u16) -> String {
     use std::io::{Read as _, Write as _};
     let Ok(mut stream) = std::net::TcpStream::connect(("127.0.0.1", port)) else { return String::new() };

@@ -22,7 +22,7 @@ use tasuki_core::{
 };
 use tasuki_system::{confinement::Confinement, layout::Layout};
 
-/// Where agents are; the tests add a provider to it, for themselves alone.
+/// The OCF root. The tests add a provider that only they can see.
 const AGENTS: &str = "/usr/lib/ocf/resource.d";
 
 /// Enters private network and mount namespaces. Must be called before a second thread exists.
@@ -42,7 +42,7 @@ pub fn leave_the_machine() -> Result<(), String> {
     Ok(())
 }
 
-/// Whether Debian's agents are here, or what is missing.
+/// Whether this agent from Debian and these programs are installed; reports any that are missing.
 pub fn has(agent: &str, programs: &[&str]) -> bool {
     let agent = format!("{AGENTS}/heartbeat/{agent}");
     let missing = std::iter::once(agent.as_str())
@@ -77,7 +77,7 @@ impl Server {
         server
     }
 
-    /// Another node on the same server: what runs is found again.
+    /// Simulates a node restart, after which running resources are adopted.
     pub fn restart(&mut self) {
         let _inside = self.runtime.enter();
         self.agent =
@@ -103,7 +103,7 @@ impl Server {
         path
     }
 
-    /// Makes an agent `ocf:test:NAME`, which only this process and what it starts can see.
+    /// Creates an agent `ocf:test:NAME`, which only this process and its children can see.
     pub fn agent(&self, name: &str, text: &str) {
         if !Path::new(AGENTS).join("test").exists() {
             let all = self.path("agents");
@@ -180,7 +180,7 @@ impl Drop for Server {
     }
 }
 
-/// Waits until something is so.
+/// Polls until a condition holds.
 pub fn await_true(what: &str, is_so: impl Fn() -> bool) {
     let began = std::time::Instant::now();
     while !is_so() {

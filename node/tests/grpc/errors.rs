@@ -35,7 +35,7 @@ const MEANINGS: [(Code, &str, &str); 10] = [
     (Code::Unauthenticated, "No certificate of this cluster was shown.", "no"),
 ];
 
-/// One of each kind that a call can end with.
+/// One error of each kind that a call can return.
 fn samples() -> Vec<AppError> {
     let refused = [
         Refusal::NoSuchServer("kiki".into()),
@@ -74,7 +74,7 @@ fn samples() -> Vec<AppError> {
     all
 }
 
-/// The part of the page about errors.
+/// The page's section on errors.
 pub fn table() -> String {
     let mut codes: BTreeMap<i32, Vec<String>> = BTreeMap::new();
     for error in samples() {
@@ -107,7 +107,7 @@ pub fn table() -> String {
     text
 }
 
-/// As they are in `tests/tests/proc_grpcurl.rs`.
+/// The errors that `tests/tests/proc_grpcurl.rs` observes.
 const EXAMPLES: &str = include_str!("../../../tests/golden/grpcurl_errors.txt");
 
 fn shouted(code: Code) -> String {

@@ -13,7 +13,7 @@ pub struct Package {
     pub files: Vec<File>,
 }
 
-/// One file; at most one service is in each.
+/// A `.proto` file, with at most one service.
 pub struct File {
     pub name: String,
     /// Its head comment, without its history.
@@ -23,7 +23,7 @@ pub struct File {
     pub messages: Vec<Message>,
 }
 
-/// Whether a thing is for operators or between servers.
+/// Whether a definition is for operators or internal to the cluster.
 pub trait Between {
     fn between_servers(&self) -> bool;
 }
@@ -34,10 +34,9 @@ impl Between for File {
     }
 }
 
-/// One call.
 pub struct Call {
     pub name: String,
-    /// Its comment, but for its role.
+    /// Its comment, without the role.
     pub about: String,
     pub role: Option<String>,
     pub request: String,
@@ -65,7 +64,7 @@ pub struct Field {
     pub about: String,
 }
 
-/// Comments by the path of what they are about, as descriptors number things.
+/// Comments by the descriptor path of the item that they describe.
 type Comments = BTreeMap<Vec<i32>, String>;
 
 /// Reads the descriptors in the program.
@@ -73,7 +72,7 @@ pub fn read() -> Package {
     let set = FileDescriptorSet::decode(tasuki_proto::FILE_DESCRIPTOR_SET).unwrap();
     let mut files: Vec<File> =
         set.file.iter().filter(|file| file.package() == "tasuki.v1").map(file).collect();
-    // By service; in the descriptors they stand as they import each other.
+    // Sort by service; the descriptors are in import order.
     files.sort_by(|one, other| one.service.cmp(&other.service).then(one.name.cmp(&other.name)));
     Package { files }
 }
@@ -114,7 +113,7 @@ fn file(file: &FileDescriptorProto) -> File {
     }
 }
 
-/// A message, and those that are declared in it.
+/// Adds a message and its nested messages.
 fn message(it: &DescriptorProto, comments: &Comments, path: &[usize], outer: &str) -> Vec<Message> {
     let name = format!("{outer}{}", it.name());
     let below = |kind: usize, at: usize| [path, &[kind, at]].concat();
@@ -154,7 +153,7 @@ fn enumeration(it: &EnumDescriptorProto, comments: &Comments, path: &[usize], ou
     }
 }
 
-/// A field's type in words.
+/// A field's type as text.
 fn of(field: &FieldDescriptorProto, within: &DescriptorProto) -> String {
     let entry =
         within.nested_type.iter().find(|nested| field.type_name().ends_with(&format!(".{}", nested.name())));
@@ -191,7 +190,7 @@ fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// `… Role: viewer.` apart from what is before it.
+/// Splits a trailing `Role: viewer.` from a comment.
 fn split_role(about: &str) -> (String, Option<String>) {
     match about.split_once("Role: ") {
         Some((before, role)) => (before.trim().to_owned(), Some(role.trim_end_matches('.').to_owned())),

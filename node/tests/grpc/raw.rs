@@ -55,7 +55,7 @@ pub async fn ask(channel: Channel, path: &str) -> Option<Status> {
     ask_with(channel, path, Vec::new()).await
 }
 
-/// The same with these bytes for a message.
+/// The same, with these bytes as the message.
 pub async fn ask_with(channel: Channel, path: &str, message: Vec<u8>) -> Option<Status> {
     let mut client = Grpc::new(channel);
     client.ready().await.unwrap();

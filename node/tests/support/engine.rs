@@ -1,4 +1,4 @@
-//! A registry with resources of their own, types, pools and monitors.
+//! A registry with standalone resources, types, pools and monitors.
 #![allow(dead_code, clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, time::Duration};
@@ -63,12 +63,12 @@ fn monitor(kind: MonitorKind, target: Option<&str>, mends: RecoveryTarget) -> Mo
     }
 }
 
-/// The three servers and the group of [`config`], and around them: a local resource, two of the
-/// cluster (two instances of one), a type, a pool and two monitors.
+/// The three servers and the group of [`config`], plus a local resource, two cluster resources (one with two
+/// instances), a type, a pool and two monitors.
 pub fn engine_config() -> ClusterConfig {
     let mut config = config();
     let app = config.groups.get_mut(&"web".into()).unwrap().resources.get_mut(&"app".into()).unwrap();
-    // What a `pid` monitor watches goes on running.
+    // The target of a `pid` monitor must be a long-running process.
     if let ResourceKind::Exec(exec) = &mut app.kind {
         exec.wait = false;
     }
@@ -156,7 +156,7 @@ pub fn engine() -> Registry {
     registry
 }
 
-/// Gives a unit to a server.
+/// Assigns a unit to a server.
 pub fn assign(registry: &mut Registry, unit: &str, server: &str) {
     let epoch = registry.0.groups[&unit.into()].ownership.value.epoch.next();
     let assign =
@@ -202,5 +202,5 @@ pub fn found(registry: &mut Registry, monitor: &str, server: &str, state: Monito
     registry.must(Author::Server(server.into()), None, command);
 }
 
-/// A while after everything in these registries.
+/// A time after every event in these registries.
 pub const LATER: WallTime = WallTime(AT.0 + 192_000);

@@ -41,7 +41,7 @@ use tasuki_core::{
 use tasuki_identity::{Identity, JoinGrant, Token};
 use tokio::sync::{broadcast, watch};
 
-/// When everything happens in these tests.
+/// The time of every event in these tests.
 pub const AT: WallTime = WallTime(1_795_309_323_004);
 
 /// Compares with `tests/golden/NAME`; `UPDATE=1` writes it.
@@ -136,7 +136,7 @@ pub fn config() -> ClusterConfig {
     }
 }
 
-/// A registry, commanded by hand.
+/// A registry to which tests apply commands directly.
 #[derive(Clone, Default)]
 pub struct Registry(pub State);
 
@@ -243,7 +243,7 @@ impl Registry {
     }
 }
 
-/// What kiki sees when every path to `heard` is normal.
+/// kiki's view when every path to `heard` is healthy.
 pub fn view(heard: &[&str]) -> View {
     let peers = ["lala", "mimi"].map(|peer| {
         let up = heard.contains(&peer);

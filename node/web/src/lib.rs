@@ -1,5 +1,5 @@
 //! The web manager: server-rendered pages on their own port. Every page works without JavaScript; one small
-//! script adds live updates. Actions use the same service layer, roles and history as the command line.
+//! script adds live updates. Actions use the command line's service layer (`tasuki-app`), roles and history.
 //!
 //! | file | purpose |
 //! |---|---|

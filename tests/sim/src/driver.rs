@@ -263,7 +263,7 @@ impl Driver {
         let mut state = self.world.state();
         let now = state.now;
         if state.machines[at].frozen == Some(Freeze::Node) {
-            state.machines[at].frozen = None; // what was frozen is no more
+            state.machines[at].frozen = None; // the frozen process is gone
             state.network.release(at);
         }
         state.network.process_gone(at, now);

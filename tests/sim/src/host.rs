@@ -104,7 +104,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        let _inside = self.runtime.enter(); // what ends in it may still want to say so
+        let _inside = self.runtime.enter(); // dropping the node may need the runtime
         locked(&self.slot).node = None;
     }
 }

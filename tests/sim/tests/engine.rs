@@ -171,7 +171,7 @@ async fn a_pid_monitor_has_its_target_restarted_once_and_then_failed_over() {
     let mut watch = monitor(MonitorKind::Pid, RecoveryTarget::Resource("service".into()));
     watch.target = Some("service".into());
     watch.timing = MonitorTiming::WhileActive;
-    watch.interval = Duration::from_secs(3600); // its process's end is told, not looked for
+    watch.interval = Duration::from_secs(3600); // the process's exit is reported without polling
     watch.recovery.restarts = 1;
     config.monitors.insert("watch".into(), watch);
     let twin = form(config).await;

@@ -35,7 +35,7 @@ async fn calm_down_to(least: Option<Duration>) -> TestCluster {
     sleep(Duration::from_secs(if least.is_some() { 120 } else { 60 })).await;
     let is_least = |state: &State| detect(state) == least.unwrap_or(LEAST);
     twin.until("nobody is late, so `detect` is as small as it gets", is_least).await;
-    sleep(LEAST * 4).await; // the old times count for a while
+    sleep(LEAST * 4).await; // the old timing still applies for a while
     twin
 }
 

@@ -24,8 +24,8 @@ const DYNAMIC: [(&str, &str); 8] = [
     ("mirror ", "mirrors/mirror_actor.rs"),
 ];
 
-/// Actors whose file is not named after them: a keeper's code is next to the supervisor whose children it
-/// reconciles. The groups' keeper does more than that.
+/// Actors whose file is not named after them: a reconciler's code is next to the supervisor whose children it
+/// reconciles. The groups' reconciler does more than that.
 const ELSEWHERE: [(&str, &str); 7] = [
     ("links", "sync/mod.rs"),
     ("links_keeper", "../keeper.rs"),

@@ -106,7 +106,7 @@ impl Cluster {
         if before.server != NAMES[active] {
             return Err(io::Error::other(format!("{} answers, {} owns", before.server, NAMES[active])));
         }
-        std::thread::sleep(CALM + any_of(CALM)); // at no particular moment between two beats
+        std::thread::sleep(CALM + any_of(CALM)); // at no particular moment between two heartbeats
 
         let (struck, struck_boot) = (Instant::now(), boot_clock());
         fault.strike(self, active, leader)?;

@@ -25,7 +25,7 @@ pub struct Witness<'a> {
 }
 
 impl<'a> Witness<'a> {
-    /// Its configuration, for [`super::Make::cluster`].
+    /// Its configuration, for [`super::ClusterOptions::cluster`].
     #[must_use]
     pub fn section(kind: &str) -> String {
         format!("\n[[witness]]\nname = \"{WITNESS}\"\naddress = \"10.77.0.1\"\nkind = \"{kind}\"\n")

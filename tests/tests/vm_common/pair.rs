@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, process::Command, sync::OnceLock};
 
-/// The one that was given, or else one that is built beside the tests.
+/// The program that `TASUKI_PAIR` names, or else one built next to the tests.
 pub fn program() -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     if let Some(given) = std::env::var_os("TASUKI_PAIR") {

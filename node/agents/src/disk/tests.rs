@@ -33,7 +33,7 @@ fn run(program: &str, arguments: &[&str]) -> String {
     String::from_utf8(ended.stdout).unwrap().trim().to_owned()
 }
 
-/// `None`, said aloud, where devices cannot be made.
+/// Prints a note and returns `None` if devices cannot be created.
 fn bench() -> Option<Bench> {
     if !nix::unistd::getuid().is_root() || !Path::new("/dev/loop-control").exists() {
         eprintln!("skipped, because loop devices need root and /dev/loop-control");
@@ -117,7 +117,7 @@ async fn users_of_a_mount_are_killed_or_keep_it_as_configured() {
     assert!(refused.starts_with("TSK-1814") && refused.contains("sleep"), "{refused}");
     let mut remarks = Vec::new();
     let ends = bench.order(&[word("end"), ("stop_timeout", Value::Duration(10_000))]);
-    // Waited for here, as it is a child of this process.
+    // Reap it here, because it is a child of this process.
     let gone = tokio::task::spawn_blocking(move || shell.wait());
     bench.disks.stop(&ends, &mut remarks).await.unwrap();
     assert!(!gone.await.unwrap().unwrap().success());

@@ -39,7 +39,7 @@ impl Loop {
         told
     }
 
-    /// As the end of a node: the device goes, whatever is mounted from it.
+    /// Simulates the node's exit: the device disappears even if it is mounted.
     fn die(&self) {
         if let Some((_, device)) = self.0.up.lock().unwrap().take() {
             run("losetup", &["-d", device.to_str().unwrap()]);
@@ -59,7 +59,7 @@ impl Disks for Loop {
         let ended = self.watcher();
         let mut up = self.0.up.lock().unwrap();
         if up.is_none() {
-            // Its blocks are those of a mirrored disk.
+            // Use the block size of a mirrored disk.
             let made = Command::new("losetup")
                 .args(["-f", "--show", "-b", "4096"])
                 .arg(&self.0.data)
@@ -115,7 +115,7 @@ impl Drop for Bench {
     }
 }
 
-/// `None`, said aloud, where devices cannot be made.
+/// Prints a note and returns `None` if devices cannot be created.
 fn bench() -> Option<Bench> {
     let root = nix::unistd::getuid().is_root();
     if !root || !Path::new("/dev/loop-control").exists() {
@@ -201,7 +201,7 @@ async fn an_existing_file_system_is_overwritten_only_with_confirmation() {
     assert_eq!(found.file_system(), Some("ext2"));
 }
 
-/// A shell in the mount, which is deaf to a polite word.
+/// A shell in the mount that ignores SIGTERM.
 fn shell_in(mount: &Path) -> std::process::Child {
     let ready = mount.join("ready");
     let _of_the_one_before = fs::remove_file(&ready);
@@ -220,7 +220,7 @@ async fn users_of_a_mount_are_named_and_killed() {
     let _ended = bench.disks.start(&order, config).await.unwrap();
     let mount = config.mount.clone().unwrap();
     let mut user = shell_in(&mount);
-    // Elsewhere under a name that begins alike: none of its business.
+    // A process in another directory with the same prefix must not be affected.
     let beside = PathBuf::from(format!("{}2", mount.display()));
     fs::create_dir(&beside).unwrap();
     let mut other = Command::new("sleep").arg("600").current_dir(&beside).spawn().unwrap();

@@ -1,4 +1,4 @@
-//! What a server or a witness keeps in its own data directory, outside the replicated registry.
+//! The state that a server or a witness keeps in its own data directory, outside the replicated registry.
 
 pub mod backups;
 pub mod profile;

@@ -72,7 +72,7 @@ fn a_disk_that_is_not_there_is_named_with_the_one_that_was_meant() {
     assert!(error.remedy().contains("tasuki mirror create"), "{}", error.remedy());
 }
 
-/// C21: each side's state at a glance, in every situation that there is.
+/// The summary of each side's state, in every situation.
 #[test]
 fn the_colour_of_a_replica_shows_whether_it_is_usable() {
     use DiskState::{Consistent, Diskless, Failed, Inconsistent, Outdated, UpToDate};
@@ -90,7 +90,7 @@ fn the_colour_of_a_replica_shows_whether_it_is_usable() {
         let found: Vec<String> = links.iter().map(|link| Colour::of(disk, *link).to_string()).collect();
         assert_eq!(found.join(" "), row, "{disk}");
     }
-    // A copy that its server cannot open is no mere absence.
+    // A replica that its server cannot open differs from an absent one.
     let shut = LocalReplica {
         problem: "TSK-1821: in use".into(),
         ..here(CopyRole::Secondary, Diskless, Vec::new())

@@ -18,7 +18,7 @@ fn server(name: &str, state: &str, incarnation: u64, silent: bool) -> Value {
     })
 }
 
-/// kiki as given, lala up; `web` with a resource in this state on a server.
+/// A status with kiki as given, lala up, and a resource of `web` in this state on a server.
 fn seen(mode: &str, kiki: Value, web: Option<(&str, &str)>) -> ClusterStatus {
     let resource = |state| json!({"name": "db", "type": "exec", "state": state, "detail": "", "since": null});
     let group = web.map(|(server, state)| {
@@ -73,7 +73,7 @@ fn a_node_that_does_not_answer_has_left_when_its_guard_has_ended() {
     let kiki = |guard| before(ShutdownTarget::Server("kiki".into()), guard);
     assert!(!kiki(Some(me)).is_over(long, false), "it stops what is left");
     assert!(kiki(Some(gone)).is_over(Duration::ZERO, true));
-    // From elsewhere only the node can be asked.
+    // A remote client can query only the node.
     assert!(!kiki(None).is_over(long, true), "it crashed, or cannot be reached");
     assert!(!kiki(None).is_over(Duration::ZERO, false) && kiki(None).is_over(long, false));
     assert!(

@@ -540,7 +540,7 @@ mod tests {
     use super::*;
     use crate::form::manual::keys;
 
-    /// What has no field of its own, and how it is said instead.
+    /// Keys without a field of their own, and how each is set instead.
     const OTHERWISE: [(&str, &str); 5] = [
         ("[[server]]", "addresses"),
         ("[[witness]]", "address"),

@@ -182,7 +182,7 @@ name = "both"
 monitors = ["m"]
 "#;
 
-    /// What differs after something is called `new`, line by line.
+    /// The lines that change when a definition is renamed to `new`.
     fn renamed(place: &str, new: &str) -> Vec<String> {
         let place: SectionRef = place.parse().unwrap();
         let before = FormDocument::read(TEXT).unwrap();
@@ -222,7 +222,7 @@ monitors = ["m"]
             [r#"name = "site""#, r#"recovery = { target = "site", final = "none" }"#]
         );
         assert_eq!(renamed("member/0/0", "app2"), [r#"name = "app2""#, r#"target = "app2""#]);
-        // Another group has nothing of that name.
+        // Another group has no resource of that name.
         assert_eq!(renamed("member/0/1", "disk"), [r#"depends_on = ["disk"]"#, r#"name = "disk""#]);
         assert_eq!(
             renamed("resource/0", "pg"),

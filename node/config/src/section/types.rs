@@ -36,7 +36,7 @@ pub(crate) struct ResolvedType<'a> {
     pub(crate) of: &'static ResourceType,
     /// It has one instance on every server.
     pub(crate) local: bool,
-    /// What user types add to the built-in one.
+    /// The additions of user types to the built-in type.
     pub(crate) attributes: Vec<AddedAttribute>,
     /// The defaults of absent keys.
     pub(crate) defaults: BTreeMap<String, &'a Spanned<DeValue<'a>>>,
@@ -58,7 +58,7 @@ pub(crate) struct AddedAttribute {
 impl<'a> Types<'a> {
     /// Puts the tree together, and reports what is wrong with it.
     pub(crate) fn new(reading: &Reading, drafts: &[TypeDraft], defaults: &'a Defaults<'a>) -> Self {
-        // What is used most comes first; nothing is of the root type itself.
+        // The most common types come first; no resource has the root type itself.
         let built_in = TYPES.iter().map(|of| of.name).filter(|name| *name != ROOT);
         let mut names: Vec<String> = built_in.map(ToOwned::to_owned).collect();
         let by_table = |name: &str| types::find(name).is_some_and(|of| of.facts.by_table);

@@ -103,7 +103,7 @@ fn begin(
     sheet
 }
 
-/// What the writer must know of a type.
+/// The properties of a type that the writer needs.
 #[derive(Default)]
 pub(super) struct TypeDefaults {
     /// The nearest built-in type in its chain of bases.

@@ -116,7 +116,7 @@ pub(super) fn put_on(mut config: ClusterConfig, engine: Engine) -> ClusterConfig
     config.types = types(engine.types);
     let servers: Vec<ServerName> = config.servers.keys().cloned().collect();
     for (number, (min, max, importance, listed, comment)) in (0..).zip(engine.pools) {
-        // One server at least: as many pools as there are servers can have that.
+        // A minimum of one server, which as many pools as there are servers can satisfy.
         let min = if number < servers.len() { min } else { 0 };
         let list = if listed { vec![servers[number % servers.len()].clone()] } else { Vec::new() };
         let pool = PoolConfig { comment, min, max, importance, servers: list };
@@ -152,8 +152,8 @@ fn resource_name(number: u16) -> ResourceName {
     ResourceName::new(format!("d{number}.res"))
 }
 
-/// `T0` adds an attribute of each kind to `exec`, `T1` inherits from it and changes defaults, built-in
-/// ones too; `T2` is for what runs everywhere.
+/// `T0` adds an attribute of each kind to `exec`. `T1` inherits from it and changes defaults, including
+/// built-in ones. `T2` is for resources that run on every server.
 fn types(
     ((text, number, yes, millis), comment, presets): (Values, String, bool),
 ) -> BTreeMap<TypeName, TypeConfig> {
@@ -208,7 +208,7 @@ fn definition(
     one: One,
 ) -> ResourceDefinition {
     let address = one.what == 3;
-    // Only the first runs everywhere, so that its type is no type of what comes later.
+    // Only the first runs everywhere, so that no later resource shares its type.
     let local = number == 0;
     let type_name: TypeName = match one.what {
         _ if local => "T2",
@@ -287,8 +287,8 @@ fn definition(
     }
 }
 
-/// Each of those before is named once at most, so that nothing contradicts itself, and only what
-/// runs everywhere is asked for on the same server.
+/// Names each earlier resource at most once, to avoid contradictions. Only a resource that runs everywhere is
+/// required on the same server.
 fn dependencies((starts, stops): &Links, before: u16) -> (Vec<StartDependency>, Vec<StopDependency>) {
     let on = |target: u16, of_type: bool| match of_type && target == 0 {
         true => DependencyTarget::Type("T2".into()),
@@ -322,7 +322,7 @@ fn dependencies((starts, stops): &Links, before: u16) -> (Vec<StartDependency>, 
     (start, stop)
 }
 
-/// A monitor of a kind that is a table.
+/// A monitor of a table-defined kind.
 fn site(text: &str, secure: bool) -> MonitorKind {
     let scheme = if secure { "https" } else { "http" };
     let values = [

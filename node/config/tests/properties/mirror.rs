@@ -14,7 +14,7 @@ type Places = (Option<u64>, bool, bool, bool, Vec<String>);
 type Words = (InitialCopy, OnDiskFailure, Compression, Option<DeviceBackend>);
 type Rates = (u64, u64, bool, bool);
 
-/// What does not depend on the rest of the cluster.
+/// The settings that do not depend on the rest of the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     places: Places,

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// kiki and lala, with new keys that kiki has made and lala has taken.
+/// kiki and lala, with new keys that kiki has generated and lala has installed.
 fn renewed(data: &TempDir) -> [(std::path::PathBuf, Identity); 2] {
     let (kiki, lala) = (data.path().join("kiki"), data.path().join("lala"));
     let founder = found(&kiki);
@@ -22,7 +22,7 @@ fn members_in_neighbouring_stages_know_each_other() {
     let data = TempDir::new().unwrap();
     let [(kiki, founder), (lala, joined)] = renewed(&data);
     let old = founder.ca_fingerprint();
-    // A copy of lala's keys of before, in wrong hands.
+    // A stolen copy of lala's old keys.
     let stolen = with(&joined, |_| {});
     let is_trusted = || {
         let sealed = stolen.link_keys().sign(b"beat");
@@ -37,7 +37,7 @@ fn members_in_neighbouring_stages_know_each_other() {
         assert!(founder.link_keys().have_signed(b"beat", sealed.as_ref()));
         let signed = founder.sign(b"profile").unwrap();
         joined.verify(b"profile", &signed).unwrap();
-        // A new start finds the same.
+        // The state survives a restart.
         assert_eq!(Identity::load(&kiki).unwrap().known_keys(), founder.known_keys());
         assert_eq!(Identity::load(&lala).unwrap().known_keys(), joined.known_keys());
     };
@@ -112,7 +112,7 @@ fn a_crash_while_the_old_keys_are_replaced_leaves_the_new_ones() {
     assert!(!folder.join("second.json").exists());
 }
 
-/// The same member with a certificate that ends then.
+/// The same member with a certificate that expires at `end`.
 fn until(authority: &Identity, member: &Identity, end: Option<WallTime>) -> Identity {
     let (name, key) = (member.server(), member.public_key().unwrap());
     let (cluster, lineage) = (authority.cluster(), authority.lineage());
@@ -129,7 +129,8 @@ fn a_certificate_reports_its_expiry() {
     let spoken = |date: WallTime| until(&founder, &founder, Some(date)).ends().unwrap().to_string();
     for (year, month, day) in [(1999, 12, 31), (2027, 2, 28), (2049, 12, 31), (2050, 1, 1)] {
         let date = WallTime::of_date(year, month, day);
-        // The last century is written with two digits too, and no member's certificate ends there.
+        // Years before 2000 also have two digits, and are read as 20xx: no member's certificate expires
+        // earlier.
         let expected = if year < 2000 { WallTime::of_date(year + 100, month, day) } else { date };
         assert_eq!(spoken(date), expected.to_string());
     }
@@ -152,7 +153,7 @@ async fn expiry_is_ignored_between_members_and_enforced_for_others() {
         health.check(request).await.map(drop).map_err(|error| error.to_string())
     };
     ask(caller.way_to(&"kiki".into(), address, PATIENCE).unwrap()).await.unwrap();
-    // One that joins has no clock that anybody has set, and no registry.
+    // A joining server has neither a reliable clock nor a registry.
     let token = kiki.new_token().unwrap();
     let authority = verify_authority(address, &token, PATIENCE).await.unwrap();
     let endpoint = tonic::transport::Endpoint::from_shared(format!("https://{address}")).unwrap();
@@ -187,7 +188,7 @@ async fn a_key_that_was_given_up_answers_no_member() {
     assert!(why.contains("its key was revoked"), "{why}");
 }
 
-/// Whether a client that would like to goes on from its first connection in the second.
+/// Whether a client that tries to resume its first TLS session succeeds.
 async fn goes_on(server: Arc<tokio_rustls::rustls::ServerConfig>, lala: &Identity) -> bool {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
@@ -211,7 +212,7 @@ async fn goes_on(server: Arc<tokio_rustls::rustls::ServerConfig>, lala: &Identit
         let asking = async {
             let name = server_domain(&"kiki".into()).try_into().unwrap();
             let mut stream = client.connect(name, here).await.unwrap();
-            // What a client needs to go on comes behind the handshake.
+            // The session ticket arrives after the handshake.
             stream.read_exact(&mut [0; 5]).await.unwrap();
             stream.write_all(b"!").await.unwrap();
             stream.flush().await.unwrap();
@@ -230,14 +231,14 @@ async fn no_session_goes_on_where_certificates_are_shown() {
     let lala = join(&kiki, &data.path().join("lala"), "lala");
     assert!(!goes_on(kiki.server_tls(), &lala).await, "calls");
     assert!(!goes_on(kiki.export_tls(RevocationCheck::default()), &lala).await, "exports");
-    // Browsers show none: what is known of them comes with each request.
+    // Browsers present no certificate, so they may resume: each request is authenticated separately.
     assert!(goes_on(kiki.web_tls(), &lala).await, "this client does not even try");
 }
 
 #[test]
 fn a_member_goes_on_with_its_next_key() {
     let data = TempDir::new().unwrap();
-    // Also while the cluster has two authorities.
+    // Also while the cluster has two CAs.
     let [(_, founder), (lala, joined)] = renewed(&data);
     let before = joined.key().unwrap();
     let mut changes = joined.key_changes();
@@ -254,11 +255,11 @@ fn a_member_goes_on_with_its_next_key() {
     read.go_on_with_keys(&lala, tasuki_core::registry::keys::Stage::Shown).unwrap();
     assert_eq!(read.key(), joined.key(), "of both authorities");
 
-    // The same key for longer.
+    // The same key with a later expiry.
     let longer = founder.certify(&"lala".into(), &[], &joined.public_key().unwrap()).unwrap();
     joined.take_certificates(&lala, &NextKey::new().unwrap(), longer).unwrap();
     assert_eq!(joined.key(), read.key());
-    // Those of somebody else, and of half of the authorities.
+    // Another member's certificates, and certificates from only one of the two CAs.
     let others = founder.certify(&"mimi".into(), &[], &next.public_key()).unwrap();
     assert!(joined.take_certificates(&lala, &next, others).is_err());
     assert!(joined.take_certificates(&lala, &next, certificates[..1].to_vec()).is_err());

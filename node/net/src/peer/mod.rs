@@ -5,7 +5,7 @@
 //!   transport.rs ── hedged over every LAN path      link_socket.rs ── one socket for each network
 //!        │                                               │
 //!   server.rs ───── checks caller and cluster ID    datagram.rs ───── HMAC, replay protection
-//!        │                                          aside/ ────────── serial lines, disks: evidence only
+//!        │                                          out_of_band/ ──── serial lines, disks: evidence only
 //!        └──────────────┬── cuts.rs: simulated link cuts ┘
 //! ```
 

@@ -1,5 +1,5 @@
 //! The gRPC client of a node. It mirrors the methods of [`App`](tasuki_app::App), with the same names, values
-//! and errors. The methods are defined next to their handlers, in `edge/grpc`.
+//! and errors. The methods are defined next to their handlers, in [`crate::server`].
 
 mod endpoint;
 mod joining;

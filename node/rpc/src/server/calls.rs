@@ -84,7 +84,7 @@ pub(super) fn not_understood(error: Malformed) -> AppError {
 /// The authentication result, the connection's details and the encoded request.
 type IncomingCall = (Result<Caller, AppError>, Peer, Bytes);
 
-/// What the transport knows of a caller.
+/// The transport's information about a caller.
 #[derive(Clone)]
 struct Peer {
     /// The key of its certificate.

@@ -307,7 +307,7 @@ mod tests {
         }
         assert_eq!((files.len(), missing.lines().count()), (5, 6), "{missing}");
 
-        // Nothing was written since next year.
+        // A start time in the future selects nothing.
         let later = tasuki_system::clock::wall().0 + 366 * 86_400_000;
         assert!(!taken(&place, WallTime(later)).await.keys().any(|file| file.ends_with(".log")));
     }

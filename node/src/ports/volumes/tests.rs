@@ -95,7 +95,7 @@ async fn flush(door: &VolumeHandle) {
     tokio::time::timeout(PATIENT, answered).await.unwrap().unwrap().unwrap();
 }
 
-/// `here` is primary under `epoch`, and the peer's copy is brought up to date.
+/// Makes `here` the primary under `epoch`, and resyncs the peer's replica.
 async fn open_with_peer(
     path: &SystemPath,
     events: &mut mpsc::UnboundedReceiver<VolumeEvent>,
@@ -146,7 +146,7 @@ async fn writes_reach_both_servers_over_tls() {
     println!("12 MiB in pieces of 1 MiB, and a flush: {:?}", began.elapsed());
 
     drop(door);
-    // As a volume is closed: the peer is let go first, and is required to the end.
+    // As when a volume is closed: the peer is disconnected first, but stays required.
     here.disconnect(&lala.name);
     assert!(matches!(next(&mut events).await, VolumeEvent::PeerLost { .. }));
     tokio::time::timeout(PATIENT, here.become_secondary()).await.unwrap().unwrap();
@@ -166,8 +166,7 @@ async fn an_expected_replica_is_not_recreated_and_an_area_is_opened_once() {
     other.config = kiki.order(&lala.name, true).config;
     let refused = lala.volumes.open(other).await.err().unwrap().to_string();
     assert!(refused.contains("TSK-1821"), "{refused}");
-    // Closed, it may be opened again at once, as the copy that it is: also when somebody who looked at it
-    // lets go a little later.
+    // A closed replica can be reopened at once, even if another reader releases it slightly later.
     let looks = open.path.clone();
     open.path.close().await;
     drop(open);

@@ -325,7 +325,7 @@ mod tests {
             sent(&alone, "[cluster]\n", &super::super::digest(""), &[("script scripts/a.sh", "#!/bin/sh\n")]);
         assert_eq!(first.waiting[0].0, "true", "{first:?}");
         assert_eq!(fs::read_to_string(folder.path().join("scripts/a.sh")).unwrap(), "#!/bin/sh\n");
-        // Somebody else writes it, with other line ends.
+        // Another program rewrites it, with other line endings.
         fs::write(alone.file(), "[cluster]\r\nname = \"x\"\r\n").unwrap();
         let refused = sent(&alone, "[cluster]\nname = \"y\"\n", &first.seen, &[]);
         assert!(refused.waiting[0].1.contains("changed on disk"), "{refused:?}");

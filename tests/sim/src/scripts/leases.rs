@@ -64,7 +64,7 @@ pub fn drift(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     driver.later(slewed, move |driver| {
         when(
             driver,
-            1000, // the rounds' ages go through all there are, as the clocks run apart
+            1000, // as the clocks drift apart, rounds of every age occur
             move |driver| just_renewed(driver, at, gone),
             move |driver| {
                 say(driver, &format!("{} is cut off for {cut} ms", name(driver, at)));

@@ -146,7 +146,7 @@ async fn r17_a_lost_record_allows_no_claim_and_is_not_recreated() {
     assert_eq!(twin.register().record(), None);
     twin.boot(&kiki()).await;
     twin.until_online("web", &[kiki(), lala()]).await;
-    tokio::time::sleep(DETECT).await; // the leader looks several times, and leaves it
+    tokio::time::sleep(DETECT).await; // the leader checks it several times, and leaves it unchanged
     assert_eq!(twin.register().record(), None);
     twin.assert_one_owner_at_a_time();
 }

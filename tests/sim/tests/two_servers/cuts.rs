@@ -34,7 +34,7 @@ async fn r14_cut_in_two_exactly_one_goes_on() {
         let state = twin.read(&winner).await;
         until("the cut off one has what was written", || cut_off.state().revision >= state.revision).await;
         assert!(!cut_off.state().tokens.contains_key("lonely"), "of the cut off one nothing survives");
-        twin.kill_node(&loser).await; // as its guard does once it has stood down
+        twin.kill_node(&loser).await; // as its guard does once it has self-fenced
         twin.boot(&loser).await;
         twin.until_whole().await;
         until_voters(&twin, &["kiki", "lala"], true).await;

@@ -1,3 +1,5 @@
+//! Tests of registry backups, including those that earlier versions wrote.
+
 #![allow(clippy::unwrap_used)]
 
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +14,7 @@ use super::{automatic::make_due, *};
 
 const NOON: WallTime = WallTime(1_798_113_600_000);
 const HOUR: u64 = 3_600_000;
-/// The registry of version 0.1.0, in the first format. It is never written anew: all later versions read it.
+/// The registry of version 0.1.0, in the first format. Never regenerate it: all later versions must read it.
 const FIRST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/local/backups/first.registry");
 
 fn state() -> State {
@@ -58,7 +60,7 @@ fn the_oldest_backup_format_opens() {
     assert_eq!((wishes.online.len(), wishes.offline.len()), (5, 1));
     assert!(wishes.offline.contains(&"batch".into()));
     assert_eq!((wishes.from, wishes.epoch), (*revision, Epoch(4)));
-    // What can be wanted today can be made of it.
+    // Its configuration is still valid in this version.
     let text = first.text().unwrap();
     assert_eq!(tasuki_config::parse(&text, "first").unwrap().config, first.config().unwrap());
 }

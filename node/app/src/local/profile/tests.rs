@@ -1,3 +1,5 @@
+//! Tests of the signed profile: storage, verification and compatibility.
+
 #![allow(clippy::unwrap_used)]
 
 use tasuki_core::{config::ClusterConfig, ids::Revision};
@@ -28,7 +30,7 @@ fn a_profile_signed_by_the_cluster_is_read_back() {
     signed.save(data.path()).unwrap();
     let again = SignedProfile::load(&identity, data.path()).unwrap().unwrap();
     assert_eq!((again.profile(), again.signed_by()), (signed.profile(), "kiki"));
-    // A later version may add what this one does not know.
+    // A later version may add unknown fields.
     let mut value = serde_json::to_value(signed.profile()).unwrap();
     value["color"] = "green".into();
     let signature = identity.sign(value.to_string().as_bytes()).unwrap();
@@ -51,7 +53,7 @@ fn a_tampered_profile_is_not_trusted() {
     let (_other, foreign) = cluster();
     let theirs = SignedProfile::sign(&foreign, profile(&foreign, 9)).unwrap();
     assert!(refused(&theirs.text()).contains("does not match"));
-    // Of our authority, but of another lineage: a registry that was recovered by force (R24).
+    // Signed by our CA, but with another cluster ID, as after a forced recovery (R24).
     let old = Profile { lineage: tasuki_core::ids::Lineage::new("0123"), ..profile(&identity, 9) };
     let old = SignedProfile::sign(&identity, old).unwrap();
     assert!(refused(&old.text()).contains("another registry"));

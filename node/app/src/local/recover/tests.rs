@@ -1,3 +1,5 @@
+//! Tests of forced recovery on a surviving server, including interrupted attempts.
+
 #![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -18,7 +20,7 @@ use crate::local::{backups::Backup, registry::LocalRegistry};
 
 const TEXT: &str = "# ours, with a comment\n";
 
-/// Addresses on which nobody answers.
+/// Addresses on which nothing listens.
 fn config(areas: &Path) -> ClusterConfig {
     let server = |last: usize| {
         let name = ["kiki", "lala", "mimi"][last - 1];
@@ -78,7 +80,7 @@ fn say(state: &mut State, command: Command) {
     assert!(matches!(reply, Reply::Applied { .. }), "{reply:?}");
 }
 
-/// The data folder of kiki, whose copy of `disk` is good if `good` says so, and whose others are lost.
+/// The data directory of kiki, the only survivor. `good` determines whether its replica of `disk` is in sync.
 fn left(good: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let (data, me) = (folder.path(), ServerName::from("kiki"));
@@ -139,7 +141,7 @@ fn author() -> Author {
     Author::Operator("mei".into())
 }
 
-/// What the server would start with.
+/// The cluster ID and registry that the server would start with.
 fn begun(data: &Path) -> (Lineage, State) {
     let identity = Identity::load(data).unwrap();
     let expected = ExpectedIdentity {
@@ -185,7 +187,7 @@ async fn one_server_goes_on_with_configuration_text_and_disk() {
     assert_eq!(superblock.disk, DiskState::Consistent);
     assert!(disk_of(data, &before.0).is_err(), "R24");
 
-    // And once more: from one recovery to the next.
+    // A recovered cluster can be recovered again.
     let alone =
         inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap_err();
     assert_eq!(alone.code(), "TSK-1213");
@@ -196,11 +198,11 @@ async fn an_interrupted_recovery_leaves_the_old_directory_or_continues() {
     let folder = left("kiki");
     let data = folder.path();
     let before = begun(data);
-    // Half prepared: the next one begins anew.
+    // After a partial preparation, the next attempt starts over.
     fs::create_dir_all(data.join("recovery/registry")).unwrap();
     assert!(!is_unfinished(data));
     let order = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
-    // Interrupted between any two steps of the last part.
+    // Interrupted between any two steps of the final phase.
     let kept = data.join("before-recovery").join(order.from.as_str());
     fs::create_dir_all(&kept).unwrap();
     fs::rename(data.join("registry"), kept.join("registry")).unwrap();
@@ -287,7 +289,7 @@ async fn r24_an_abandoned_server_is_notified_and_others_can_be_admitted() {
     lala.judges(&new).unwrap();
 }
 
-/// What the registry there had, in a backup.
+/// A backup of the registry in this data directory.
 fn backup_of(data: &Path) -> Backup {
     Backup::of(&begun(data).1, &"kiki".into(), WallTime(2000)).unwrap()
 }
@@ -304,7 +306,7 @@ async fn a_server_that_has_nothing_left_begins_with_a_backup() {
     assert!(unnamed.contains("--server") && unnamed.contains("kiki, lala, mimi"), "{unnamed}");
     assert!(matches!(look(Some("nana")).await.err().unwrap(), AppError::NotFound { .. }));
 
-    // Its disk is there still, but perhaps the others' are newer.
+    // Its replica still exists, but the others may be newer.
     let plan = look(Some("kiki")).await.unwrap().plan(&BTreeSet::new()).unwrap();
     assert!(plan.by_backup && plan.last_entry == WallTime(2000));
     assert_eq!(plan.groups[0].outcome, Outcome::WaitsForDisk { disk: "disk".into() });

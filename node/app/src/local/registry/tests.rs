@@ -1,3 +1,5 @@
+//! Tests of a server's registry store: creation, local backups, corruption and restore.
+
 #![allow(clippy::unwrap_used)]
 
 use super::*;

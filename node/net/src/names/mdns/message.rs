@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn a_name_may_end_elsewhere_but_not_in_itself() {
-        // A question for `kiki.local`, one for `lala` and the end of the first.
+        // A question for `kiki.local`, and one for `lala` with a pointer to the suffix of the first.
         let mut message = vec![0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0];
         message.extend(name(&["kiki", "local"]).unwrap());
         message.extend([0, 1, 0, 1, 4, b'l', b'a', b'l', b'a', 0xc0, 17, 0, 1, 0, 1]);

@@ -38,7 +38,7 @@ async fn a_server_of_the_cluster_gets_through() {
     }
 }
 
-/// One call that says what the client wants to say.
+/// One call with arbitrary credentials and cluster ID.
 async fn raw_call(to: SocketAddr, tls: ClientTlsConfig, lineage: &str) -> Result<(), Status> {
     let tls = tls.domain_name(server_domain(&"kiki".into()));
     let endpoint = Endpoint::from_shared(format!("https://{to}")).unwrap().tls_config(tls).unwrap();
@@ -89,7 +89,7 @@ async fn nothing_is_read_from_an_unauthenticated_peer_before_the_refusal() {
 
 #[tokio::test]
 async fn r24_a_call_of_another_lineage_is_refused() {
-    // The right certificate, but of a registry that was replaced.
+    // The right certificate, but the cluster ID of a replaced registry.
     let cluster = Cluster::new();
     let running = Running::start(cluster.kiki(), &["127.0.0.1"], Cuts::none()).await;
     let lala = cluster.lala().client_tls(&"kiki".into());
@@ -108,7 +108,7 @@ async fn another_cluster_of_the_same_name_is_refused_on_both_sides() {
         peers_of(theirs.lala()).call(&to, PeerMethod::Vote, Bytes::new(), TTL).await.unwrap_err().to_string();
     assert!(error.contains("its certificate belongs to another cluster (TSK-1111)"), "{error}");
 
-    // A client that trusts our authority, with a certificate of theirs.
+    // A client that trusts our CA but presents another cluster's certificate.
     let stranger = theirs.kiki().issue_operator("aoi", Role::Admin, Duration::from_secs(3600)).unwrap().0;
     let tls = stranger.client_tls(&ours.kiki().ca_pem(), None);
     let status = raw_call(kiki.address, tls, ours.kiki().lineage().as_str()).await.unwrap_err();
@@ -150,7 +150,7 @@ async fn r21_a_path_that_swallows_everything_costs_one_hedge_delay() {
     let cluster = Cluster::new();
     let addresses = ["127.0.0.2", "127.0.0.1"];
     let mut listeners = listen(&addresses).await;
-    // Accepts connections (the kernel does) and never says a word.
+    // The kernel accepts connections, but nothing ever replies.
     let _black_hole = listeners.remove(0);
     let port = listeners[0].local_addr().unwrap().port();
     drop(listeners);
@@ -244,7 +244,7 @@ async fn a_cut_path_is_avoided_and_found_again_when_it_heals() {
     peers.call(&to, PeerMethod::Append, Bytes::new(), TTL).await.unwrap();
     assert_eq!(peers.silent_addresses(&"kiki".into()), ["127.0.0.1".parse::<IpAddr>().unwrap()]);
 
-    // Every cable out.
+    // All links are down.
     std::fs::write(&file, "kiki *\n").unwrap();
     let short = Duration::from_millis(100);
     let gone = async {

@@ -51,7 +51,7 @@ async fn datagrams_go_to_and_fro() {
     lala.send(&"kiki".into(), &"public".into(), b"two");
     assert_eq!(next(&mut to_kiki).await, "lala two");
 
-    // Taken out and put in again: what kiki sends then is not taken for old.
+    // After a peer is removed and added again, kiki's datagrams are not mistaken for replays.
     kiki.set_peers(BTreeMap::new());
     kiki.send(&"lala".into(), &"public".into(), b"lost");
     kiki.set_peers(peers(&[("lala", LALA)]));
@@ -95,11 +95,11 @@ async fn foreign_or_stale_datagrams_are_dropped_and_counted() {
     for (socket, datagram) in &cases {
         socket.send_to(datagram, to).unwrap();
     }
-    // The last one that is good: when it is there, all before it have been looked at.
+    // Once the last valid datagram has arrived, all earlier ones have been processed.
     from_kiki.send_to(&close(&ours, "kiki", 8, 0, "lala"), to).unwrap();
     assert_eq!(next(&mut incoming).await, "kiki x");
     assert_eq!(next(&mut incoming).await, "kiki x");
-    // The one from elsewhere came over another socket: it may be a moment later.
+    // The datagram from another address used another socket, so it may arrive later.
     while lala.counts().wrong_source == 0 {
         tokio::task::yield_now().await;
     }
@@ -172,7 +172,7 @@ async fn an_address_that_changes_moves_the_socket() {
         tokio::task::yield_now().await;
     }
     assert!(UdpSocket::bind((ELSEWHERE, port)).is_err());
-    // The old one is closed as soon as its task has ended.
+    // The old socket is closed as soon as its task has ended.
     let closed = async {
         while UdpSocket::bind((LALA, port)).is_err() {
             tokio::task::yield_now().await;

@@ -11,14 +11,14 @@ const SETTINGS: StreamSettings = StreamSettings {
     silence: Duration::from_millis(500),
 };
 
-/// Where no cut is to be noticed, none is seen in a machine that has no time for an answer.
+/// Long timeouts, so that a busy host is not mistaken for a link failure.
 const PATIENT: StreamSettings = StreamSettings {
     connect: Duration::from_secs(60),
     beat: Duration::from_secs(30),
     silence: Duration::from_secs(60),
 };
 
-/// Takes streams, and hands them to a test. A copy named `hangs` never lets its thread go on.
+/// Accepts streams and hands them to a test. A replica named `hangs` blocks its thread for ever.
 struct Taker(mpsc::UnboundedSender<IncomingStream>);
 
 impl Acceptor for Taker {
@@ -62,7 +62,7 @@ async fn frames_of_a_mebibyte_go_both_ways_in_order() {
     let there = arrived.recv().await.unwrap();
     assert_eq!((there.from.as_str(), there.volume.as_str()), ("lala", "data"));
     let IncomingStream { sink: back, source: mut incoming, .. } = there;
-    // More than all windows and queues hold: the reader has to be what lets the writer go on.
+    // More than all windows and queues hold, so the writer proceeds only as the reader reads.
     const FRAMES: u8 = 100;
     let echo = tokio::spawn(async move {
         while let Ok(Some((header, data))) = incoming.next().await {
@@ -95,7 +95,7 @@ async fn r24_only_a_server_of_the_cluster_opens_a_stream_and_only_to_a_volume_th
     let stranger = MirrorDialer::new(Cluster::new().lala().clone(), PATIENT, Cuts::none());
     let refused = stranger.dial(&"kiki".into(), &[at], &"data".into()).await.err().unwrap().to_string();
     assert!(refused.contains("TSK-1111"), "{refused}");
-    // Another server of the cluster does not pass for the one that was meant.
+    // Another server of the cluster cannot impersonate the intended one.
     let refused = lala.dial(&"mimi".into(), &[at], &"data".into()).await.err().unwrap().to_string();
     assert!(refused.contains("TSK-1111"), "{refused}");
     let nobody = lala.dial(&"kiki".into(), &[free()], &"data".into()).await;
@@ -138,7 +138,7 @@ async fn a_cut_link_drops_frames_and_is_noticed() {
     sink.send(Bytes::from_static(b"swallowed"), Bytes::new()).await.unwrap();
     drop((sink, source));
     assert!(!matches!(there.source.next().await, Ok(Some(_))), "a frame came through a cut cable");
-    // And nobody is reached through it.
+    // New connections over it fail too.
     let quick = StreamSettings { connect: Duration::from_millis(100), ..SETTINGS };
     dialer.set_times(quick);
     assert!(dialer.dial(&"kiki".into(), &[at], &"data".into()).await.is_err());
@@ -157,7 +157,7 @@ async fn r34_a_replica_whose_disk_hangs_blocks_no_other() {
     let cluster = Cluster::new();
     let (_door, at, mut arrived) = door(cluster.kiki(), PATIENT);
     let dialer = MirrorDialer::new(cluster.lala().clone(), PATIENT, Cuts::none());
-    // Its answer goes out or not: the thread hangs at about that time.
+    // Its reply may or may not be sent, because the thread hangs at about that time.
     let (there, volume) = (dialer.clone(), "hangs".into());
     let hanging = tokio::spawn(async move { there.dial(&"kiki".into(), &[at], &volume).await });
     let _stuck = arrived.recv().await.unwrap();
@@ -178,7 +178,7 @@ async fn a_silent_connection_is_not_waited_for() {
     assert!(ended.is_err());
 }
 
-/// What TLS and gRPC cost a frame; printed, not asserted.
+/// The latency that TLS and gRPC add to a frame; printed, not asserted.
 #[tokio::test]
 async fn the_way_of_a_small_frame_there_and_back() {
     let cluster = Cluster::new();

@@ -1,3 +1,5 @@
+//! Tests of communication between servers. This file has the shared helpers.
+
 #![allow(clippy::unwrap_used)]
 
 mod calls;
@@ -64,7 +66,7 @@ impl Cluster {
     }
 }
 
-/// Says who called what, with how much; refuses and waits when asked to.
+/// Replies with the caller, the call and its size. Refuses or delays on request.
 #[derive(Clone, Default)]
 struct Echo {
     calls: Arc<AtomicUsize>,

@@ -26,7 +26,7 @@ fn ip(arguments: &str) -> bool {
     run.is_ok_and(|output| output.status.success())
 }
 
-/// Two namespaces joined by one cable; removed when dropped.
+/// Two namespaces joined by one link; removed when dropped.
 struct Cable {
     left: String,
     right: String,
@@ -54,7 +54,7 @@ impl Drop for Cable {
     }
 }
 
-/// A server in a namespace of its own: beats every few milliseconds, reports what it hears.
+/// A server in its own namespace. It sends a heartbeat every few milliseconds and reports those it receives.
 fn server(
     namespace: &str,
     identity: Identity,
@@ -90,7 +90,7 @@ fn hears(from: &mpsc::Receiver<()>) {
     from.recv_timeout(PATIENCE).expect("beats arrive");
 }
 
-/// Nothing for many beats.
+/// No heartbeat arrives for many intervals.
 fn silence(from: &mpsc::Receiver<()>) {
     let end = Instant::now() + PATIENCE;
     while from.recv_timeout(Duration::from_millis(200)).is_ok() {
@@ -113,19 +113,19 @@ fn heartbeats_survive_cut_links_and_missing_addresses() {
     let (at_left, one) = ends(cluster.kiki(), &cable.left, ("10.99.0.1", "lala", "10.99.0.2"));
     let (at_right, two) = ends(cluster.lala(), &cable.right, ("10.99.0.2", "kiki", "10.99.0.1"));
 
-    // The address is missing at the start, and comes.
+    // The address is missing at the start, and is added later.
     silence(&at_right);
     left("addr add 10.99.0.1/24 dev cable");
     hears(&at_right);
     hears(&at_left);
-    // The cable is cut, and heals.
+    // The link is cut, and restored.
     left("link set cable down");
     silence(&at_right);
     silence(&at_left);
     left("link set cable up");
     hears(&at_right);
     hears(&at_left);
-    // The address goes, and comes back.
+    // The address is removed, and added again.
     left("addr del 10.99.0.1/24 dev cable");
     silence(&at_right);
     silence(&at_left);

@@ -58,7 +58,7 @@ impl End {
         format!("{} {}", datagram.from, String::from_utf8_lossy(&datagram.body))
     }
 
-    /// Says it again and again, as beats are, until the other side has it.
+    /// Repeats a message, like a heartbeat, until the other side has received it.
     async fn until_heard(&self, to: &mut Self, name: &str, body: &str) {
         let heard = async {
             loop {
@@ -74,7 +74,7 @@ impl End {
     }
 }
 
-/// Looks until something is so.
+/// Polls until a condition holds.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let looks = async {
         while !holds() {
@@ -84,10 +84,10 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     assert!(timeout(TTL * 4, looks).await.is_ok(), "never so: {what}");
 }
 
-/// A serial cable: two pseudo-terminals, and somebody who carries what is written on one to the other.
+/// A serial cable: two pseudo-terminals, with a relay between them.
 struct Cable {
     ends: [PathBuf; 2],
-    /// Kept open, so that the masters do not see an end before there is a node.
+    /// Kept open, so that the masters do not see a hangup before a node opens them.
     _slaves: [OwnedFd; 2],
     masters: [OwnedFd; 2],
     unplugged: Arc<AtomicBool>,
@@ -116,8 +116,8 @@ impl Cable {
         }
     }
 
-    /// Carries both ways until it is unplugged; what goes from the first to the second end passes
-    /// through `spoil`.
+    /// Relays in both directions until unplugged. Data from the first end to the second passes through
+    /// `spoil`.
     fn carry(&self, spoil: impl FnMut(&[u8]) -> Vec<u8> + Send + 'static) {
         let [one, two] = [&self.masters[0], &self.masters[1]].map(|m| File::from(m.try_clone().unwrap()));
         self.one_way(one.try_clone().unwrap(), two.try_clone().unwrap(), spoil);
@@ -151,11 +151,11 @@ impl Cable {
     }
 }
 
-/// The ends of one cable. The seal covers the path's name, so both use one name: that of the link.
+/// The ends of one cable. The HMAC covers the path's name, so both use the same name.
 fn joined(cluster: &Cluster, cable: &Cable) -> (End, End) {
     let mut kiki = End::new(cluster.kiki(), cable.path(0));
     let mut lala = End::new(cluster.lala(), cable.path(1));
-    // The link is opened by its own device, and spoken on under a common name.
+    // Each end opens its own device, but uses the common name.
     let name = HeartbeatPath::Com { device: "/dev/ttyS0".into() };
     kiki.link = OutOfBandLink::start_as(&kiki.path, name.name(), &kiki.aside).unwrap();
     lala.link = OutOfBandLink::start_as(&lala.path, name.name(), &lala.aside).unwrap();
@@ -183,7 +183,7 @@ async fn noise_and_lost_bytes_on_a_serial_line_cost_single_beats() {
             carried += 1;
             match carried % 400 {
                 0 => {}                                            // lost
-                150 => spoilt.extend([0xd5, 0x7a, 0, 200, *byte]), // the beginning of a frame, invented
+                150 => spoilt.extend([0xd5, 0x7a, 0, 200, *byte]), // a spurious start of a frame
                 250 => spoilt.push(byte ^ 0x10),                   // changed
                 _ => spoilt.push(*byte),
             }
@@ -240,7 +240,7 @@ async fn a_line_that_comes_later_and_goes_and_comes_again_is_used() {
 #[tokio::test]
 async fn a_blocked_line_drops_heartbeats_and_blocks_no_sender() {
     let (cluster, cable) = (Cluster::new(), Cable::new());
-    // Nobody reads: the kernel's buffer fills up.
+    // Nothing reads, so the kernel's buffer fills up.
     let flags = OFlag::from_bits_retain(fcntl(&cable.masters[0], FcntlArg::F_GETFL).unwrap());
     fcntl(&cable.masters[0], FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK)).unwrap();
     let kiki = End::new(cluster.kiki(), cable.path(0));
@@ -272,14 +272,14 @@ async fn heartbeats_cross_a_disk_both_ways_and_a_torn_block_costs_one_poll() {
     assert_eq!(lala.next().await, "kiki one");
     assert_eq!(kiki.next().await, "lala two");
 
-    // Half of kiki's block is from another time.
+    // A torn block: half of kiki's is from another write.
     let file = File::options().write(true).open(&place).unwrap();
     file.write_all_at(&[0xaa; 512], 4096 + 30).unwrap();
     file.sync_all().unwrap();
     until("the torn block was read", || lala.aside.counts().malformed > 0).await;
     kiki.send("lala", "three");
     assert_eq!(lala.next().await, "kiki three");
-    // Blocks that stay are read once.
+    // An unchanged block is delivered only once.
     assert!(lala.incoming.try_recv().is_err());
     assert_eq!(lala.aside.counts().received, 2);
 }

@@ -25,7 +25,7 @@ async fn twenty_megabytes_arrive_whole() {
     assert_eq!(answer, format!("lala Snapshot {}", body.len()));
     let (_, _, arrived) = kiki.echo.last.lock().unwrap().clone().unwrap();
     assert!(arrived == body);
-    // Nothing at all is a snapshot too.
+    // An empty snapshot is valid too.
     let answer = peers.call(&to, PeerMethod::Snapshot, Bytes::new(), TTL).await.unwrap();
     assert_eq!(answer, "lala Snapshot 0");
 }
@@ -51,7 +51,7 @@ async fn a_snapshot_may_take_long_to_install_but_not_for_ever() {
     let cluster = Cluster::new();
     let kiki = Running::start(cluster.kiki(), &["127.0.0.1"], Cuts::none()).await;
     let (peers, to) = (peers_of(cluster.lala()), peer("kiki", &["127.0.0.1"], kiki.address.port()));
-    // Longer than a stall, and nothing moves meanwhile.
+    // No data moves for longer than the stall timeout.
     let ttl = settings().stall * 3;
     let error = peers.call(&to, PeerMethod::Snapshot, "wait".into(), ttl).await.unwrap_err();
     assert!(matches!(error, PeerError::Timeout(_)), "{error}");

@@ -1,4 +1,4 @@
-//! Quorum checks (`membership/lease/roll.rs`): a leader whose log is idle confirms itself without Raft.
+//! Quorum checks (`membership/lease/quorum_check.rs`): an idle leader confirms itself without Raft.
 //!
 //! Unlike a round of Raft, a check changes no term and deposes no leader. Each voter acks in a step of its own, so
 //! an election can happen between an ack and the moment at which the leader counts it.

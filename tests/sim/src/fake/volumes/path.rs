@@ -103,7 +103,7 @@ fn greet(
         return Some(Err(HandshakeRefusal::NoVolume(which.1.clone())));
     };
     if !live.at.iter().any(|place| at.contains(place)) {
-        return None; // nobody listens there
+        return None; // nothing listens there
     }
     let (peer_life, primary) = (live.life, live.role == Role::Primary);
     let (calls, speaks) = (inner.speaks(&which.0), inner.speaks(peer));
