@@ -245,7 +245,7 @@ impl Context {
     }
 
     /// The timing in effect in the sync service. It differs from the configured timing during a change: see
-    /// the core's `Times`, which the lease actor owns.
+    /// the core's `TimingTransition`, which the lease actor owns.
     #[must_use]
     pub fn present_timing(&self) -> Timing {
         let present = self.present.lock().unwrap_or_else(PoisonError::into_inner).clone();

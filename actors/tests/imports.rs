@@ -12,7 +12,7 @@ use std::{
 /// The maximum number of files in a cycle.
 const LARGEST: usize = 4;
 
-/// A file, by its place among the modules: `["ohas", "sync", "link_actor"]`.
+/// A file's module path: `["ohas", "sync", "link_actor"]`.
 type Module = Vec<String>;
 type Imports = BTreeMap<Module, BTreeSet<Module>>;
 

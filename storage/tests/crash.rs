@@ -35,8 +35,8 @@ fn reopens_after_kill_during_append() {
     println!("{ROUNDS} kills, {written} acknowledged entries, none lost, {:.1?}", started.elapsed());
 }
 
-/// R23. What the disk has at the moment the power goes: the image under a loop device, copied
-/// while the writer is stopped. What only the kernel's cache has is not in it.
+/// R23. Simulates a power loss by copying the image under a loop device while the writer is stopped. The copy
+/// lacks data that is only in the page cache.
 #[test]
 fn reopens_after_power_loss_during_append() {
     const ROUNDS: usize = 8;

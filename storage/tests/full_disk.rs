@@ -13,7 +13,7 @@ fn small_disk() -> Option<Mount> {
         .ok()
 }
 
-/// Appends until it is refused; what was acknowledged, and the refusal.
+/// Appends until an error; returns the acknowledged writes and the error.
 async fn fill(store: &RegistryStore, mut next: u64) -> (Acknowledged, String) {
     let mut log = store.log.clone();
     loop {
@@ -24,7 +24,7 @@ async fn fill(store: &RegistryStore, mut next: u64) -> (Acknowledged, String) {
     }
 }
 
-/// Fills what is left to the last byte.
+/// Fills the remaining space to the last byte.
 fn fill_up(file: &Path) {
     let mut filler = fs::File::create(file).unwrap();
     while std::io::Write::write_all(&mut filler, &[0; 4096]).is_ok() {}
@@ -35,7 +35,7 @@ async fn goes_on(reserve: u64) {
     let (dir, filler) = (disk.path().join("store"), disk.path().join("filler"));
     let options = OpenOptions { reserve, ..Default::default() };
 
-    // The disk fills up by something else while we write.
+    // Another file fills the disk while the store is writing.
     let store = open(&dir, &options).unwrap();
     append(&mut store.log.clone(), 0..8).await.unwrap();
     fs::write(&filler, vec![0; 2 << 20]).unwrap();
@@ -47,7 +47,7 @@ async fn goes_on(reserve: u64) {
     drop(store);
     closing.await;
 
-    // As long as there is no space it may open or not, but it says why not and harms nothing.
+    // Without space, opening may fail, but with a clear error and no damage.
     fill_up(&filler);
     for _ in 0..3 {
         match open(&dir, &options) {

@@ -25,7 +25,7 @@ fn ids(dir: &Path, limit: usize) -> Vec<u64> {
 fn the_last_decisions_are_kept_over_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     for n in 1..=13 {
-        // Opened anew each time: ids go on.
+        // Ids continue across reopening.
         assert_eq!(Decisions::open(dir.path(), 5).unwrap().append(decision(n)).unwrap(), n);
     }
     assert_eq!(ids(dir.path(), 100), [9, 10, 11, 12, 13]);

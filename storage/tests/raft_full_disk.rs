@@ -17,7 +17,7 @@ use tasuki_storage::{
 
 use crate::common::{Mount, proposal};
 
-/// There is nobody to talk to.
+/// A network without peers.
 struct Alone;
 
 fn nobody() -> Unreachable<Registry> {

@@ -30,7 +30,7 @@ fn refusal(dir: &Path, options: &OpenOptions) -> StoreError {
 
 fn sled_of(dir: &Path) -> sled::Db {
     let config = sled::Config::new().path(dir.join("registry.sled")).flush_every_ms(None);
-    // The opener before may be just closing; the store itself waits in the same way.
+    // The previous opener may still be closing; the store itself waits in the same way.
     loop {
         match config.open() {
             Ok(db) => return db,
@@ -186,7 +186,7 @@ async fn a_hole_in_the_log_is_noticed() {
     assert!(why.to_string().contains("entry 7 is missing, entry 8 is there"), "{why}");
 }
 
-/// The older program of a cluster that has left its level behind.
+/// An older binary opens the store of a cluster that has moved past its feature level.
 #[tokio::test]
 async fn an_entry_with_words_that_are_not_known_is_of_a_newer_version_and_not_damaged() {
     let dir = tempfile::tempdir().unwrap();
@@ -208,7 +208,7 @@ async fn an_entry_with_words_that_are_not_known_is_of_a_newer_version_and_not_da
     assert!(why.to_string().contains("entry 2 of the log (unknown variant `issue_wish`"), "{why}");
 }
 
-/// It could be read, by leaving out what is not known; and would not be the same any more.
+/// It could be parsed by dropping unknown fields, but that would change the state.
 #[tokio::test]
 async fn a_snapshot_of_a_higher_level_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -274,7 +274,7 @@ async fn a_torn_snapshot_falls_back_to_the_one_before() {
     assert_eq!(**store.state.borrow(), *whole);
     drop(store);
 
-    // With no snapshot left there is nothing to go on from, and that is said.
+    // With no snapshot left, opening fails with an error.
     tear(&files[0]);
     let why = refusal(dir.path(), &OpenOptions::default());
     assert!(why.to_string().contains("no readable snapshot reaches entry 19"), "{why}");

@@ -109,7 +109,7 @@ fn nothing_is_written_or_read_beyond_the_end() {
     assert_eq!((area.grow(16384).unwrap(), area.grow(100).unwrap(), area.size()), (16384, 16384, 16384));
     area.write_durable(&[1; 2], 8191).unwrap();
     let mut both = [0; 2];
-    // It may say that it would have to wait, but never that it read what is not there.
+    // It may report that it would block, but must never return wrong data.
     let read = area.read_at_nowait(&mut both, 8191).unwrap();
     assert!(!read || both == [1; 2]);
     assert!(!area.read_at_nowait(&mut both, 16383).unwrap_or(false));

@@ -16,7 +16,7 @@ use tasuki_storage::volume::{Area, FileArea, Management, MapPage, Owner};
 
 const FOLDER: &str = "TASUKI_TEST_VOLUME_DIR";
 const SIZE: u64 = 1 << 30;
-/// One for each of the last so many steps.
+/// One region for each of the most recent steps.
 const REGIONS: u32 = 5;
 
 fn owner() -> Owner {
@@ -28,8 +28,8 @@ fn open(folder: &Path) -> Management {
     Management::open(area, &owner()).unwrap()
 }
 
-/// Not a test of its own: the process that the test below starts and kills. Each step has a number; the
-/// log, an epoch and two pages of a map say which it is.
+/// Not a test of its own: the process that the test below starts and kills. Each step's number is written to
+/// the log, the epoch and two pages of a map.
 #[test]
 fn keeper() {
     let Some(folder) = std::env::var_os(FOLDER) else { return };

@@ -90,7 +90,7 @@ fn stored_data_survives_reopening() {
     assert_eq!((map.words[word], map.dirty()), (geometry_mask(8), u64::from(geometry_mask(8).count_ones())));
 }
 
-/// What of the second word of a page lies before the end of the volume.
+/// The bits of a page's second word that lie within the volume.
 fn geometry_mask(page: u64) -> u64 {
     let first = page * MAP_PAGE_BITS + 64;
     match geometry().extents().checked_sub(first) {
@@ -161,7 +161,7 @@ fn a_newer_format_is_refused() {
     assert_eq!(open(&area).unwrap_err().code(), "TSK-1825");
 }
 
-/// Both halves of the new one, at every byte that could matter and many that could not.
+/// Tears the new superblock, keeping either half, at every significant byte and many others.
 #[test]
 fn r31_a_torn_superblock_leaves_the_one_before() {
     let (area, management) = made();
@@ -280,7 +280,7 @@ fn r29_a_log_that_lost_more_than_the_last_block_names_every_region() {
     for step in 1..=70 {
         management.log(&[step]).unwrap();
     }
-    // Place 6 has the newest, 7 may have been torn; the others were durable.
+    // Slot 6 has the newest block, 7 may have been torn; the others were durable.
     for (place, all) in [(7, false), (8, true), (5, true), (0, true)] {
         for over in [&[0; BLOCK as usize][..], &[7; 64][..]] {
             let damaged = area.snapshot();
@@ -435,7 +435,7 @@ fn a_volume_grows_and_the_maps_with_it() {
     assert_eq!((again.copy().geometry, again.read_map(&lala).unwrap().dirty()), (middle, 1));
     management.write_map_pages(&lala, &[MapPage { page: middle.map_pages() - 1, words: &[2] }]).unwrap();
 
-    // Extents of another size: written anew, and everything is dirty until that has ended.
+    // A different extent size: the maps are rewritten, and everything is dirty until that completes.
     let large = Geometry::of(100 << 30);
     assert_ne!(large.extent, middle.extent);
     let maps = BTreeMap::from([(lala.clone(), vec![0b11])]);

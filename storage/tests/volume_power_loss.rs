@@ -29,7 +29,7 @@ enum Step {
     Reopen,
 }
 
-/// What must be found.
+/// The expected content of the area.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Known {
     log: Vec<u32>,
@@ -141,7 +141,7 @@ fn filled(known: &Known) -> Known {
     filled
 }
 
-/// Each part is as it was or as it was being made.
+/// Each part must have either its old or its new value.
 fn check(found: &Known, before: &Known, after: &Known) {
     assert!([&before.log, &after.log].contains(&&found.log), "log: {found:?}");
     assert!([before.epoch, after.epoch].contains(&found.epoch), "epoch: {found:?}");
@@ -156,7 +156,7 @@ fn check(found: &Known, before: &Known, after: &Known) {
     }
 }
 
-/// Which sectors survive: the disk writes units of this many whole.
+/// Chooses the sectors that survive, given the disk's atomic write size.
 struct Chance {
     state: u64,
     unit: u64,
@@ -182,7 +182,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => vec(0_u32..16, 300..1000).prop_map(Step::Log),
         2 => (0_u64..40).prop_map(Step::Epoch),
         1 => (1_u64..40).prop_map(Step::History),
-        // Of a page that is named twice the last counts.
+        // If a page is given twice, the last value counts.
         6 => (0_usize..4, vec((0_u32..3, any::<u64>()), 1..5))
             .prop_map(|(peer, pages)| Step::Map { peer, pages }),
         1 => (0_usize..4).prop_map(Step::Peers),
@@ -202,7 +202,7 @@ proptest! {
         let mut management = Management::create(Arc::new(area.clone()), &owner(), geometry()).unwrap();
         let mut known = Known::default();
         for (steps, moment, seed, whole_blocks) in rounds {
-            // The power goes at one operation of the disk, and nothing is done after that.
+            // The power fails at one disk operation, and no later one takes effect.
             let (dead, asked) = (Arc::new(AtomicBool::new(false)), AtomicU64::new(0));
             let (last, gone) = (moment % (3 * steps.len() as u64), dead.clone());
             area.watch(move |operation| {

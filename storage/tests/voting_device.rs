@@ -17,7 +17,7 @@ use tasuki_core::{
 };
 use tasuki_storage::votes::{Files, Overwrite, Owner, RegisterFailure, SwapResult, create, examine, slot_of};
 
-/// The record's number at which everybody stops.
+/// The record number at which all contenders stop.
 const LAST: u64 = 40;
 const PAIR: Mode = Mode::Pair(RaftId(1), RaftId(2));
 
@@ -29,7 +29,7 @@ fn record(number: u64, mode: Mode) -> Record {
     Record { lineage: lineage(), number, mode }
 }
 
-/// A loop device, taken away at the end.
+/// A loop device, detached on drop.
 struct Loop(PathBuf);
 
 impl Loop {
@@ -46,7 +46,7 @@ impl Drop for Loop {
     }
 }
 
-/// One server, in a process of its own: claims whenever it may, and says each number that it won.
+/// One server, in a separate process: claims whenever it may, and prints each number that it wins.
 #[test]
 fn contender() {
     let (Ok(device), Ok(me)) = (env::var("VOTING_DEVICE"), env::var("VOTING_ID")) else { return };
@@ -60,7 +60,7 @@ fn contender() {
             if now.number >= LAST {
                 return;
             }
-            // Whoever won gives it back; the next number is open to both again.
+            // The winner releases it, so that both can compete for the next number.
             let to = match now.mode {
                 Mode::Sole(owner) if owner == RaftId(me) => record(now.number, PAIR),
                 Mode::Sole(_) => {
@@ -90,7 +90,7 @@ fn contend(device: &Path, id: u64, heir: bool) -> Child {
     command.env("VOTING_ID", id.to_string()).stdout(Stdio::piped()).spawn().unwrap()
 }
 
-/// The numbers that a process says it won, until it ends or has won so many.
+/// The numbers that a process reports as won, until it exits or has won `most`.
 fn wins(child: &mut Child, most: usize) -> Vec<u64> {
     let lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
     lines.filter_map(|line| line.split("won ").nth(1)?.trim().parse().ok()).take(most).collect()
@@ -127,7 +127,7 @@ fn r14_two_processes_on_one_device_never_win_the_same_number() {
         }
     }
     assert!(!first.is_empty() && second.len() == 3);
-    // And what the last one decided is what the next reader finds.
+    // The next reader finds the last decision.
     let reader = Files::new(lineage(), slot_of(3), Duration::from_secs(20));
     let last = runtime.block_on(reader.read(std::slice::from_ref(&device.0))).unwrap().unwrap();
     assert!(last.number >= LAST, "{last}");

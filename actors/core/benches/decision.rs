@@ -1,8 +1,8 @@
-//! How long the placement decision takes, and how much memory, on random clusters of many
-//! resources in groups of three with dependencies, one server lost.
+//! Measures the time and memory of the placement decision after a server is lost, on random clusters of many
+//! resources in groups of three with dependencies.
 //!
-//! Each size runs in a process of its own, so that its peak memory is its own. The figures are
-//! for the deciding alone; the registry is filled through the real `apply` before.
+//! Each size runs in a separate process, to isolate its peak memory. The figures cover the decision only; the
+//! registry is filled beforehand through the real `apply`.
 
 // A benchmark needs the methods and types that the pure crate itself may not use.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
@@ -157,7 +157,7 @@ fn as_cib(config: &ClusterConfig) -> String {
     cib
 }
 
-/// The first start of everything: ours until all runs, Pacemaker's one run of its scheduler.
+/// Compares a cold start: our decisions until everything runs, against one run of Pacemaker's scheduler.
 fn beside_pacemaker(resources: usize, servers: usize) {
     let config = config(resources, servers);
     let mut plain = Plain::up(config.clone());

@@ -58,7 +58,7 @@ pub enum Reason {
     /// A server joined, so the group need no longer share its server with one that it should avoid.
     ServerJoined {
         server: ServerName,
-        /// What it avoids.
+        /// The group that it avoids.
         avoids: GroupName,
     },
     /// The server that it is bound to has started.

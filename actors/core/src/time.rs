@@ -41,7 +41,8 @@ fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Milliseconds since 1970, for display. No decision may depend on it.
+/// Milliseconds since 1970. Besides display, some decisions depend on it: token expiry, the end of standby
+/// and of a monitor's suspension, certificate renewal and the recovery epoch floor. Leases never do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WallTime(pub u64);

@@ -245,7 +245,7 @@ pub enum TimingError {
     /// A lease must outlast detection and two elections, else the survivors lose it (R9).
     LeaseTooShort {
         lease: Duration,
-        /// What it must exceed.
+        /// The duration that the lease must exceed.
         needs: Duration,
     },
     /// The takeover wait would not cover two drifting clocks (R9).
@@ -256,7 +256,7 @@ pub enum TimingError {
     },
     /// The guard needs at least 20 ms to stop what runs.
     GuardBudget(Duration),
-    /// A path must be late before it is lost, and not before two beats were missed.
+    /// A path must be late before it is lost, and not before two heartbeats were missed.
     PathPatience { late: Duration, lost: Duration },
 }
 

@@ -241,7 +241,7 @@ mod tests {
         assert_eq!(follower.on_look(look(Vec::new()), now + EVERY * 3), ClockSyncState::Waits);
     }
 
-    /// Each of two servers takes the other's clock for one that is kept right, at first; both believe so again and again.
+    /// Each of two servers repeatedly and wrongly believes that the other's clock is synchronised.
     #[test]
     fn two_servers_do_not_go_by_each_other() {
         let names: [ServerName; 2] = ["kiki".into(), "lala".into()];

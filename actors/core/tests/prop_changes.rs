@@ -101,7 +101,7 @@ proptest! {
             prop_assert_eq!(of, expected.iter().collect::<Vec<_>>(), "{}: {:?}", name, said);
         }
 
-        // Stopped and started once, all of it is as configured.
+        // After a stop and a start, everything runs with the new configuration.
         let all: Vec<ResourceName> = new.resources.keys().cloned().collect();
         if !all.is_empty() {
             let found =

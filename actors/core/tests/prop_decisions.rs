@@ -38,9 +38,9 @@ enum Step {
     Arrive,
     /// The oldest decision under way is lost.
     Lose,
-    /// A server looks at the registry.
+    /// A server acts on the registry.
     Look(usize),
-    /// An operation ends: well, or not.
+    /// An operation succeeds or fails.
     Finish(usize, bool),
     /// A server loses power.
     Crash(usize),
@@ -48,7 +48,7 @@ enum Step {
     Judge(usize),
     /// A server boots.
     Boot(usize),
-    /// A node restarts; what runs goes on.
+    /// A node restarts; its resources keep running.
     Restart(usize),
     /// A program ends by itself.
     End(usize),
@@ -458,7 +458,7 @@ impl World {
         }
     }
 
-    /// No more faults: everything gets time.
+    /// Stops the faults and lets the cluster settle.
     fn heal(&mut self) {
         self.mend();
         for server in 0..3 {

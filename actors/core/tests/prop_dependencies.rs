@@ -175,9 +175,9 @@ enum Step {
     /// A member leaves ONLINE, and returns before or after the next decision.
     Flap(usize, bool),
     Suspend(bool),
-    /// The leader decides, and that gets through or not.
+    /// The leader decides; the decisions are committed or lost.
     Decide(bool),
-    /// One owner does what it should.
+    /// One owner carries out its assignments.
     Obey(usize),
     Settle,
 }

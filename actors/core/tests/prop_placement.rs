@@ -54,7 +54,7 @@ fn name(index: usize) -> ResourceName {
     ResourceName::new(format!("r{index}"))
 }
 
-/// Where each unit runs: its group's name by index.
+/// The group name of the unit at this index.
 pub fn unit_name(units: &[Unit], index: usize) -> GroupName {
     match units[index].exclusive {
         Some(_) => GroupName::new(format!("g{index}")),
@@ -422,7 +422,7 @@ fn a_stop_dependency_is_kept_when_what_it_names_is_up_elsewhere_already() {
     let here = plain.owner(&r1).unwrap().clone();
     assert_eq!(plain.owner(&r2), Some(&here));
     plain.fail(&r2);
-    // Only what is decided about R2 gets through, until it is online elsewhere.
+    // Only decisions about R2 are committed, until it is online elsewhere.
     while plain.owner(&r2) == Some(&here) || !plain.online(&r2) {
         let about = |command: &Command| match command {
             Command::Release { group, .. } | Command::Assign { group, .. } => *group == r2,

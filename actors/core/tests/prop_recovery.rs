@@ -27,7 +27,7 @@ use tasuki_core::{
 /// The rules of one resource.
 #[derive(Clone, Debug)]
 struct Rules {
-    /// Which of the resources before it it depends on, as bits.
+    /// Its dependencies among the earlier resources, as bits.
     needs: u8,
     retries: u32,
     stop_retries: u32,
@@ -38,16 +38,15 @@ struct Rules {
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// An operation under way ends: well, or not.
+    /// A pending operation succeeds or fails.
     Finish(usize, bool),
     /// A resource that runs ends by itself.
     End(usize),
-    /// A check of one that runs answers.
+    /// A health check of a running resource returns.
     Check(usize, u8),
     /// A monitor fails for some resources, or recovers.
     Find(usize, u8),
     Mend(usize),
-    /// Time passes.
     Pass(u64),
     Reset,
     Release,
@@ -102,13 +101,13 @@ struct World {
     needs: BTreeMap<ResourceName, BTreeSet<ResourceName>>,
     life: Lifecycle,
     now: Timestamp,
-    /// What is under way: a start, or a stop.
+    /// Pending operations: a start or a stop.
     operations: BTreeMap<ResourceName, bool>,
     running: BTreeMap<ResourceName, Timestamp>,
     retries: BTreeMap<ResourceName, u32>,
     restarts: BTreeMap<MonitorName, u32>,
     failures: BTreeMap<ResourceName, Vec<Timestamp>>,
-    /// What the last finding of each monitor concerned, and what the last restart may stop.
+    /// The resources affected by each monitor's last failure, and those that the last restart may stop.
     concerned: BTreeMap<MonitorName, BTreeSet<ResourceName>>,
     may_stop: BTreeSet<ResourceName>,
     /// Pending stops, which are retried regardless of later monitor results.
@@ -348,7 +347,7 @@ impl World {
         }
     }
 
-    /// Nothing fails any more: what is under way ends well, and checks find everything online.
+    /// Stops the faults: pending operations succeed, and checks find everything online.
     fn heal(&mut self) {
         for _ in 0..100 {
             for name in self.running.keys().cloned().collect::<Vec<_>>() {

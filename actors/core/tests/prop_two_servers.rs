@@ -1,6 +1,6 @@
 //! The two-node tie-break in a small Raft model: three potential voters, the record, delayed or lost swaps,
 //! crashes, partitions, claims at any moment, and arbitrary membership changes. It uses the real decisions:
-//! `claim`, `roster`, `gate`, `alone`.
+//! `claim`, `roster`, `raft_admission`, `two_node`.
 //!
 //! A committed entry is never undone (R14 to R17, R19). Disabling any one rule makes the same search find a
 //! loss. `PROPTEST_CASES=100000` searches longer.
@@ -41,13 +41,13 @@ enum Fault {
     None,
     /// R16: without the freeze, entries of the old leader are still acknowledged.
     NoFreeze,
-    /// R15: the voters change without a look at the record.
+    /// R15: the voters change without consulting the record.
     ChangeAtOnce,
     /// R15: any leader changes a record that names another one.
     AnyoneChanges,
-    /// R19: a fence also for one that has exchanged nothing since it started.
+    /// R19: a server may fence although it has had no exchange since it started.
     ColdFence,
-    /// R19: one that orders a fence goes on exchanging entries with its target.
+    /// R19: a server keeps exchanging entries with the peer that it is fencing.
     FenceWhileTalking,
 }
 
@@ -65,12 +65,12 @@ struct Server {
     reading: Option<(RecordReading, u64)>,
     /// A record to write once the note at this index is committed.
     write: Option<(usize, Option<Record>, Record)>,
-    /// It may go on alone from this number on.
+    /// It may continue alone from this record number on.
     won: Option<u64>,
     replicated: Option<u64>,
 }
 
-/// A swap that is on its way.
+/// A compare-and-swap in flight.
 #[derive(Clone, Debug)]
 struct Swap {
     from: Option<Record>,
@@ -123,7 +123,7 @@ impl Server {
         }
     }
 
-    /// Its last voters, their number, and where they stand in the log.
+    /// Its latest voters, their number, and their position in the log.
     fn members(&self) -> (Vec<Ids>, u64, usize) {
         for (at, entry) in self.log.iter().enumerate().rev() {
             if let What::Members(configs, number) = &entry.what {
@@ -226,7 +226,7 @@ impl World {
         if prefix.len() > both {
             self.committed = prefix.to_vec();
         }
-        // What follows from a commit: the second half of a change, and a write that was announced.
+        // A commit triggers the second half of a membership change, and any announced write.
         let (configs, number, at) = server.members();
         if server.leads && configs.len() > 1 && server.commit >= at {
             server.append(What::Members(vec![configs[1].clone()], number));
@@ -395,7 +395,7 @@ impl World {
         }
     }
 
-    /// The other one's power is cut: that breaks the tie.
+    /// Powers off the other server, which breaks the tie.
     fn fence(&mut self, i: usize) {
         let own = self.servers[i].own();
         let Some(other) = other_of_two(&own) else { return };
@@ -572,7 +572,7 @@ proptest! {
     }
 }
 
-/// How many walks it takes until the loss is seen.
+/// The number of walks until a lost entry is detected.
 fn walks_until_loss(has_record: bool, fault: Fault, most: u32) -> Option<u32> {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let steps = prop::collection::vec(step(), 20..160);

@@ -17,7 +17,7 @@ use tokio::{sync::mpsc, time::timeout};
 use super::{Child, Intensity, Slot, Strategy, Supervisor, SupervisorMsg, SupervisorSpec};
 use crate::ports::Clock;
 
-/// A clock that stands still: every restart is recent.
+/// A frozen clock, so that every restart is recent.
 struct Still;
 
 impl Clock for Still {
@@ -34,7 +34,7 @@ impl Clock for Still {
     }
 }
 
-/// A worker that says its name when it starts, and fails when it is told to.
+/// A worker that reports its name when it starts, and fails on request.
 struct Worker;
 
 #[derive(Clone)]

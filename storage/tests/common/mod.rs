@@ -1,5 +1,5 @@
-//! What the tests of the store share: entries that can be recomputed from their index, and a
-//! writer in a process of its own that can be killed or stopped.
+//! Shared helpers: entries that can be recomputed from their index, and a writer process that can be killed
+//! or stopped.
 #![allow(clippy::unwrap_used, dead_code)]
 
 use std::{
@@ -28,9 +28,9 @@ use tasuki_storage::{
     registry::LogStore,
 };
 
-/// Set for the child process only: the folder it writes to.
+/// Set for the child process only: the directory that it writes to.
 pub const WRITER_DIR: &str = "TASUKI_TEST_WRITER_DIR";
-/// Most appends that the writer leaves open at a time, so that group commit has groups.
+/// The most appends in flight at a time; several, to exercise group commit.
 const IN_FLIGHT: usize = 4;
 
 pub fn runtime() -> tokio::runtime::Runtime {
@@ -74,7 +74,7 @@ pub async fn append(log: &mut LogStore, indexes: std::ops::Range<u64>) -> Result
     log.blocking_append(indexes.map(entry)).await.map_err(|e| e.to_string())
 }
 
-/// Opens the store and looks for every entry up to `acknowledged` and for the vote.
+/// Opens the store and checks the vote and every entry up to `acknowledged`.
 pub fn expect_all(dir: &Path, acknowledged: Acknowledged) {
     let store = open(dir, &OpenOptions::default()).unwrap();
     runtime().block_on(async {
@@ -98,15 +98,15 @@ pub async fn expect_all_in(store: &RegistryStore, acknowledged: Acknowledged) {
     assert!(term >= acknowledged.term, "voted in term {}, remembers term {term}", acknowledged.term);
 }
 
-/// What the writer said is on the disk.
+/// The writes that the writer reported as durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Acknowledged {
     pub index: Option<u64>,
     pub term: u64,
 }
 
-/// Body of the writer process: appends without end and says what is acknowledged. Does nothing
-/// when it is called as an ordinary test.
+/// The writer process: appends for ever and prints acknowledgements. Does nothing when run as an ordinary
+/// test.
 pub fn write_without_end() {
     let Some(dir) = std::env::var_os(WRITER_DIR) else { return };
     let store = open(Path::new(&dir), &OpenOptions::default()).unwrap();
@@ -179,14 +179,14 @@ impl Writer {
         }
     }
 
-    /// Takes what is known of acknowledgements now.
+    /// Collects the acknowledgements received so far.
     pub fn drain(&mut self) {
         while let Ok(line) = self.lines.try_recv() {
             self.note(&line);
         }
     }
 
-    /// kill -9, and everything that it said before.
+    /// Sends SIGKILL, and returns everything acknowledged before it.
     pub fn kill(mut self) -> Acknowledged {
         self.child.kill().unwrap();
         self.child.wait().unwrap();

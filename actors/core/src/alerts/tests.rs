@@ -1,3 +1,5 @@
+//! Tests of alert kinds, batching and delivery retries.
+
 #![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeSet, time::Duration};

@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(nearest("größe", ["grau", "größen"]), Some("größen"));
     }
 
-    /// What is ruled out by its letters alone would have been ruled out letter by letter.
+    /// The prefilter rejects only words that the full edit distance would reject.
     #[test]
     fn no_word_is_passed_over_that_is_near() {
         let words =

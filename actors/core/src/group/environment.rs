@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(instance(&[], true)["CLP_FACTOR"], "RESOURCERESTART");
     }
 
-    /// What `db` is told on lala, in this situation but for the rest.
+    /// The environment of `db` on lala, after `change` is applied to a default context.
     fn told_at(change: impl FnOnce(&mut CallContext<'_>)) -> BTreeMap<String, String> {
         let config = GroupConfig { servers: vec!["kiki".into(), "lala".into()], ..GroupConfig::default() };
         let (group, resource, server) = ("web".into(), "db".into(), "lala".into());

@@ -66,7 +66,7 @@ mod tests {
         Item { value, created: Revision(1), modified: Revision(1), at: WallTime(0) }
     }
 
-    /// Whose turn it is on kiki, with this owner and this one before.
+    /// The result on kiki, given the current and the previous owner.
     fn on_kiki(owner: Option<&str>, previous: &str, instance: bool) -> RecoverStatus {
         let of = InstanceOf { resource: "db".into(), number: 1, bound: None, local: false };
         let instance = instance.then_some(of);

@@ -176,7 +176,7 @@ fn one_that_leaves_waits_for_its_own_groups_and_for_those_of_others_that_leave_t
     let mut story = Story::begin();
     story.leave("momo");
     assert_eq!(story.all(), [Leave::Stays, Leave::Stays, Leave::Goes(AWAY)], "web and mail run on");
-    // Every machine is told to power off at once: nobody takes the quorum from who still stops.
+    // All servers power off at once: none may leave and break the quorum while another is still stopping.
     story.leave("kiki");
     assert_eq!(story.all(), [Leave::Waits(AWAY), Leave::Stays, Leave::Waits(AWAY)]);
     assert_eq!(all_leave(&story.0, &"momo".into()), None, "lala stays");
@@ -207,7 +207,7 @@ fn a_server_that_left_over_a_failure_comes_back_and_one_that_was_shut_down_does_
     story.leave("kiki");
     story.finally(FinalAction::Stop);
     assert_eq!(story.all()[0], Leave::Goes(AWAY), "an operator wanted it away");
-    // What an earlier incarnation did says nothing of this one.
+    // The actions of an earlier incarnation do not count for this one.
     let mut story = Story::begin();
     story.web_does_not_stop();
     story.finally(FinalAction::Stop);

@@ -59,7 +59,7 @@ impl JitterWarning {
 /// The jitter and late heartbeats of one path.
 ///
 /// ```text
-///       3 late beats within the window
+///       3 late heartbeats within the window
 ///  Fits ──────────────────────────────► TooTight
 ///       ◄──────────────────────────────
 ///            none within the window
@@ -145,7 +145,7 @@ mod tests {
             Self { timing, pace, now: 0, it: JitterTracker::default() }
         }
 
-        /// Beats with these gaps, in milliseconds.
+        /// Feeds heartbeats with these gaps, in milliseconds.
         fn beats(&mut self, gaps: &[u64]) -> Option<JitterWarning> {
             for gap in gaps {
                 self.now += gap;

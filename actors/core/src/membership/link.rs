@@ -232,7 +232,7 @@ mod tests {
         for seq in (1..=100).filter(|seq| seq % 4 != 0) {
             link.on(beat(seq), &LAN, ms(seq));
         }
-        assert_eq!(link.view().loss_percent, 24); // 24 of the 99 beats from 1 to 99
+        assert_eq!(link.view().loss_percent, 24); // 24 of the 99 heartbeats from 1 to 99
         link.on(beat(1000), &LAN, ms(200));
         link.on(beat(1), &LAN, ms(201));
         assert_eq!(link.view().loss_percent, 0);

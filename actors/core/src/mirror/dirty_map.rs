@@ -210,7 +210,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Against a plain list of truths.
+        /// Compares the map with a plain list of booleans.
         #[test]
         fn it_is_what_a_list_of_truths_is(
             extents in 1u64..400,

@@ -80,7 +80,7 @@ pub enum LinkState {
     Connected,
     /// Writes go to both, and what the peer lacks is copied to it.
     SyncSource,
-    /// What this copy lacks is copied from the peer.
+    /// Missing extents are copied from the peer to this replica.
     SyncTarget,
     /// An operator has paused the resync.
     Paused,

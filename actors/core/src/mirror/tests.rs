@@ -51,10 +51,10 @@ mod world;
 use self::{rest::NO_REST, settings::Gap, walk::Walk, world::Counts};
 use super::mutant::{self, MirrorMutant};
 
-/// A copy's number.
+/// The index of a replica.
 pub type Side = usize;
 
-/// The seeds of one run; `MIRROR_SEEDS=from..to` names others.
+/// The seeds of one run; `MIRROR_SEEDS=from..to` overrides them.
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let named = std::env::var("MIRROR_SEEDS").ok();
     let range = named.as_deref().and_then(|text| text.split_once(".."));
@@ -106,7 +106,7 @@ impl Counts {
     }
 }
 
-/// The walks until one notices that a rule is out; `None` when none of so many does.
+/// The number of walks until one detects the disabled rule; `None` if none does within the limit.
 fn noticed(lapse: Option<MirrorMutant>, gap: Option<Gap>, sides: usize, count: u64) -> Option<(u64, String)> {
     mutant::take_out(lapse);
     let found = (0..count).find_map(|seed| {

@@ -110,7 +110,7 @@ mod tests {
         state
     }
 
-    /// What a monitor with this target concerns on a server: `group: resources; …`.
+    /// The resources that a monitor with this target affects on a server: `group: resources; …`.
     fn concerned(target: RecoveryTarget, server: &str) -> String {
         concerned_by(MonitorKind::Pid, 0, target, server)
     }

@@ -150,7 +150,7 @@ mod tests {
         }
     }
 
-    /// kiki runs `web`; two monitors of what is here, and one of the outside.
+    /// kiki runs `web`; two monitors check local things, and one an external target.
     fn begin() -> Story {
         let mut story = Story::begin();
         let mut config = config();

@@ -122,8 +122,8 @@ impl Story {
         self.fit.remove(&server.into());
     }
 
-    /// Decides, applies what was decided as the leader would, and says what it was. Deciding again
-    /// must give nothing new of the same kind: a decision that was applied is not made twice.
+    /// Decides, applies the decisions as the leader would, and describes them. Also checks that an applied
+    /// decision is not made again.
     fn decide(&mut self) -> String {
         let input = Input { state: &self.state, fit: &self.fit, since_start: self.since_start };
         let decisions = decide(&input);
@@ -342,7 +342,7 @@ fn r36_a_thawed_owner_cannot_change_the_registry() {
     story.gone("kiki"); // frozen from outside for longer than its lease
     story.decide();
     assert_eq!(story.owner().as_deref(), Some("lala"));
-    // Thawed, it goes on where it was: every word of it names its old ownership.
+    // After the thaw it continues, but all its commands cite its old ownership.
     let (group, resource) = (GroupName::from("web"), ResourceName::from("db"));
     let report = GroupReport {
         epoch,

@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    /// Plays a resource that never starts on two servers and writes down what happens.
+    /// Records the escalation of a resource that fails to start on both servers.
     fn play(retries: u32, failovers: u32) -> Vec<String> {
         let policy = StartFailurePolicy { retries, failovers, last: FinalAction::None };
         let mut counts: BTreeMap<char, FailureCount> = BTreeMap::new();
@@ -95,7 +95,8 @@ mod tests {
         }
     }
 
-    /// Failovers allowed, used, by itself or not, whether somebody can take it: one line each.
+    /// One line for each combination of failovers allowed and used, automatic or manual, and target
+    /// available.
     #[test]
     fn table_of_every_escalation_step() {
         let mut table = Vec::new();
@@ -123,7 +124,7 @@ mod tests {
         assert_eq!(table, expected, "\n{}\n", table.join("\n"));
     }
 
-    /// Every final action comes out as the policy says it.
+    /// The final action is the one in the policy.
     #[test]
     fn the_final_action_is_the_policys() {
         use FinalAction::*;

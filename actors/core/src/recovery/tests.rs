@@ -79,7 +79,7 @@ fn each_failure_has_its_rules() {
     assert_eq!(rules("db", FailureKind::TooOften, None), nothing);
     assert_eq!(rules("db", FailureKind::Misconfigured, None), nothing);
     assert_eq!(rules("db", FailureKind::Found, watch), (1, 2, FinalAction::Reset));
-    // A monitor or a resource that is configured no more asks for nothing.
+    // A monitor or resource that is no longer configured causes no recovery.
     assert_eq!(rules("db", FailureKind::Found, Some("gone")), nothing);
     assert_eq!(rules("gone", FailureKind::Start, None), nothing);
     assert_eq!(rules("gone", FailureKind::Stop, None), nothing);

@@ -97,7 +97,7 @@ pub struct IssuedCertificate {
     pub since: WallTime,
     /// Its expiry.
     pub until: WallTime,
-    /// Who issued it.
+    /// The issuer.
     pub by: Author,
 }
 

@@ -48,7 +48,7 @@ pub struct KeyRotation {
     pub authority: Fingerprint,
     /// When the rotation began.
     pub since: WallTime,
-    /// Who began it.
+    /// The initiator of the rotation.
     pub by: Author,
     /// The members that trust the new keys.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -11,7 +11,8 @@ use crate::{
 };
 
 impl State {
-    /// Every key that has an object, in order.
+    /// The keys that have an object, in order, except `Fencing`, `TieBreak`, `Alerts` and the aggregate
+    /// `Configuration`.
     #[must_use]
     pub fn keys(&self) -> Vec<Key> {
         let mut keys = Vec::new();

@@ -411,7 +411,7 @@ impl Vacate {
     }
 }
 
-/// What programs find in `CLP_EVENT`.
+/// The value of `CLP_EVENT` for programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StartEvent {
@@ -662,7 +662,7 @@ impl State {
         (presence.up && !anew).then_some(after)
     }
 
-    /// What follows once a server has stopped, if it is to stop.
+    /// The action after a server has stopped, if it is to stop.
     #[must_use]
     pub fn after_stop(&self, server: &ServerName) -> AfterStop {
         match self.presence(server).map(|presence| presence.mode) {

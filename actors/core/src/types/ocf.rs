@@ -326,7 +326,8 @@ mod tests {
         }
     }
 
-    /// What the library of the agents tells apart: a first look, a later one, and a start with its time.
+    /// The OCF shell library distinguishes an initial probe, a recurring monitor, and a start with its
+    /// timeout.
     #[test]
     fn agents_find_what_their_contract_promises() {
         let told = |call| program(&address(), &"ip".into(), call).unwrap().environment;

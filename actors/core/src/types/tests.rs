@@ -1,3 +1,5 @@
+//! Consistency tests of the tables of built-in resource types.
+
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
@@ -21,7 +23,7 @@ fn names_are_unique_on_a_type_and_have_a_sentence() {
     }
 }
 
-/// What is read by the table alone needs nothing that the table cannot read, and says how long it takes.
+/// Types defined by a table alone use only attributes that the table can parse, and declare their timeouts.
 #[test]
 fn tables_can_be_read_by_themselves() {
     for of in TYPES.into_iter().filter(|of| of.facts.by_table) {
@@ -44,7 +46,7 @@ fn tables_can_be_read_by_themselves() {
     }
 }
 
-/// The table and the code that fills a resource in agree.
+/// The table's defaults match those of the code that builds a resource.
 #[test]
 fn defaults_are_those_of_the_code() {
     let line = |names: &[&str]| names.iter().map(|name| find(name).unwrap()).collect::<Vec<_>>();

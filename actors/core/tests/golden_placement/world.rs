@@ -346,7 +346,7 @@ impl World {
         busy | self.go_down()
     }
 
-    /// What a start leads to: an address away from home is not in full service.
+    /// The state after a start: an address away from its home server is not in full service.
     fn in_service(&self, unit: &GroupName) -> ResourceState {
         let entry = &self.state.groups[unit];
         let config = entry.config.as_ref().map(|config| &config.value);
@@ -425,7 +425,7 @@ impl World {
         apply(&mut self.state, &Proposal { id: None, author, at, lineage, read, reason, command })
     }
 
-    /// What an operator asks for may be refused.
+    /// Applies an operator's command, which may be refused.
     fn operator(&mut self, command: Command) {
         match self.propose(Author::Operator("root".into()), None, Vec::new(), command) {
             Reply::Applied { .. } => {}
@@ -443,7 +443,7 @@ impl World {
         self.state.groups[unit].ownership.value.clone()
     }
 
-    /// What runs where: every server in its order, then what runs nowhere.
+    /// Lists the units on each server in order, then those that run nowhere.
     fn overview(&self) -> String {
         let mut servers: Vec<_> = self.state.servers.iter().collect();
         servers.sort_by_key(|(_, server)| server.config.value.number);

@@ -1,9 +1,8 @@
-//! Recovery as readable scenarios, `tests/recovery/*.txt`: servers and rules first, then a script of
-//! what happens (`> …`), and under each line what follows, step by step.
+//! Recovery as readable scenarios, `tests/recovery/*.txt`: servers and rules first, then events (`> …`), each
+//! with its consequences.
 //!
-//! The steps are those of the real decisions: each owner's [`Lifecycle`], [`decide`] on the leader
-//! and [`apply`] for every command play together on servers that exist only here. `UPDATE=1`
-//! rewrites what follows; look at the difference before keeping it.
+//! The real decisions run on simulated servers: each owner's [`Lifecycle`], [`decide`] on the leader and
+//! [`apply`] for every command. `UPDATE=1` rewrites the consequences; review the diff before committing.
 //!
 //! [`Lifecycle`]: tasuki_core::group::lifecycle::Lifecycle
 //! [`decide`]: tasuki_core::placement::plan::decide
@@ -35,7 +34,7 @@ fn played(text: &str) -> String {
     out
 }
 
-/// The same step several times in a row is one line.
+/// Folds consecutive identical steps into one line.
 fn folded(steps: Vec<String>) -> Vec<String> {
     let mut folded: Vec<(String, u32)> = Vec::new();
     for step in steps {

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! `start` is retries, failovers and the final action; a monitor's numbers are restarts, failovers
-//! and the final action, and it mends a resource, `group NAME` or `cluster`.
+//! and the final action, and `mends` names its recovery target: a resource, `group NAME` or `cluster`.
 
 use std::{collections::BTreeMap, time::Duration};
 

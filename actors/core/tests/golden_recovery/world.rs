@@ -42,12 +42,12 @@ pub struct World {
     lives: BTreeMap<(ServerName, GroupName), Life>,
     operations: VecDeque<Operation>,
     running: BTreeSet<(ServerName, GroupName, ResourceName)>,
-    /// What does not start, and what does not stop.
+    /// Resources that fail to start, and that fail to stop.
     no_start: BTreeSet<Spot>,
     no_stop: BTreeSet<Spot>,
-    /// What does not stop the next time only.
+    /// Resources that fail only their next stop.
     once: BTreeSet<Spot>,
-    /// What starts nowhere as it is configured.
+    /// Resources whose configuration lets them start nowhere.
     misconfigured: BTreeSet<ResourceName>,
     /// Resources whose link is down.
     dark: BTreeSet<Spot>,
@@ -94,7 +94,7 @@ impl World {
         world
     }
 
-    /// One line of the script: what follows from it, until nothing more does.
+    /// Runs one script line until the cluster settles; returns the output.
     pub fn play(&mut self, line: &str) -> Vec<String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let spot = |resource: &str, server: &str| (ServerName::from(server), ResourceName::from(resource));
@@ -158,7 +158,7 @@ impl World {
         self.log.push(text);
     }
 
-    // --- what happens -------------------------------------------------------------------------
+    // --- events -------------------------------------------------------------------------------
 
     fn boot(&mut self, server: &ServerName) {
         self.powered.insert(server.clone());
@@ -289,7 +289,7 @@ impl World {
         lives.iter().for_each(|(server, group)| self.event(server, group, event()));
     }
 
-    // --- what follows -------------------------------------------------------------------------
+    // --- consequences -------------------------------------------------------------------------
 
     fn settle(&mut self) {
         for _ in 0..500 {
@@ -300,7 +300,7 @@ impl World {
         panic!("it never settles: {:#?}", self.log);
     }
 
-    /// The leader decides once; says whether anything came of it.
+    /// One round of the leader; returns whether anything changed.
     fn lead(&mut self) -> bool {
         let fit: BTreeSet<ServerName> = self.powered.clone();
         let input = Input { state: &self.state, fit: &fit, since_start: Duration::from_secs(60) };
@@ -433,7 +433,7 @@ impl World {
         true
     }
 
-    /// A server that should stop does so once its groups have: what does not stop is ended with it.
+    /// A leaving server stops after its groups, and takes down any resource that failed to stop.
     fn leave(&mut self) -> bool {
         let leaving = self.powered.iter().find(|server| {
             let presence = self.state.presence(server).unwrap();
@@ -536,7 +536,7 @@ impl World {
         apply(&mut self.state, &Proposal { id: None, author, at, lineage, read, reason, command })
     }
 
-    /// What operators see: every group, its resources, the counters.
+    /// Prints the status: every group, its resources and the counters.
     fn show(&mut self) {
         let mut lines = Vec::new();
         for (name, entry) in &self.state.groups {

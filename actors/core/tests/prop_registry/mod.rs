@@ -206,7 +206,7 @@ proptest! {
         });
     }
 
-    /// Whatever a leader decided, a group is where its configuration of that moment allows it.
+    /// Whatever the leader decides, a group is assigned only where its current configuration allows.
     #[test]
     fn nothing_is_assigned_where_it_may_not_be(steps in steps()) {
         play(&steps, |before, proposal, reply, after| {
@@ -247,7 +247,7 @@ proptest! {
         });
     }
 
-    /// AUTO_START touches neither what runs nor what is disabled, and only servers' starts do.
+    /// AUTO_START changes neither running nor disabled groups, and applies only when a server starts.
     #[test]
     fn a_start_wants_only_what_is_idle_and_enabled(steps in steps()) {
         play(&steps, |before, proposal, _, after| {

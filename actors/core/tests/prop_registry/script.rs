@@ -36,7 +36,7 @@ pub struct Step {
     /// Added to the right epoch or incarnation.
     off: i8,
     choice: u8,
-    /// What else there is to choose.
+    /// Selects the command's remaining parameters.
     more: u8,
     read: Option<(usize, bool)>,
     foreign: bool,
@@ -182,7 +182,7 @@ pub fn command(state: &State, step: &Step, now: u64) -> Command {
     }
 }
 
-/// The group and the server that a command is about: mostly such that it makes sense.
+/// The group and server that a command refers to; usually a plausible pair.
 pub fn subject(state: &State, step: &Step) -> (GroupName, ServerName) {
     let server: ServerName = SERVERS[step.server].into();
     let group: GroupName = GROUPS[step.group].into();

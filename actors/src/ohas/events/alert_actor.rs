@@ -101,7 +101,7 @@ impl Actor for AlertActor {
             AlertMsg::Settled(settled) => {
                 state.busy = false;
                 if !settled {
-                    return Ok(()); // until the next beat
+                    return Ok(()); // retried at the next interval
                 }
                 state.change(|waiting| drop(waiting.pop_front()));
             }

@@ -246,7 +246,7 @@ mod tests {
             let announce = Command::Announce { server, incarnation, speaks: SupportedVersion::here("1") };
             mock::tell(&context, announce).await.expect("it says what it reads");
         }
-        // A configuration that needs a level begins at it.
+        // A cluster starts at the feature level that its configuration needs.
         assert_eq!(context.state().level(), Level::SHARED);
         mock::start(NoticeActor, context.clone()).await;
         let lost = Command::ServerGone { server: "lala".into(), incarnation: Incarnation(1) };

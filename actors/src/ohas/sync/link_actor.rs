@@ -349,7 +349,7 @@ mod tests {
         assert_eq!(paths[&key.1].state, PathState::Normal);
 
         tokio::time::sleep(context.timing().path_lost + Duration::from_millis(1)).await;
-        asked().await; // it looks at the time when it is given a beat
+        asked().await; // it checks the time when it receives a heartbeat
         assert_eq!(asked().await, None, "it is lost");
     }
 

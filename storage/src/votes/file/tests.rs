@@ -52,7 +52,7 @@ fn servers_read_each_others_blocks() {
     a.register(Some(&block(7))).unwrap();
     let read: Blocks<u64> = b.register(None).unwrap();
     assert_eq!(read, Blocks::from([(1, block(7)), (2, block(6))]));
-    // Opened again, it goes on where it was.
+    // After reopening, it continues where it was.
     let mut again = open_as(&path, 1);
     again.register(Some(&block(8))).unwrap();
     assert_eq!(b.register::<u64>(None).unwrap().get(&1), Some(&block(8)));
@@ -87,7 +87,7 @@ fn r17_a_foreign_file_is_refused_and_not_overwritten() {
     assert!(create(&path, &owner("two"), WallTime(2), Overwrite::Own).is_err());
     assert!(create(&path, &owner("two"), WallTime(2), Overwrite::Anything).is_ok());
     assert!(retire(&path, &Lineage::from("one")).is_err());
-    // One that was taken out may be anybody's.
+    // Any cluster may take over a retired file.
     retire(&path, &Lineage::from("two")).unwrap();
     assert!(create(&path, &owner("one"), WallTime(3), Overwrite::Own).is_ok());
 
@@ -95,7 +95,7 @@ fn r17_a_foreign_file_is_refused_and_not_overwritten() {
     fs::write(&other, vec![b'x'; 2 << 20]).unwrap();
     assert!(matches!(new(&other, "one"), Err(VoteError::Unknown(_))));
     assert_eq!(fs::read(&other).unwrap(), vec![b'x'; 2 << 20]);
-    // A blank first block before something else is no blank file.
+    // A file is not blank if data follows a blank first block.
     let mut half = vec![0; 2 << 20];
     half[100_000] = 1;
     fs::write(&other, &half).unwrap();
@@ -120,7 +120,7 @@ fn r18_a_torn_block_is_left_out_and_the_one_before_it_counts() {
     a.register(Some(&block(1))).unwrap();
     a.register(Some(&block(2))).unwrap();
     let place = |block: u64| block * BLOCK as u64;
-    // The third writing goes over the first, and is torn.
+    // The third write overwrites the first, and is torn.
     scribble(&path, place(register(1, 3)) + 60, b"torn");
     scribble(&path, place(beat(1)) + 60, b"torn");
     assert_eq!(b.exchange(&Beat(9)).unwrap(), []);
@@ -129,7 +129,7 @@ fn r18_a_torn_block_is_left_out_and_the_one_before_it_counts() {
     let mut again = open_as(&path, 1);
     again.register(Some(&block(4))).unwrap();
     assert_eq!(b.register::<u64>(None).unwrap().get(&1), Some(&block(4)));
-    // With both gone nothing is known of that server's part.
+    // With both copies damaged, that server's block is unknown.
     scribble(&path, place(register(1, 0)) + 60, b"damage");
     scribble(&path, place(register(1, 1)) + 60, b"damage");
     assert!(matches!(b.register::<u64>(None), Err(VoteError::Damaged { .. })));
@@ -160,7 +160,7 @@ fn r18_a_block_of_an_earlier_life_of_the_file_is_not_its_own() {
     let path = dir.path().join("vote");
     let before = new(&path, "one").unwrap();
     create(&path, &owner("one"), WallTime(2), Overwrite::Own).unwrap();
-    // A write that hung since before the file was made again.
+    // A write that has hung since before the file was recreated.
     let payload = serde_json::to_vec(&block(9)).unwrap();
     let late = seal(Kind::Register, before.id, 1, 1, &payload).unwrap();
     scribble(&path, register(1, 1) * BLOCK as u64, &late);

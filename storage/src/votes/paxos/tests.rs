@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::*;
 
-/// A small random generator: the seed is the whole story.
+/// A small seeded random generator, so that runs are reproducible.
 struct Dice(u64);
 
 impl Dice {
@@ -24,19 +24,19 @@ impl Dice {
     }
 }
 
-/// What is wrong on purpose.
+/// An injected bug.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fault {
     None,
     /// One file of three is enough.
     NoMajority,
-    /// The blocks are read before the own one is written.
+    /// The other blocks are read before the proposer writes its own.
     ReadFirst,
 }
 
-/// An access under way, one small step after the other.
+/// A file access in progress, performed in small steps.
 struct Access {
-    /// Of which operation: what comes back after its end is nobody's.
+    /// The operation that it belongs to; results that arrive after its end are discarded.
     operation: u64,
     step: u64,
     write: Option<Block<u64>>,
@@ -141,7 +141,7 @@ impl World {
         Ok(())
     }
 
-    /// The properties, at the end of each operation.
+    /// Checks the safety properties at the end of each operation.
     fn judge(&mut self, who: usize, outcome: Outcome<u64>) -> Result<(), String> {
         let Some(operation) = self.proposers[who].operation.take() else { return Ok(()) };
         let known = match &outcome {
@@ -183,7 +183,7 @@ impl World {
     fn crash(&mut self, who: usize) {
         let files = std::mem::take(&mut self.proposers[who].files);
         for (file, queue) in files {
-            // What is under way may still reach the disk, or not; what waits does not.
+            // The access in progress may still reach the disk; queued ones do not.
             if let Some(access) = queue.into_iter().next()
                 && let Some(write) = access.write.filter(|_| !access.written && self.dice.one_in(2))
             {
@@ -230,7 +230,7 @@ impl World {
         let (step, current) = (access.step, now == Some(access.operation));
         if trouble && !access.abandoned {
             if self.dice.one_in(2) {
-                access.abandoned = true; // a time-out: it goes on by itself
+                access.abandoned = true; // timed out, but it may still complete
             } else {
                 self.proposers[who].files.entry(file).or_default().pop_front();
             }
@@ -264,7 +264,7 @@ impl World {
         for _ in 0..600 {
             world.step(false)?;
         }
-        // The faults end; one of the proposers finds out what holds.
+        // The faults end; one proposer reads the decided value.
         for who in 0..world.proposers.len() {
             world.crash(who);
         }
@@ -347,7 +347,7 @@ fn r14_of_two_swaps_from_the_same_value_the_first_wins() {
     let Outcome::Is(Some(decided)) = alone(&mut disks, 2, swap(None, 8), &[]) else { panic!() };
     assert_eq!((decided.version, decided.proposal.value), (1, 7));
     assert!(matches!(alone(&mut disks, 2, swap(Some(7), 8), &[2]), Outcome::Swapped(_)));
-    // Whoever reads another majority finds it.
+    // A reader of a different majority finds it.
     let Outcome::Is(Some(decided)) = alone(&mut disks, 1, Task::Read, &[0]) else { panic!() };
     assert_eq!((decided.version, decided.proposal.value), (2, 8));
 }

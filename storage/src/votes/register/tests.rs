@@ -81,7 +81,7 @@ async fn r18_a_minority_of_lost_files_is_borne_and_a_majority_is_not() {
     std::fs::remove_file(&files[1]).unwrap();
     let refused = server(1).read(&files).await;
     assert!(matches!(refused, Err(RegisterFailure::NoMajority(_))), "{refused:?}");
-    // A blank file in the place of a lost one is none (R17).
+    // A blank file does not count as a replacement for a lost one (R17).
     std::fs::write(&files[1], vec![0; 1 << 20]).unwrap();
     std::fs::write(&files[0], vec![0; 1 << 20]).unwrap();
     let refused = server(1).read(&files).await;
@@ -95,7 +95,7 @@ async fn r14_a_register_that_moves_to_other_files_is_one_all_the_time() {
     let (one, two) = (server(1), server(2));
     one.swap(&old, None, &pair(1)).await.unwrap();
     one.settle(&old, &new).await.unwrap();
-    // The second server has not heard of the change; the first has. Their majorities need not meet.
+    // Only the first server knows of the change. Their majorities need not overlap.
     let (a, b, from) = (sole(2, 1), sole(2, 2), pair(1));
     let (first, second) = tokio::join!(one.swap(&new, Some(&from), &a), two.swap(&old, Some(&from), &b));
     let won = [first.unwrap(), second.unwrap()].iter().filter(|swap| **swap == SwapResult::Done).count();
@@ -122,7 +122,7 @@ async fn a_register_whose_mover_fell_is_found_by_the_next_reader() {
     one.compare_and_swap(&old, Some(now), moved).await.unwrap().unwrap();
     assert_eq!(server(2).read(&old).await.unwrap(), Some(pair(1)));
     assert_eq!(server(2).read(&new).await.unwrap(), Some(pair(1)));
-    // One new file that does not answer is refused: it would be missing from the beginning.
+    // The change is refused if one new file does not answer: it would be missing from the start.
     let absent = place.files(&["b", "c", "d"]);
     assert!(one.settle(&new, &absent).await.is_err());
 }
@@ -146,7 +146,7 @@ async fn r18_after_a_time_out_nothing_more_until_it_returned() {
     let lineage = Lineage::from("one");
     let whose = (&lineage, 1);
     let (go, wait) = std::sync::mpsc::channel::<()>();
-    // Opened first, so that a busy machine has it begun in time.
+    // Opened first, so that the next call starts in time on a busy machine.
     let opened = worker.call(whose, Duration::from_secs(10), |_| Ok(())).await;
     assert!(opened.is_ok(), "{opened:?}");
     let short = Duration::from_millis(500);

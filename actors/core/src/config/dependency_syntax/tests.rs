@@ -1,3 +1,5 @@
+//! Tests of parsing and printing dependencies, and of syntax errors.
+
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
@@ -12,7 +14,7 @@ fn stop(text: &str) -> Vec<String> {
     parse_stop(text).unwrap().into_iter().map(|written| written.value.to_string()).collect()
 }
 
-/// The wrong word with its neighbours, what is wrong with it, what is expected, what to do.
+/// Formats an error: the offending token in context, the problem, the expected input and the remedy.
 fn shown(text: &str, wrong: &SyntaxError) -> String {
     let (before, rest) = text.split_at(wrong.span.start);
     let (word, after) = rest.split_at(wrong.span.len());
@@ -78,7 +80,7 @@ fn spans_point_at_each_dependency() {
     assert_eq!(words, ["a", "global:type:t", "襷"]);
 }
 
-/// Which modifier may stand before a name and before the bracket of which kind.
+/// The modifiers that each kind allows before a name and before the bracket.
 #[test]
 fn table_of_modifiers_and_kinds() {
     let table = [
@@ -301,7 +303,7 @@ proptest! {
         prop_assert_eq!(read, stops);
     }
 
-    /// Any text gives an answer, and what is wrong lies within it.
+    /// The parser handles any text, and an error's span lies within the text.
     #[test]
     fn no_text_is_too_wrong(text in "([ (),:a-d#]|hard|type|global|pullup|襷){0,12}") {
         for wrong in [parse_start(&text).err(), parse_stop(&text).err()].into_iter().flatten() {

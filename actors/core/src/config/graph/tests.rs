@@ -1,3 +1,5 @@
+//! Tests of dependency and pool validation, including comparisons with brute-force search.
+
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
@@ -169,7 +171,7 @@ fn definition(kind: &str, words: &Words<'_>) -> ResourceDefinition {
     }
 }
 
-/// What is said, with the place in the list of dependencies.
+/// The reported errors, each with its position in the list of dependencies.
 fn told(lines: &[&str]) -> Vec<String> {
     problems(&cluster(lines))
         .iter()
@@ -234,7 +236,7 @@ fn disabled_targets_cause_a_warning() {
         ["warning: start[0] resource `app`: it does not start while `db` is disabled; enable `db` when it \
              should start"]
     );
-    // Whoever is disabled itself waits for nobody.
+    // A disabled resource waits for nothing.
     assert_eq!(told(&["resource db off", "resource app off start=hard(db)"]), NOTHING);
 }
 
@@ -271,7 +273,7 @@ fn cycles_are_shown_once_with_their_path() {
             circle("resource `a` -> resource `b` -> resource `c` -> resource `a`")
         )]
     );
-    // Who waits behind a circle is no part of it; the dependency that closes it is named.
+    // A resource that depends on a cycle is not part of it; the error names the dependency that closes it.
     assert_eq!(
         told(&[
             "group x has=a start=attraction(b)+hard(b)",
@@ -343,7 +345,7 @@ fn when_all_stops_every_back_edge_is_a_cycle() {
         errors,
         [format!("stop[0] resource `a`: {}", circle("resource `a` -> resource `b` -> resource `a`"))]
     );
-    // Bound instances do not meet their like on other servers.
+    // Bound instances do not depend on their peers on other servers.
     let alone = |scope: &str| {
         told(&["type n exec", &format!("resource n type=n {scope} start=pullup(type:n) stop=hard(type:n)")])
             .iter()
@@ -363,7 +365,7 @@ fn a_server_for_both_must_exist() {
     );
     assert_eq!(told(&["resource db on=kiki", "resource app on=lala,mimi start=hard(global:db)"]), NOTHING);
     assert_eq!(told(&["resource db on=kiki", "resource app on=lala,mimi start=attraction(db)"]), NOTHING);
-    // What a dependency itself depends on counts: only told where it goes wrong.
+    // Transitive dependencies count, but the error is reported only where it arises.
     let found = told(&[
         "group base on=kiki has=base",
         "resource db start=hard(base)",
@@ -376,7 +378,7 @@ fn a_server_for_both_must_exist() {
     let found = told(&["resource a on=kiki", "resource b on=lala", "resource c start=hard(a,b)"]);
     assert_eq!(found.len(), 1, "{found:?}");
     assert!(found[0].starts_with("start[1] resource `c`: it can never start"), "{found:?}");
-    // Any of a type will do.
+    // Any resource of the type satisfies it.
     assert_eq!(
         told(&[
             "type n exec",
@@ -569,10 +571,10 @@ fn minima_that_no_cluster_of_this_size_can_meet() {
         too_few(&["pool a min=2 on=kiki"]),
         ["server pool `a`: its `min` of 2 can never be met: 1 is left for it when all servers are up"]
     );
-    // The sum is right, but the lists are not; or they are, when the first one makes room.
+    // The total suffices but the server lists do not, unless the first pool can make room.
     assert_eq!(too_few(&["pool a min=1 rank=9", "pool b min=1 on=kiki", "pool c min=1 on=lala"]), NOTHING);
     assert_eq!(too_few(&["pool a min=1 on=kiki", "pool b min=1 on=kiki"]).len(), 1);
-    // What Generic keeps is not there for others.
+    // Servers in Generic are not available to other pools.
     let kept = ["pool a min=3", "resource db on=kiki pools=Generic"];
     assert_eq!(
         too_few(&kept),
@@ -597,7 +599,7 @@ fn a_big_configuration_is_checked_quickly() {
     let config = cluster(&lines.iter().map(String::as_str).collect::<Vec<_>>());
     let found = problems(&config);
     assert_eq!(found, []);
-    // The last one of the chain names the first: the whole chain is a circle.
+    // The last resource depends on the first, so the whole chain is a cycle.
     let last = config.resources.get(&"a3333".into()).unwrap().clone();
     let mut closed = config;
     let start = parse_start("hard(a0)").unwrap().remove(0).value;
@@ -608,7 +610,7 @@ fn a_big_configuration_is_checked_quickly() {
     assert_eq!(path.len(), 3335);
 }
 
-/// By trying every way to give three servers to pools: can all minima be met?
+/// Brute force over all assignments of three servers to pools: can all minima be met?
 fn can_all_be_met(config: &ClusterConfig) -> bool {
     let servers: Vec<&ServerName> = config.servers.keys().collect();
     let pools: Vec<&PoolConfig> = config.pools.values().collect();
@@ -630,13 +632,13 @@ fn can_all_be_met(config: &ClusterConfig) -> bool {
     })
 }
 
-/// By trying every order: can all of these start one after the other?
+/// Brute force: is there an order in which all resources can start?
 fn can_all_start(config: &ClusterConfig) -> bool {
     fn go(config: &ClusterConfig, up: &mut Vec<ResourceName>) -> bool {
         if up.len() == config.resources.len() {
             return true;
         }
-        // What names nothing but itself is told as such, and waits for nobody.
+        // A pure self-dependency is reported separately, and blocks nothing.
         let ready = |name: &ResourceName, definition: &ResourceDefinition| {
             definition.start.iter().all(|dependency| {
                 let means = |other: &&ResourceName| match &dependency.on {
@@ -676,7 +678,7 @@ proptest! {
         prop_assert_eq!(pool_problems(&config).is_empty(), can_all_be_met(&config));
     }
 
-    /// A circle is told exactly when some order of starting does not exist, and every circle is one.
+    /// A cycle is reported exactly when no start order exists, and every reported cycle is real.
     #[test]
     fn cycles_are_reported_exactly_when_nothing_can_start(
         list in prop::collection::vec(prop::collection::vec((any::<bool>(), 0..5usize), 0..3), 5),

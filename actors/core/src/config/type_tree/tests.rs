@@ -1,3 +1,5 @@
+//! Tests of resource type inheritance and attribute validation.
+
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
@@ -248,7 +250,7 @@ fn attributes_are_inherited_with_who_defines_them() {
     assert!(names.is_sorted());
 }
 
-/// The reference: PLACEMENT, SERVER_POOLS and other failover attributes exist on cluster_resource,
+/// As in Oracle Clusterware, PLACEMENT, SERVER_POOLS and other failover attributes exist on cluster_resource,
 /// not on local_resource.
 #[test]
 fn only_what_is_placed_has_a_placement() {
@@ -304,7 +306,7 @@ fn values_are_checked_and_defaults_filled_in() {
         ])
     );
     assert_eq!(tree.check(&"exec".into(), &BTreeMap::new()).unwrap(), BTreeMap::new());
-    // Built-in attributes are checked but are no part of the answer.
+    // Built-in attributes are validated but not returned.
     assert_eq!(
         tree.check(&"database".into(), &given(&[sid.clone(), ("load", Value::Integer(3))])).unwrap(),
         given(&[sid, ("port", Value::Integer(5432))])
@@ -339,7 +341,7 @@ fn values_are_checked_and_defaults_filled_in() {
     );
 }
 
-/// What a user's type may change of each built-in attribute: its default, never its kind.
+/// A user's type may change the default of a built-in attribute, never its kind.
 #[test]
 fn table_of_built_in_attributes_and_kinds() {
     let kinds = [ValueKind::String, ValueKind::Integer, ValueKind::Boolean, ValueKind::Duration];
@@ -355,7 +357,7 @@ fn table_of_built_in_attributes_and_kinds() {
     }
 }
 
-/// What only disks have is free for others: `port` and `size` are too common to be refused.
+/// Other types may reuse the names of disk attributes: `port` and `size` are too common to reserve.
 #[test]
 fn a_type_may_have_an_attribute_called_as_one_of_disks() {
     let types = BTreeMap::from([with("t", "exec", &[("size", attribute(ValueKind::Boolean))])]);
@@ -364,13 +366,13 @@ fn a_type_may_have_an_attribute_called_as_one_of_disks() {
     assert_eq!((size.kind, size.defined_by), (AttributeKind::Value(ValueKind::Boolean), "t".into()));
     assert!(tree.presets(&"t".into()).is_empty());
     assert!(tree.attribute(&"exec".into(), "size").is_none());
-    // Its own times are those of disks.
+    // The disk type has its own timeouts.
     let start = tree.attribute(&"mirror_disk".into(), "start_timeout").unwrap();
     assert_eq!(start.default, Some(Value::Duration(300_000)));
     assert!(tree.attribute(&"mirror_disk".into(), "start").is_none());
 }
 
-/// A type that came with a later version takes no name away from what is there.
+/// A built-in type added in a later version does not invalidate a user's type of the same name.
 #[test]
 fn a_type_of_ones_own_may_be_called_as_a_later_built_in_one() {
     let user = BTreeMap::from([with("disk", "exec", &[("device", attribute(ValueKind::Integer))])]);
@@ -383,7 +385,7 @@ fn a_type_of_ones_own_may_be_called_as_a_later_built_in_one() {
 }
 
 proptest! {
-    /// Every tree that is accepted ends in the root; every one that is not says why.
+    /// In an accepted tree every chain of bases ends at the root; a rejected tree has an error.
     #[test]
     fn every_way_ends_in_the_root(bases in prop::collection::vec(0..9usize, 1..7)) {
         let name = |n: usize| format!("t{n}");

@@ -1,3 +1,5 @@
+//! Tests of resource cleanup: order, time budget and retries.
+
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
@@ -10,7 +12,7 @@ fn at(millis: u64) -> Timestamp {
     Timestamp(millis * 1_000_000)
 }
 
-/// From `group/resource`.
+/// Parses `group/resource`.
 fn name(text: &str) -> Name {
     let (group, resource) = text.split_once('/').unwrap();
     (group.into(), resource.into())

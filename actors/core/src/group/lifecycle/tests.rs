@@ -187,7 +187,7 @@ fn a_failed_start_is_retried_and_then_nothing_later_starts() {
     assert_eq!((db.1, db.2), (ResourceState::OnlineFailure, "exit code 1"));
 }
 
-/// The retry that `db` has would fail as well: another server gets its turn at once.
+/// A local retry of `db` would fail as well, so the group fails over at once.
 #[test]
 fn a_resource_that_cannot_run_here_is_not_retried_here() {
     let mut group = group();
@@ -197,7 +197,7 @@ fn a_resource_that_cannot_run_here_is_not_retried_here() {
     assert_eq!(group.failed().map(|failed| failed.kind), Some(FailureKind::Start));
 }
 
-/// Neither here nor elsewhere, until somebody changes it.
+/// It is not retried on any server until its configuration changes.
 #[test]
 fn a_resource_that_can_run_nowhere_waits_for_a_new_configuration() {
     let mut group = group();
@@ -320,7 +320,7 @@ fn intermediate_and_unknown_are_shown_and_need_no_recovery() {
         &[
             (begin(&["ip", "db", "watch"]), "report"),
             (checked("db", CheckedState::Online, "Open"), "report"),
-            // Nothing new is not told again.
+            // An unchanged result is not reported again.
             (checked("db", CheckedState::Online, "Open"), ""),
             (checked("db", CheckedState::Intermediate, "Mounted"), "report"),
         ],
@@ -341,7 +341,7 @@ fn a_failed_check_escalates_like_an_exit() {
         &[
             (begin(&["ip", "db", "watch"]), "report"),
             (failed(), "count db, start db, report"),
-            // Of what is starting, a check says nothing.
+            // A check of a starting resource is ignored.
             (failed(), ""),
             (checked("db", CheckedState::Intermediate, ""), ""),
             (started("db"), "report"),
@@ -403,7 +403,7 @@ fn a_change_between_online_and_intermediate_is_no_new_beginning() {
     assert_eq!(say(&group.on(Event::Tick, now(62))), "steady db");
 }
 
-// --- what is missing ----------------------------------------------------------------------------
+// --- missing prerequisites ----------------------------------------------------------------------
 
 fn missing(what: Option<&str>) -> Event {
     Event::Missing("ip".into(), what.map(Into::into))
@@ -418,7 +418,7 @@ fn a_link_down_is_reported_but_stops_and_counts_nothing() {
             (begin(&["ip", "db"]), "start watch, report"),
             (missing(Some("no carrier")), "report, ip lacks no carrier"),
             (missing(Some("no carrier")), ""),
-            // What depends on it starts all the same: the address is there.
+            // Its dependants still start, because the address exists.
             (started("watch"), "report"),
         ],
     );
@@ -454,9 +454,9 @@ fn a_start_waits_for_its_link_and_a_release_does_not() {
     );
 }
 
-// --- checks of what has just been started -------------------------------------------------------
+// --- readiness checks after a start -------------------------------------------------------------
 
-/// `db` goes on running, has a check, and ten seconds to be ready.
+/// `db` is long-running, with a health check and ten seconds to become ready.
 fn slow() -> Lifecycle {
     with_db(|db| {
         let ResourceKind::Exec(exec) = &mut db.kind else { unreachable!("it is a program") };

@@ -44,14 +44,14 @@ fn promoter() -> ResourceConfig {
     typed("promoted", "of", Value::String("db".into()))
 }
 
-/// `db` is up on all servers, and nobody is promoted; `web`, which is kiki's, would do that.
+/// `db` is up on all servers and not promoted; `web`, owned by kiki, promotes it.
 fn story() -> Story {
     configured(|config| {
         config.groups.get_mut(&"web".into()).unwrap().resources.insert("main".into(), promoter());
     })
 }
 
-/// `db` is up on all servers, and nobody is promoted.
+/// `db` is up on all servers and not promoted.
 fn configured(promote: impl FnOnce(&mut ClusterConfig)) -> Story {
     let mut story = Story::begin();
     for server in SERVERS {
@@ -235,7 +235,7 @@ fn each_instance_may_be_promoted() {
     }
 }
 
-/// What an agent finds in a list of the contract.
+/// The value of one of the OCF notification lists.
 fn listed(told: &BTreeMap<String, String>, name: &str) -> String {
     told[&format!("OCF_RESKEY_CRM_meta_notify_{name}")].clone()
 }
@@ -260,7 +260,7 @@ fn a_role_move_is_notified_as_one_change_of_both_servers() {
     let again = story.0.told_of_change("db", &promotion("kiki"), false, heard.hands_over(&"kiki".into()));
     assert_eq!(lists.map(|name| listed(&again, name)), ["kiki", "kiki", "kiki", "lala momo", " "]);
 
-    // Whoever is lost hands nothing over, and one that starts is not waited for.
+    // A lost instance hands nothing over, and a starting one is not waited for.
     report(&mut story, "db#1", "db", "kiki", ResourceState::Offline);
     report(&mut story, "db#3", "db", "momo", ResourceState::OnlinePending);
     let lost = story.0.told_of_change("db", &promotion("lala"), false, heard.hands_over(&"lala".into()));
@@ -303,7 +303,7 @@ fn a_recovery_is_notified_as_operations_on_the_failed_instance() {
     };
     assert_eq!(lists(&story, "kiki"), "demote,kiki,kiki,kiki,kiki,kiki");
     assert_eq!(lists(&story, "lala"), "stop, ,lala,lala, ,kiki");
-    // Whoever is demoted must not write again, nor one that comes back when another has the role.
+    // A demoted instance must not write again, nor may one that returns after another took the role.
     for state in [ResourceState::OfflinePending, ResourceState::Offline] {
         report(&mut story, "web", "main", "kiki", state);
         assert_eq!(lists(&story, "kiki"), "stop, ,kiki,kiki, , ");

@@ -1,3 +1,5 @@
+//! Tests of flap damping for servers that fail repeatedly.
+
 #![allow(clippy::unwrap_used)]
 
 use super::*;

@@ -53,8 +53,8 @@ impl Bounds {
         self.timers.values_mut().for_each(|timer| timer.started = now);
     }
 
-    /// What a takeover from `server` waits for. `remembered` is this node's own memory of earlier times, which counts
-    /// only below level 11.
+    /// The bound that a takeover from `server` waits for. `remembered` is this node's own record of earlier
+    /// timing, which counts only below level 11.
     pub(super) fn bound_for(&self, server: &ServerName, remembered: LeaseBound) -> LeaseBound {
         match self.servers.get(server) {
             None => remembered,

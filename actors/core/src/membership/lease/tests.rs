@@ -310,7 +310,7 @@ fn an_unanswered_holder_falls_back_to_calls_until_answered() {
     let mut holder = holder();
     assert!(!calls(&mut holder, 1000) && !calls(&mut holder, 1149), "an answer takes a while");
     assert!(calls(&mut holder, 1150) && calls(&mut holder, 1200), "and again at every beat");
-    holder.on(grant(3, 800, 0), ms(1210)); // whichever way it came
+    holder.on(grant(3, 800, 0), ms(1210)); // over either transport
     assert!(!calls(&mut holder, 1250) && !calls(&mut holder, 1359));
     assert!(calls(&mut holder, 1360));
 }
@@ -440,14 +440,14 @@ fn takeover_never_overlaps(seed: u64) {
     let mut leaders = [leading(0), Grantor::new(timing())];
     leaders[1].on(GrantorEvent::Members(members(1)), ms(0));
     let cut_at = 200 + draw(1500); // the quorum follows the second leader from here on
-    let deaf_at = cut_at + draw(400); // and nobody hears the holder from here on
+    let deaf_at = cut_at + draw(400); // the holder is unreachable from here on
     let mut replies: Vec<(u64, Grant)> = Vec::new();
     for now in 1..6000 {
         if now == cut_at {
             leaders[1].on(GrantorEvent::Elected(Term(2)), ms(now));
         }
         if now % 50 == 0 {
-            // Rounds: the first leader's only while the quorum follows it.
+            // The first leader's rounds succeed only while the quorum follows it.
             let quorum = usize::from(now >= cut_at);
             leaders[quorum].on(GrantorEvent::Confirmed { sent: ms(now) }, ms(now));
             if let Some(request) = beat(&mut holder, own(now).0 / 1_000_000).filter(|_| now < deaf_at) {
@@ -495,7 +495,8 @@ fn r2a_a_new_leader_waits_no_longer_than_its_voters_report() {
     assert!(judged(&mut grantor, ms(1001) + wait), "which ends with the round that a quorum answered");
 }
 
-/// kiki has fencing devices or not, and was granted a lease at 0 ms. At 100 ms a node of another boot asks for its place.
+/// kiki, with or without fencing devices, was granted a lease at 0 ms. At 100 ms its node registers from a
+/// new boot.
 fn with_a_new_boot(fenced: bool) -> (Grantor, NewBoot) {
     let mut grantor = leading(0);
     let guarded: BTreeSet<ServerName> = fenced.then(|| KIKI.into()).into_iter().collect();
@@ -513,7 +514,7 @@ fn with_a_new_boot(fenced: bool) -> (Grantor, NewBoot) {
 fn r5_a_rebooted_server_is_admitted_after_the_takeover_wait_and_is_not_fenced() {
     for fenced in [false, true] {
         let (mut grantor, new) = with_a_new_boot(fenced);
-        ask(&mut grantor, request(1, 2), 150).unwrap(); // it was on its way
+        ask(&mut grantor, request(1, 2), 150).unwrap(); // already in flight
         let admit = [GrantorAction::Admit { server: KIKI.into(), old: Incarnation(1), new }];
         assert_eq!(grantor.on(GrantorEvent::Tick, ms(1063)), []);
         assert_eq!(grantor.on(GrantorEvent::Tick, ms(1064)), admit);

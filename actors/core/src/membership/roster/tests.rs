@@ -1,3 +1,5 @@
+//! Tests of keeping the voters and the tie-break record consistent.
+
 use super::*;
 
 const A: RaftId = RaftId(1);

@@ -1,3 +1,5 @@
+//! Tests of the choice of voters across failure domains.
+
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -106,8 +108,8 @@ fn situations() -> impl Strategy<Value = (Vec<Candidate>, BTreeSet<RaftId>)> {
     })
 }
 
-/// How bad a set of voters is, worst first: dead ones, what the loss of a domain lacks of a
-/// quorum, votes that move.
+/// The cost of a set of voters, most important first: dead voters, votes short of a quorum after losing a
+/// domain, moved votes.
 fn badness(set: &BTreeSet<RaftId>, all: &[Candidate], voting: &BTreeSet<RaftId>) -> [usize; 3] {
     let members: Vec<&Candidate> = all.iter().filter(|one| set.contains(&one.raft_id)).collect();
     let live: Vec<&&Candidate> = members.iter().filter(|one| one.up).collect();
@@ -120,7 +122,7 @@ fn badness(set: &BTreeSet<RaftId>, all: &[Candidate], voting: &BTreeSet<RaftId>)
     [members.len() - live.len(), lacks.max().unwrap_or(0), moves]
 }
 
-/// Every set that might vote, of one size.
+/// Every possible set of voters of one size.
 fn sets(all: &[Candidate], voting: &BTreeSet<RaftId>, size: usize) -> Vec<BTreeSet<RaftId>> {
     let able: Vec<RaftId> = all
         .iter()
@@ -162,7 +164,7 @@ proptest! {
             one.up = true;
             let again = choose(&later, &set);
             let kept = set.intersection(&again).count();
-            // A vote is taken away only where the spread gets better by it, or the number odd.
+            // A vote is removed only to improve the spread or to make the count odd.
             if again.len() == set.len() && kept < set.len() {
                 prop_assert!(badness(&again, &later, &set)[..2] < badness(&set, &later, &set)[..2]);
             }

@@ -32,7 +32,6 @@ fn mode(mode: PeerMode) -> String {
     format!("{mode:?}").to_lowercase()
 }
 
-/// What happened.
 pub fn event(event: &Event) -> String {
     match event {
         Event::Registry { volume: None, .. } => "sees the registry: no volume".to_owned(),
@@ -93,7 +92,6 @@ fn note(note: &Note) -> String {
     }
 }
 
-/// What is to be done.
 pub fn action(action: &Action) -> String {
     match action {
         Action::StoreEpoch(epoch) => format!("store epoch {epoch}"),

@@ -8,16 +8,16 @@ use crate::{
     mirror::{DiskState, dirty_map::DirtyMap, geometry::Geometry, handshake::LocalCopy, history::History},
 };
 
-/// See the module. What is in the management area is durable when it is written.
+/// Writes to the management area are durable at once.
 #[derive(Clone, Debug)]
 pub struct Disk {
     cells: Vec<u64>,
     /// Written and not flushed, in order.
     cache: Vec<(u64, u64)>,
     pub failed: bool,
-    /// Another disk was put in: nothing is on it.
+    /// A new, empty disk was installed.
     pub blank: bool,
-    /// As the superblock has it, in bytes.
+    /// The size in the superblock, in bytes.
     pub size: u64,
     pub epoch: Epoch,
     pub history: History,
@@ -52,7 +52,7 @@ impl Disk {
         cached.map_or(self.cells[extent as usize], |(_, number)| *number)
     }
 
-    /// What it would hold after the power went.
+    /// The write that an extent would hold after a power loss.
     pub fn keeps(&self, extent: u64) -> u64 {
         self.cells[extent as usize]
     }
@@ -67,7 +67,7 @@ impl Disk {
         }
     }
 
-    /// Of what was not flushed only what these bits name is on the disk.
+    /// Of the unflushed writes, only those selected by the bits of `kept` survive.
     pub fn lose_power(&mut self, kept: u32) {
         let mut at = 0;
         self.cache.retain(|_| {
@@ -90,8 +90,7 @@ impl Disk {
         }
     }
 
-    /// What a process that opens the copy does first: what the log of a crashed primary names joins
-    /// every map.
+    /// Recovery on open: adds the activity log of a crashed primary to every dirty map.
     pub fn recover(&mut self, sides: usize, gap: Option<Gap>) {
         for peer in 0..sides {
             let mut map = self.map(peer);
@@ -116,7 +115,6 @@ impl Disk {
     }
 }
 
-/// The name of a server.
 pub fn name(side: Side) -> ServerName {
     ["kiki", "lala", "mimi"][side].into()
 }

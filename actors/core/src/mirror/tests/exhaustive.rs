@@ -16,7 +16,7 @@ use super::{
 };
 use crate::mirror::mutant;
 
-/// A number for what a world looks like.
+/// A hash of the simulation's state.
 struct Print(u64);
 
 impl fmt::Write for Print {
@@ -41,8 +41,8 @@ fn print(world: &World) -> u64 {
     print.0
 }
 
-/// What can happen next. The other server is given the group when the owner is gone, if its copy is good;
-/// else the owner again.
+/// The possible next steps. When the owner is gone, the group goes to the other server if its replica is
+/// good, otherwise to the owner again.
 fn choices(world: &World) -> Vec<Vec<Move>> {
     let mut found: Vec<Vec<Move>> = Vec::new();
     for (side, server) in world.servers.iter().enumerate() {
@@ -82,7 +82,7 @@ fn choices(world: &World) -> Vec<Vec<Move>> {
     found
 }
 
-/// Follows a choice, and everything that is decided then; `None`: it is not possible.
+/// Applies a choice and all resulting decisions; `None` if it is not possible.
 fn follow(world: &World, choice: &[Move]) -> Option<World> {
     let mut next = world.clone();
     let (first, rest) = choice.split_first()?;
@@ -96,7 +96,7 @@ fn follow(world: &World, choice: &[Move]) -> Option<World> {
     Some(next)
 }
 
-/// Looks at every world that so many choices lead to; how many there were, or what went wrong.
+/// Visits every state within `depth` choices; returns their number, or the violation.
 fn explore(start: World, depth: usize) -> Result<usize, String> {
     let mut seen = BTreeSet::from([print(&start)]);
     let mut waiting = VecDeque::from([(start, Vec::new())]);
@@ -119,7 +119,7 @@ fn explore(start: World, depth: usize) -> Result<usize, String> {
     Ok(seen.len())
 }
 
-/// Both copies are good and in step.
+/// Both replicas are good and in sync.
 fn opened(gap: Option<Gap>) -> World {
     let settings = Settings { extents: 1, known_equal: true, gap, ..Settings::of(2) };
     let mut world = again(&settings, &[Move::Assign(0)], false);
@@ -127,7 +127,7 @@ fn opened(gap: Option<Gap>) -> World {
     world
 }
 
-/// A write is answered, and nobody has flushed it.
+/// A write is acknowledged but not flushed.
 fn answered(gap: Option<Gap>) -> World {
     let mut world = opened(gap);
     world.make(&Move::Write(0, 0));
@@ -135,7 +135,7 @@ fn answered(gap: Option<Gap>) -> World {
     world
 }
 
-/// One is being brought up to date.
+/// One replica is being resynced.
 fn in_resync(gap: Option<Gap>) -> World {
     let mut world = opened(gap);
     for it in [Move::Cut(0, 1), Move::Write(0, 0)] {
@@ -147,7 +147,7 @@ fn in_resync(gap: Option<Gap>) -> World {
     world
 }
 
-/// So many choices deep; `MIRROR_DEPTH=9` for more.
+/// The search depth; `MIRROR_DEPTH=9` searches deeper.
 fn depth() -> usize {
     std::env::var("MIRROR_DEPTH").ok().and_then(|depth| depth.parse().ok()).unwrap_or(6)
 }
@@ -173,7 +173,7 @@ fn every_interleaving_of_a_resync() {
     all_of(in_resync(None));
 }
 
-/// What so few choices can meet is found.
+/// The search detects the mutants that are reachable at this depth.
 #[test]
 fn without_a_rule_an_interleaving_is_found() {
     let rules: [(Option<MirrorMutant>, Option<Gap>); 6] = [

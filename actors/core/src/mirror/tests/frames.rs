@@ -90,7 +90,7 @@ impl World {
         })
     }
 
-    /// A primary takes the next word of a stream.
+    /// A primary receives the next reply on a stream.
     pub fn hear(&mut self, at: usize) -> bool {
         let Some(it) = self.streams.get(at) else { return false };
         let (from, to) = (it.from, it.to);
@@ -106,7 +106,7 @@ impl World {
                         flight.legs[to] = Leg::Done;
                     }
                     if matches!(word, Word::Flushed(_)) {
-                        // What was sent before the flush is on the peer's disk.
+                        // Writes sent before the flush are durable on the peer.
                         path.sent[to].retain(|_, number| *number > id);
                     }
                 }
@@ -148,7 +148,7 @@ impl World {
         self.send(side, peer, Frame::Begin(run));
     }
 
-    /// R30: what either side's maps and logs name.
+    /// R30: the resync covers the dirty maps and activity logs of both sides.
     fn ready(&mut self, side: Side, peer: Side, named: &[u64]) {
         let union = self.settings.gap != Some(Gap::NoUnion);
         let Some(process) = self.process(side) else { return };
@@ -190,7 +190,7 @@ impl World {
         self.send(side, peer, Frame::End(run, history));
     }
 
-    /// The next extent of a resync.
+    /// Copies the next extent of a resync.
     pub fn copy(&mut self, side: Side, peer: Side) -> bool {
         let (gap, extents) = (self.settings.gap, self.settings.extents);
         let stands = self.stands(side, peer);

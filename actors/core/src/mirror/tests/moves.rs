@@ -8,14 +8,14 @@ use super::{
 };
 use crate::mirror::state::{Event, ResyncRequest, Wake};
 
-/// One small step of the world. Flights, streams and commands are named by their places.
+/// One step of the simulation. Requests, streams and commands are identified by index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Move {
-    /// The client asks for something.
+    /// Client requests.
     Write(Side, u64),
     Flush(Side),
     Read(Side),
-    /// The data path goes on.
+    /// Steps of the data path.
     Begin(Side, usize),
     Local(Side, usize),
     Answer(Side, usize),
@@ -25,11 +25,11 @@ pub enum Move {
     Copy(Side, Side),
     Deliver(usize),
     Hear(usize),
-    /// The rest of what was sent is lost.
+    /// The frames still in flight are lost.
     Drop(usize),
     Dial(Side, Side),
     Notice(Side, Side),
-    /// The machine and the orders that it gave.
+    /// Steps of the state machine and its actions.
     Mail(Side),
     Obey(Side),
     Detached(Side),
@@ -41,34 +41,34 @@ pub enum Move {
     Arrive(usize),
     Unclear(usize),
     Vanish(usize),
-    /// The cluster.
+    /// Cluster decisions.
     Assign(Side),
     Release,
     Gone(Side),
-    /// Something goes wrong, or is mended.
+    /// Faults and repairs.
     Cut(Side, Side),
     Heal(Side, Side),
     Kill(Side),
-    /// What was not flushed is lost, but for what these bits name.
+    /// Unflushed writes are lost, except those selected by the bits.
     Power(Side, u32),
     Return(Side),
     Freeze(Side),
     Thaw(Side),
     FailDisk(Side),
-    /// Another one: nothing is on it.
+    /// With `other`, a blank disk replaces the old one.
     MendDisk {
         side: Side,
         other: bool,
     },
     Slow(Side, Side),
-    /// An operator.
+    /// Operator commands.
     Wish(Side, ResyncRequest),
     Force(Side),
     Grow(Side),
 }
 
 impl World {
-    /// Makes a move; whether it was possible. After it everything that was promised has to hold.
+    /// Applies a move and checks the invariants; returns whether the move was possible.
     pub fn make(&mut self, it: &Move) -> bool {
         let made = self.try_to(it);
         if made && self.broken.is_none() {
@@ -138,7 +138,7 @@ impl World {
         }
     }
 
-    /// The data path gives a peer up that does not answer.
+    /// The data path times out an unresponsive peer.
     fn slow(&mut self, side: Side, peer: Side) -> bool {
         let stands = self.stands(side, peer);
         let Some(process) = self.process(side).filter(|_| stands) else { return false };
@@ -147,8 +147,8 @@ impl World {
         true
     }
 
-    /// Makes the next step of machines, orders and registry, none of the data path's. What leads to a
-    /// decision is there before time runs out.
+    /// Takes the next step of the state machines, their actions or the registry, but not of the data path.
+    /// Pending inputs are delivered before timers fire.
     pub fn decide(&mut self) -> Option<Move> {
         let sides = self.sides();
         for side in 0..sides {
@@ -178,7 +178,7 @@ impl World {
         })
     }
 
-    /// Whether a call would be answered otherwise than the last one.
+    /// Whether a handshake would get a different answer from the last one.
     fn is_news(&mut self, side: Side, peer: Side) -> bool {
         match self.said_to(side, peer) {
             None => false,
@@ -211,7 +211,7 @@ impl World {
         list.into_iter().find(|it| !self.held.is_held(it) && self.make(it))
     }
 
-    /// Goes on until nothing happens any more.
+    /// Runs until the simulation is idle.
     pub fn run(&mut self) {
         for _ in 0..5000 {
             if self.broken.is_some() || self.decide().or_else(|| self.carry()).is_none() {
@@ -221,7 +221,7 @@ impl World {
         self.fail("it goes on and on".to_owned());
     }
 
-    /// Decides until nothing is left to decide before the data path goes on.
+    /// Runs all pending decisions without advancing the data path.
     pub fn run_decisions(&mut self) {
         for _ in 0..2000 {
             if self.broken.is_some() || self.decide().is_none() {
@@ -242,24 +242,24 @@ pub fn pairs(sides: usize) -> Vec<(Side, Side)> {
     all.filter(|(one, other)| one != other).collect()
 }
 
-/// What a story holds back until it lets go of it.
+/// The steps that a scenario holds back.
 #[derive(Clone, Debug, Default)]
 pub struct Held {
-    /// The registry is not applied on these.
+    /// Servers that do not apply the registry.
     pub registry: Vec<Side>,
     /// Commands do not reach the log.
     pub proposals: bool,
-    /// Frames from the first to the second stay on their way.
+    /// Frames stay in flight.
     pub frames: bool,
-    /// What the peers answer does.
+    /// The peers' replies stay in flight.
     pub words: bool,
-    /// Own disks take nothing.
+    /// Local disk writes do not complete.
     pub local: bool,
     /// Broken streams are not noticed.
     pub ends: bool,
-    /// Nobody calls.
+    /// No connection is attempted.
     pub calls: bool,
-    /// Time does not run out.
+    /// Timers do not fire.
     pub wakes: bool,
     /// No extent is copied.
     pub copies: bool,

@@ -16,7 +16,6 @@ use crate::{
     },
 };
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub enum Order {
     StoreEpoch(Epoch),
@@ -32,7 +31,7 @@ pub enum Order {
 }
 
 impl World {
-    /// The next order is done; some have to wait.
+    /// Performs the next action, unless it has to wait.
     pub fn obey(&mut self, side: Side) -> bool {
         let Some(process) = self.process(side) else { return false };
         let Some(order) = process.orders.pop_front() else { return false };
@@ -99,7 +98,7 @@ impl World {
         true
     }
 
-    /// What needs an answer of a peer that stands still.
+    /// Whether the action needs a reply from a frozen peer.
     fn waits(&self, side: Side, order: &Order) -> bool {
         let (Order::SetPeer(peer, PeerMode::Required) | Order::GoDiskless(peer)) = *order else {
             return false;
@@ -127,7 +126,7 @@ impl World {
         self.mail(side, incarnation, Event::CopyStored);
     }
 
-    /// The device goes when nothing is under way any more; orders that come later do not wait for that.
+    /// Detaches the device once no request is in flight; later actions do not wait for this.
     pub fn finish_detach(&mut self, side: Side) -> bool {
         if !self.process(side).is_some_and(|process| process.path.detaching) || !self.is_quiet(side) {
             return false;
@@ -169,7 +168,7 @@ impl World {
         }
     }
 
-    /// A secondary again.
+    /// Becomes a secondary again.
     fn let_go(&mut self, side: Side) {
         let sides = self.sides();
         for peer in 0..sides {
@@ -198,7 +197,7 @@ impl World {
         process.path.told_failed = failed;
     }
 
-    /// The own disk fails under a primary; a secondary says so to whoever calls.
+    /// Fails the local disk. A secondary reports the failure in its handshakes.
     pub fn fail_disk(&mut self, side: Side) -> bool {
         // One at a time: two lost disks are lost data.
         let all = self.facts().is_some_and(|facts| facts.good.len() == self.sides());

@@ -18,42 +18,41 @@ use crate::{
     },
 };
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Path {
     pub primary: Option<Epoch>,
     pub attached: bool,
     pub detaching: bool,
     pub failing: bool,
-    /// The own disk has failed, and the machine was told.
+    /// The local disk has failed, and the state machine was notified.
     pub told_failed: bool,
     pub through: Option<Side>,
     pub history: History,
     pub calling: Vec<Option<Epoch>>,
-    /// What a peer refused with last.
+    /// Each peer's last refusal.
     pub refusals: Vec<Option<HandshakeRefusal>>,
     pub modes: Vec<PeerMode>,
-    /// `SetPeer` came since the stream was met.
+    /// `SetPeer` has arrived since the stream connected.
     pub carries: Vec<bool>,
     pub maps: Vec<DirtyMap>,
     pub activity: Activity,
-    /// A write waits for a place in the log.
+    /// A write waits for a free slot in the activity log.
     pub full: bool,
     /// A write waits for the log to be written.
     pub unlogged: bool,
     /// Extents that are not flushed here, and the last write in each.
     pub local: BTreeMap<u64, u64>,
-    /// The same for each peer that was sent them.
+    /// The same for each peer that they were sent to.
     pub sent: Vec<BTreeMap<u64, u64>>,
     pub flights: Vec<Flight>,
     pub resync: Vec<Copying>,
-    /// The resyncs that rest.
+    /// Paused resyncs.
     pub resting: Vec<bool>,
-    /// Resyncs are numbered: words for an earlier one say nothing.
+    /// Resyncs are numbered, so that replies to an earlier one are ignored.
     pub run: Vec<u32>,
 }
 
-/// A request of the client under way.
+/// A client request in flight.
 #[derive(Clone, Debug)]
 pub struct Flight {
     pub id: u64,
@@ -66,7 +65,7 @@ pub struct Flight {
 #[derive(Clone, Debug)]
 pub enum What {
     Write(u64),
-    /// What the client knew when it began.
+    /// The writes that were acknowledged when the flush began.
     Flush(Vec<u64>),
 }
 
@@ -77,13 +76,13 @@ pub enum Leg {
     Done,
 }
 
-/// How far a resync is.
+/// The phase of a resync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Copying {
     No,
-    /// The target is marking itself, and names what its maps name.
+    /// The target is marking itself, and reports its dirty extents.
     Asked,
-    /// Extents are copied: the one that is under way, and those that wait for a flush.
+    /// Extents are being copied: the one in flight, and those that wait for a flush.
     Runs {
         under_way: Option<u64>,
         copied: BTreeSet<u64>,
@@ -135,13 +134,13 @@ impl Path {
         self.modes.iter().zip(&self.carries).any(|(mode, carries)| *mode == PeerMode::Required && !carries)
     }
 
-    /// A write to it has begun and is not answered.
+    /// Whether a write to the extent is in flight.
     pub fn is_written(&self, extent: u64) -> bool {
         let is = |flight: &Flight| matches!(flight.what, What::Write(at) if at == extent) && flight.begun;
         self.flights.iter().any(is)
     }
 
-    /// The own copy does not have them, or not surely.
+    /// The extents that the local replica may lack.
     pub fn lacks_locally(&self) -> Vec<u64> {
         let flights = self.flights.iter().filter_map(|flight| match flight.what {
             What::Write(extent) if flight.begun => Some(extent),
@@ -163,7 +162,7 @@ impl Path {
         self.carries[peer] && self.modes[peer] != PeerMode::Absent
     }
 
-    /// Whether a request may be answered.
+    /// Whether a request may be acknowledged.
     pub fn is_done(&self, side: Side, flight: &Flight, gap: Option<Gap>) -> bool {
         let is_flush = matches!(flight.what, What::Flush(_));
         let alone = is_flush && gap == Some(Gap::FlushAlone) && flight.local;

@@ -9,7 +9,8 @@ use crate::{
     registry::Command,
 };
 
-/// Both lost their power, and lala's copy lacks what was written last; these boot. Whom the group is given to.
+/// Both servers lose power while lala's replica lacks the last write, then `boots` start. Returns the group's
+/// new owner.
 fn given(boots: &[usize]) -> Option<usize> {
     let mut world = World::new(Settings { known_equal: true, ..Settings::of(2) });
     for line in [

@@ -23,7 +23,6 @@ pub enum Phase {
     Closing,
 }
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Process {
     pub incarnation: u64,
@@ -35,7 +34,7 @@ pub struct Process {
     /// How much of the registry is applied here.
     pub shown: usize,
     pub phase: Phase,
-    /// The copy could not be opened: it is blank, and the registry counts on it.
+    /// The replica could not be opened: it is blank, but the registry relies on it.
     pub lost: bool,
     /// The last opening failed, or the I/O did.
     pub trouble: bool,
@@ -77,13 +76,13 @@ pub fn side_of(server: &ServerName) -> Side {
 }
 
 impl World {
-    /// The process of a server, where it runs and does not stand still.
+    /// A server's process, if it is running and not frozen.
     pub fn process(&mut self, side: Side) -> Option<&mut Process> {
         let server = &mut self.servers[side];
         if server.frozen { None } else { server.process.as_mut() }
     }
 
-    /// The registry as applied on a server goes on.
+    /// Advances the registry as applied on a server.
     pub fn apply_more(&mut self, side: Side) -> bool {
         let last = self.shown.len() - 1;
         let Some(process) = self.process(side).filter(|process| process.shown < last) else { return false };
@@ -195,7 +194,7 @@ impl World {
         }
     }
 
-    /// What the resource's agent wants.
+    /// Takes the resource agent's next step.
     pub fn agent(&mut self, side: Side) -> bool {
         let last = self.shown.len() - 1;
         let Some(process) = self.process(side) else { return false };
@@ -224,7 +223,7 @@ impl World {
                 true
             }
             (Phase::Open(epoch) | Phase::Opening(epoch), mine) if shown.release || mine != Some(epoch) => {
-                // One that asks before the registry shows here that it may is not told to stop.
+                // An agent that asks before the local registry shows its ownership is not told to stop.
                 if let Some(process) = self.process(side) {
                     process.phase = Phase::Closing;
                 }
@@ -235,7 +234,7 @@ impl World {
         }
     }
 
-    /// A copy that could not be opened is tried again.
+    /// Retries opening a replica.
     pub fn open_again(&mut self, side: Side) -> bool {
         let counted_on = self.facts().is_some_and(|facts| facts.good.contains(&name(side)));
         let local = self.servers[side].disk.local();
@@ -247,7 +246,7 @@ impl World {
         true
     }
 
-    /// The owner's group does not run, and nothing that it does by itself changes that.
+    /// Whether the owner's group is down and cannot recover by itself.
     pub fn is_in_trouble(&self, side: Side) -> bool {
         let Some(process) = &self.servers[side].process else { return false };
         let stuck =

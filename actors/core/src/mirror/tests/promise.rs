@@ -9,24 +9,23 @@ use super::{
     world::World,
 };
 
-/// One extent, as the client knows it. Writes are numbers that only grow.
+/// One extent, as the client knows it. Writes are increasing numbers.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
-    /// The last write that was answered or seen.
+    /// The last write that was acknowledged or read.
     pub acknowledged: u64,
     /// The last write that a flush covered.
     pub flushed: u64,
-    /// Writes of primaries that are over: they may be there or not.
+    /// Unacknowledged writes of former primaries, which may or may not have been stored.
     pub pending: BTreeSet<u64>,
-    /// Writes that a read did not see: they may not come back.
+    /// Writes that a read did not see, which must never reappear.
     pub dead: BTreeSet<u64>,
 }
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Promise {
     pub extents: Vec<Known>,
-    /// Copies that lost their power since they were in step: they owe only what was flushed.
+    /// Replicas that lost power since they were in sync: they must hold only the flushed writes.
     pub weak: Vec<bool>,
 }
 
@@ -35,7 +34,7 @@ impl Promise {
         Self { extents: vec![Known::default(); extents as usize], weak: vec![false; sides] }
     }
 
-    /// What was under way may be there or not.
+    /// Marks the writes in flight as indeterminate.
     pub fn forget(&mut self, path: &mut Path) {
         for flight in std::mem::take(&mut path.flights) {
             if let What::Write(extent) = flight.what
@@ -48,8 +47,8 @@ impl Promise {
 }
 
 impl World {
-    /// T2: every good copy has everything that was answered; what was flushed is on its disk; and
-    /// nothing of it is a write that a reader was told does not exist.
+    /// Checks that every good replica has all acknowledged writes, that flushed writes are durable, and that
+    /// no write reappears after a read missed it.
     pub fn check_good(&mut self) {
         let Some(facts) = self.facts() else { return };
         let good: Vec<Side> = (0..self.sides()).filter(|side| facts.good.contains(&name(*side))).collect();
@@ -88,7 +87,7 @@ impl World {
         self.counts.opened > 0
     }
 
-    /// A peer is counted on from here: it has to be equal, but for what is under way.
+    /// Checks that a peer that is now in sync is identical, except for writes in flight.
     pub fn check_in_step(&mut self, side: Side, peer: Side) {
         self.promise.weak[peer] = self.promise.weak[side];
         let Some(process) = &self.servers[side].process else { return };
@@ -109,7 +108,7 @@ impl World {
         }
     }
 
-    /// Somebody opened the volume: whoever was primary before is over. The client reads everything.
+    /// A server opened the volume, which supersedes the previous primary. The client reads everything.
     pub fn begin_epoch(&mut self, side: Side) {
         for (other, server) in self.servers.iter().enumerate() {
             let Some(process) = server.process.as_ref().filter(|_| other != side) else { continue };
@@ -120,7 +119,7 @@ impl World {
             }
         }
         if self.promise.weak[side] {
-            // What only others had, and nobody flushed, went with the power of this server.
+            // Unflushed writes that only other replicas had were lost with this server's power.
             let disk = &self.servers[side].disk;
             for (extent, known) in self.promise.extents.iter_mut().enumerate() {
                 if disk.holds(extent as u64) < known.acknowledged {
@@ -176,7 +175,7 @@ impl World {
         true
     }
 
-    /// An operator's word: what this copy has is what there is, also what it has not flushed.
+    /// An operator forces this replica: its content, including unflushed writes, becomes authoritative.
     pub fn forced(&mut self, side: Side) {
         let disk = &self.servers[side].disk;
         for (extent, known) in self.promise.extents.iter_mut().enumerate() {

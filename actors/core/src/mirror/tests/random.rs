@@ -1,6 +1,5 @@
 //! A seeded random number generator (SplitMix64).
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 

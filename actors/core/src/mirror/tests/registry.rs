@@ -77,7 +77,7 @@ impl World {
         true
     }
 
-    /// Nobody knows what becomes of a command.
+    /// A command's outcome becomes indeterminate.
     pub fn unclear(&mut self, at: usize) -> bool {
         let Some(asked) = self.asked.get_mut(at).filter(|asked| !asked.answered) else { return false };
         asked.answered = true;
@@ -87,7 +87,7 @@ impl World {
         true
     }
 
-    /// A command of which nobody knows never arrives.
+    /// An indeterminate command is lost.
     pub fn vanish(&mut self, at: usize) -> bool {
         let gone = self.asked.get(at).is_some_and(|asked| asked.answered);
         if gone {
@@ -96,7 +96,7 @@ impl World {
         gone
     }
 
-    /// The leader gives the group to somebody.
+    /// The leader assigns the group.
     pub fn assign(&mut self, to: Side) -> bool {
         if self.owner().is_some() {
             return false;
@@ -127,7 +127,7 @@ impl World {
         }
     }
 
-    /// A server that is down, or stands still for longer than its lease, is taken for gone.
+    /// Declares a server dead that is down, or frozen for longer than its lease.
     pub fn gone(&mut self, side: Side) -> bool {
         let up = self.state.presence(&name(side)).is_some_and(|presence| presence.up);
         if !up || self.process(side).is_some() {
@@ -138,7 +138,7 @@ impl World {
         matches!(self.commit(Author::Leader(name(0)), command, Vec::new()), Reply::Applied { .. })
     }
 
-    /// An operator's word: this copy is the good one (C20). Nobody says so of a disk that has nothing.
+    /// An operator forces this replica to be the good one. Never applies to a blank disk.
     pub fn force(&mut self, side: Side) -> bool {
         if self.servers[side].disk.blank || self.servers[side].disk.failed {
             return false;
@@ -153,7 +153,7 @@ impl World {
         done
     }
 
-    /// The data areas of all connected copies have grown.
+    /// The data areas of all connected replicas have grown.
     pub fn grow(&mut self, side: Side) -> bool {
         let sides = self.sides();
         let size = self.servers[side].disk.size + 4096;
@@ -167,7 +167,7 @@ impl World {
         true
     }
 
-    /// An operator's word to whoever has the volume open.
+    /// An operator's resync request to the primary.
     pub fn wish(&mut self, side: Side, wish: crate::mirror::state::ResyncRequest) -> bool {
         use crate::mirror::state::ResyncRequest;
         let Some(process) = self.process(side) else { return false };

@@ -11,7 +11,7 @@ use super::{
 use crate::mirror::state::PeerMode;
 
 impl World {
-    /// A request to whoever has the volume open, as far as that server knows; `None`: a flush.
+    /// Submits a request to a server that believes it has the volume open; `None` is a flush.
     pub fn request(&mut self, side: Side, extent: Option<u64>) -> bool {
         let sides = self.sides();
         let known: Vec<u64> = self.promise.extents.iter().map(|known| known.acknowledged).collect();
@@ -78,7 +78,7 @@ impl World {
         true
     }
 
-    /// The log is written.
+    /// Writes the activity log.
     pub fn log(&mut self, side: Side) -> bool {
         let server = &mut self.servers[side];
         if server.frozen || server.disk.failed {
@@ -94,7 +94,7 @@ impl World {
         std::mem::take(&mut process.path.unlogged) || differs
     }
 
-    /// Dirty maps are kept.
+    /// Persists the dirty maps.
     pub fn keep(&mut self, side: Side) -> bool {
         let sides = self.sides();
         let server = &mut self.servers[side];
@@ -111,7 +111,7 @@ impl World {
         kept
     }
 
-    /// The own disk flushes, and the peers are asked to.
+    /// Flushes the local disk, and asks the peers to flush.
     pub fn settle(&mut self, side: Side) -> bool {
         let sides = self.sides();
         let failed = self.servers[side].disk.failed;
@@ -158,7 +158,7 @@ impl World {
         true
     }
 
-    /// A request is answered when every leg that it waits for has it.
+    /// Acknowledges a request once all the legs that it waits for are complete.
     pub fn answer(&mut self, side: Side, at: usize) -> bool {
         let gap = self.settings.gap;
         let Some(process) = self.process(side) else { return false };
@@ -204,7 +204,7 @@ impl World {
         }
     }
 
-    /// Nothing is under way that the device would have to wait for.
+    /// Whether the device has no request in flight to wait for.
     pub fn is_quiet(&mut self, side: Side) -> bool {
         let failed = self.servers[side].disk.failed;
         let Some(process) = self.process(side) else { return false };
@@ -216,7 +216,7 @@ impl World {
         path.flights.is_empty() && (failed || path.local.is_empty()) && !(0..path.modes.len()).any(unflushed)
     }
 
-    /// How writes treat a peer from now on; whether it took effect.
+    /// Sets a peer's replication mode; returns whether it took effect.
     pub fn set_peer(&mut self, side: Side, peer: Side, mode: PeerMode) -> bool {
         let open = self.stream_of(side, peer).is_some();
         let stands = self.stands(side, peer);

@@ -14,14 +14,15 @@ use crate::{
     mirror::state::{ResyncRequest, Wake},
 };
 
-/// The steps in which everything must have come to rest.
+/// The step limit for convergence.
 const REST: usize = 400;
 
-/// What is said when it does not. Only a lack of good copies is that; other rules guard what is read.
+/// The error when the walk does not converge. It covers only missing good replicas; other checks cover the
+/// data that is read.
 pub const NO_REST: &str = "it does not come to rest";
 
 impl Walk {
-    /// Faults have ended: all copies become good and equal, and the volume is open.
+    /// Stops the faults, and checks that all replicas become good and equal and that the volume is open.
     pub fn rest(&mut self) -> Option<String> {
         let sides = self.world.sides();
         self.world.say("-- faults end".into());
@@ -64,7 +65,7 @@ impl Walk {
         Some(format!("{NO_REST}: {:?} {:?}\n{}", self.world.facts(), self.world.asked, machines.join("\n")))
     }
 
-    /// What operators and the rest of the cluster do.
+    /// Simulates repairs by operators and the rest of the cluster.
     fn help(&mut self, round: usize) {
         let sides = self.world.sides();
         for side in 0..sides {
@@ -108,7 +109,7 @@ impl Walk {
         open && in_step && rests
     }
 
-    /// Where good copies that are in step and idle hold different things.
+    /// Finds a difference between good replicas that are in sync and idle.
     fn differ(&mut self) -> Option<String> {
         let owner = self.world.owner()?;
         self.make(Move::Read(owner));

@@ -4,7 +4,7 @@
 
 use super::{MirrorMutant, noticed, settings::Gap};
 
-/// The walks that it may take at most.
+/// The maximum number of walks to detect a mutant.
 const WALKS: u64 = 600;
 
 fn is_noticed(rule: &str, lapse: Option<MirrorMutant>, gap: Option<Gap>, sides: usize) {

@@ -5,32 +5,32 @@ use super::random::Random;
 /// A rule that the data path may leave out. The others are in [`crate::mirror::mutant`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gap {
-    /// R27: nobody records what a primary without a disk lacks.
+    /// R27: no peer records the extents that a diskless primary lacks.
     NotRecorded,
     /// R29: a write is sent before a log that names it is on the disk.
     SentBeforeLog,
     /// R29: a region leaves the log while a leg is not flushed.
     LeavesEarly,
-    /// R29: what the peer has not flushed does not join the dirty map when the stream ends.
+    /// R29: the peer's unflushed writes are not added to the dirty map when the stream ends.
     UnflushedForgotten,
-    /// R29, R30: what the log of a crashed primary names is not copied.
+    /// R29, R30: the extents in a crashed primary's activity log are not copied.
     LogForgotten,
-    /// R30: only the source's maps are looked at.
+    /// R30: only the source's dirty maps are used.
     NoUnion,
     /// R30: bits are cleared before the target has flushed.
     ClearedEarly,
-    /// R30: a resync begins with what the source itself has not flushed.
+    /// R30: a resync begins without flushing the source.
     SourceUnflushed,
     /// R30: an extent is copied and written at the same time.
     NoExclusion,
     /// R31: a receiver takes frames of an older epoch.
     OlderFrames,
-    /// R32: a flush is answered without the peer.
+    /// R32: a flush is acknowledged without the peer.
     FlushAlone,
 }
 
 impl Gap {
-    /// By the names that stories use.
+    /// All mutants, for lookup by name in scenarios.
     pub const ALL: [Self; 11] = [
         Self::NotRecorded,
         Self::SentBeforeLog,
@@ -46,10 +46,9 @@ impl Gap {
     ];
 }
 
-/// The world of one walk.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// How many copies there are.
+    /// The number of replicas.
     pub sides: usize,
     /// A region of the activity log is one extent here.
     pub extents: u64,
@@ -57,7 +56,7 @@ pub struct Settings {
     pub slots: usize,
     pub known_equal: bool,
     pub automatic: bool,
-    /// Without its own disk a primary goes on through a peer.
+    /// A primary whose disk has failed continues through a peer.
     pub diskless: bool,
     pub gap: Option<Gap>,
 }

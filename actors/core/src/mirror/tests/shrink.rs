@@ -2,7 +2,7 @@
 
 use super::{moves::Move, settings::Settings, walk::Walk, world::World};
 
-/// Makes the moves again; what went wrong.
+/// Replays the moves; returns the violation, if any.
 pub fn again(settings: &Settings, moves: &[Move], telling: bool) -> World {
     let mut world = World::new(settings.clone());
     world.telling = telling;
@@ -14,7 +14,7 @@ pub fn again(settings: &Settings, moves: &[Move], telling: bool) -> World {
     world
 }
 
-/// The fewest of these moves that still end badly; and how they do.
+/// Shrinks the moves to a subset that still fails; returns it with the failure.
 pub fn shortened(settings: &Settings, moves: &[Move]) -> (Vec<Move>, World) {
     let mut left = moves.to_vec();
     let mut size = left.len() / 2;
@@ -36,7 +36,7 @@ pub fn shortened(settings: &Settings, moves: &[Move]) -> (Vec<Move>, World) {
 }
 
 impl Walk {
-    /// What happened, as short as it can be told.
+    /// A failure report with the shrunk trace.
     pub fn told(&self, seed: u64, why: &str) -> String {
         let settings = &self.world.settings;
         if self.world.broken.is_none() {

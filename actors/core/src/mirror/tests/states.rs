@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path};
 
 use super::{story::table_of_stories, table::Table, walk::Walk};
 
-/// The seeds of the walks that are looked at, with two copies and with three.
+/// The number of seeds, each walked with two and with three replicas.
 const WALKS: u64 = 40;
 
 const HEAD: &str = "\

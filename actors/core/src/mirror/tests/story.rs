@@ -21,7 +21,7 @@ use crate::mirror::{
     state::{ResyncRequest, Wake},
 };
 
-/// A story as it is written.
+/// A parsed scenario.
 struct Story {
     settings: Settings,
     without: Option<(String, String)>,
@@ -54,7 +54,7 @@ fn side(word: &str) -> Side {
 }
 
 impl World {
-    /// Does one thing of a line.
+    /// Performs one step of a script line.
     fn act(&mut self, text: &str) {
         let words: Vec<&str> = text.split(' ').collect();
         let made = match words[..] {
@@ -120,7 +120,7 @@ impl World {
         true
     }
 
-    /// One line; what it said.
+    /// Runs one script line and returns its trace.
     pub(super) fn line(&mut self, text: &str) -> Vec<String> {
         text.split(" and ").for_each(|one| self.act(one));
         self.run();
@@ -142,7 +142,7 @@ fn wish_of(words: &[&str]) -> ResyncRequest {
     }
 }
 
-/// What a story should look like, with what really follows; and what went wrong, if anything did.
+/// The scenario's text with its actual traces, and the violation, if any.
 fn played(text: &str, settings: &Settings, table: &mut Table) -> (String, Option<String>) {
     let (head, script) = text.split_at(text.find("\n>").unwrap() + 1);
     let mut world = World::new(settings.clone());
@@ -160,7 +160,7 @@ fn played(text: &str, settings: &Settings, table: &mut Table) -> (String, Option
             out += &format!("{line}\n"); // comments and blank lines stay
         }
     }
-    // At the end nothing is held back, and everybody is there: it has to come to rest.
+    // At the end all held steps are released and all servers are up: it must converge.
     world.telling = false;
     world.held = Held::default();
     for (one, other) in pairs(world.sides()) {
@@ -178,7 +178,7 @@ fn taken_out(rule: &str) -> (Option<MirrorMutant>, Option<Gap>) {
     (lapse, gap)
 }
 
-/// All stories with their files.
+/// All scenarios with their paths.
 fn stories() -> Vec<(std::path::PathBuf, String)> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/mirror/tests/stories");
     let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -186,7 +186,7 @@ fn stories() -> Vec<(std::path::PathBuf, String)> {
     files.into_iter().map(|file| (file.clone(), fs::read_to_string(file).unwrap())).collect()
 }
 
-/// What the machines did in all stories.
+/// The transitions seen in all scenarios.
 pub fn table_of_stories() -> Table {
     let mut table = Table::default();
     for (_, text) in stories() {

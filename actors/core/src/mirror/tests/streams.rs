@@ -27,7 +27,7 @@ pub enum Frame {
         record: bool,
     },
     Flush(u64),
-    /// A flush that nobody waits for: these extents are on the disk then.
+    /// A background flush, which makes these extents durable.
     Sync(BTreeMap<u64, u64>),
     /// A resync begins, with this number.
     Begin(u32),
@@ -41,7 +41,7 @@ pub enum Frame {
 }
 
 impl Frame {
-    /// In few words.
+    /// A short description, for traces.
     pub fn brief(&self) -> String {
         match self {
             Self::Write { id, extent, record } => {
@@ -67,7 +67,7 @@ pub enum Word {
     Ended(u32),
 }
 
-/// A stream from a primary to a secondary. What has arrived may be read after it broke.
+/// A stream from a primary to a secondary. Frames that have arrived can still be read after it breaks.
 #[derive(Clone, Debug)]
 pub struct Stream {
     pub from: Side,
@@ -75,7 +75,7 @@ pub struct Stream {
     pub epoch: Epoch,
     pub down: VecDeque<Frame>,
     pub up: VecDeque<Word>,
-    /// The primary has not noticed an end.
+    /// The primary has not noticed a disconnection.
     pub open_from: bool,
     pub open_to: bool,
     pub broken: bool,
@@ -92,7 +92,7 @@ impl World {
         self.streams.iter().position(|it| it.from == from && it.to == to && it.open_from)
     }
 
-    /// Whether the stream of a primary to this peer stands.
+    /// Whether the primary's stream to this peer is connected.
     pub fn stands(&self, from: Side, to: Side) -> bool {
         self.stream_of(from, to).is_some_and(|at| self.streams[at].stands())
     }
@@ -113,7 +113,7 @@ impl World {
         true
     }
 
-    /// Of what was sent, the rest is lost.
+    /// Drops the frames still in flight.
     pub fn drop_frames(&mut self, at: usize) -> bool {
         match self.streams.get_mut(at) {
             Some(it) if it.broken && it.open_to && !it.down.is_empty() => {
@@ -140,7 +140,7 @@ impl World {
         self.streams.retain(|it| it.open_from || it.open_to && !it.down.is_empty());
     }
 
-    /// R31: sessions of older epochs end, and so do the own streams of an older one.
+    /// R31: ends the incoming sessions and outgoing streams of older epochs.
     pub fn end_older(&mut self, side: Side, epoch: Epoch) {
         for it in &mut self.streams {
             if it.epoch < epoch && it.to == side && self.settings.gap != Some(Gap::OlderFrames) {
@@ -156,7 +156,7 @@ impl World {
         self.forget_streams();
     }
 
-    /// What a peer would say to a primary that calls; `None`: nothing.
+    /// The peer's handshake reply to a primary; `None` if it would not answer.
     pub fn said_to(&mut self, side: Side, peer: Side) -> Option<Result<Hello, HandshakeRefusal>> {
         let own = self.servers[side].disk.size;
         let path = &self.process(side)?.path;
@@ -179,7 +179,7 @@ impl World {
         Some(answer(&copy, &lineage, primary, WireVersions::OURS, &hello).map(|_| hello))
     }
 
-    /// A primary calls a peer.
+    /// A primary connects to a peer.
     pub fn dial(&mut self, side: Side, peer: Side) -> bool {
         let hello = match self.said_to(side, peer) {
             None => return false,
@@ -223,7 +223,7 @@ impl World {
         true
     }
 
-    /// A primary notices that a stream has ended; words that it had not read are lost.
+    /// A primary notices that a stream has ended; unread replies are lost.
     pub fn notice(&mut self, side: Side, peer: Side) -> bool {
         if self.process(side).is_none() {
             return false;
@@ -235,7 +235,7 @@ impl World {
         ended
     }
 
-    /// The stream ends here: what the peer may not have on its disk joins its dirty map (R29).
+    /// Closes the stream, and adds the writes that may not be durable on the peer to its dirty map (R29).
     pub fn drop_stream(&mut self, side: Side, peer: Side) {
         let Some(at) = self.stream_of(side, peer) else { return };
         let it = &mut self.streams[at];

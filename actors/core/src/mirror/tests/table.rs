@@ -4,20 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::mirror::state::{Action, Event, ResyncRequest, Wake};
 
-/// Who, in which situation, at which event.
+/// A row's key: subject, state and event.
 pub type Place = (String, String, &'static str);
 
-/// The situations that followed, and what was asked for.
+/// The resulting states and actions.
 pub type Followed = (BTreeSet<String>, BTreeSet<String>);
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
     pub rows: BTreeMap<Place, Followed>,
 }
 
 impl Table {
-    /// One event: situations are of the volume first, then of each peer.
+    /// Records one event. The states are the volume's, then each peer's.
     pub fn add(&mut self, before: &[String], event: &'static str, after: &[String], actions: &[Action]) {
         let kinds: BTreeSet<String> = actions.iter().map(action).collect();
         for (at, (was, is)) in before.iter().zip(after).enumerate() {
@@ -39,7 +38,6 @@ impl Table {
     }
 }
 
-/// The name of an event.
 pub fn kind(event: &Event) -> &'static str {
     match event {
         Event::Registry { .. } => "Registry",
@@ -70,7 +68,6 @@ pub fn kind(event: &Event) -> &'static str {
     }
 }
 
-/// The name of an action.
 fn action(action: &Action) -> String {
     let text = format!("{action:?}");
     let end = text.find(['(', ' ']).unwrap_or(text.len());

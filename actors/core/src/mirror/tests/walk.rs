@@ -15,17 +15,16 @@ use crate::{
 
 /// The steps in which faults happen.
 const STEPS: usize = 400;
-/// One walk.
 pub struct Walk {
     pub world: World,
     pub random: Random,
-    /// What was done.
+    /// The moves made so far.
     pub made: Vec<Move>,
-    /// Of a hundred steps so many are followed by all decisions that they lead to.
+    /// The percentage of steps after which all resulting decisions run at once.
     eager: usize,
-    /// What takes its time in this walk.
+    /// The steps that are delayed in this walk.
     slow: Held,
-    /// A server that stood still goes on until its guard ends it.
+    /// A thawed server, which runs until its guard kills it.
     pub doomed: Option<(Side, usize)>,
 }
 
@@ -45,7 +44,7 @@ impl Walk {
         Self { world, random, made: Vec::new(), eager, slow, doomed: None }
     }
 
-    /// Walks. What went wrong, if anything did.
+    /// Runs the walk; the error is the violation found.
     pub fn walk(&mut self) -> Result<Counts, String> {
         let faults = 1 + self.random.below(7);
         for _ in 0..STEPS {
@@ -72,7 +71,7 @@ impl Walk {
         made
     }
 
-    /// Some things take their time.
+    /// Chooses the steps to delay.
     fn hold(&mut self) {
         let held = &mut self.world.held;
         match self.random.below(60) {
@@ -93,12 +92,12 @@ impl Walk {
         }
     }
 
-    /// Nobody knows whether a copy is good again.
+    /// Whether it is still undecided if a replica is good again.
     fn is_delicate(&self) -> bool {
         self.world.asked.iter().any(|asked| matches!(asked.command, VolumeCommand::UpToDate { .. }))
     }
 
-    /// What the step before leads to.
+    /// Runs the consequences of the previous step.
     fn follow(&mut self) {
         self.hold();
         if let Some((side, left)) = self.doomed {
@@ -118,7 +117,7 @@ impl Walk {
         }
     }
 
-    /// Something goes on.
+    /// Takes a random normal step.
     fn step(&mut self) {
         for _ in 0..12 {
             let it = self.any();
@@ -175,7 +174,7 @@ impl Walk {
         }
     }
 
-    /// A fault at one of the worst moments, if there is one now.
+    /// Injects a fault if this is a critical moment.
     fn worst(&mut self) {
         let windows = self.world.windows(&mut self.random);
         for it in self.random.of_these(&windows).unwrap_or_default() {
@@ -187,7 +186,7 @@ impl Walk {
         self.afterwards();
     }
 
-    /// A server that is down does not stay so for long, and somebody says that it is gone.
+    /// Eventually restarts servers that are down, or declares them dead.
     fn afterwards(&mut self) {
         let sides = self.world.sides();
         for side in 0..sides {
@@ -210,7 +209,7 @@ impl Walk {
         }
     }
 
-    /// It goes on where it stood; what the registry takes for gone is soon killed by its guard.
+    /// Resumes a frozen server. If it was declared dead, its guard kills it soon.
     fn thaw(&mut self, side: Side) {
         if self.make(Move::Thaw(side)) {
             let up = self.world.state.presence(&name(side)).is_some_and(|presence| presence.up);
@@ -220,7 +219,7 @@ impl Walk {
         }
     }
 
-    /// Something goes wrong, is mended, or is wished.
+    /// Injects a random fault, repair or operator command.
     fn fault(&mut self) {
         let sides = self.world.sides();
         for _ in 0..10 {

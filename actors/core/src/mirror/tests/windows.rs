@@ -21,7 +21,7 @@ impl World {
             let from = asked.from;
             let peer = (from + 1 + random.below(self.sides() - 1)) % self.sides();
             match &asked.command {
-                // R26: the peer goes while nobody knows whether it is good again.
+                // R26: the peer is lost while the command that marks it good is undecided.
                 VolumeCommand::UpToDate { .. } => {
                     let write = Move::Write(from, random.below(self.settings.extents as usize) as u64);
                     let lost = [Move::Cut(from, peer), Move::Notice(from, peer), Move::Mail(from), write];
@@ -31,7 +31,7 @@ impl World {
                     found.push([Move::Unclear(at), Move::Mail(from)].into_iter().chain(lost).collect());
                     found.push(vec![Move::Kill(peer)]);
                 }
-                // R25: what is decided meanwhile is decided on older facts.
+                // R25: concurrent decisions are based on stale state.
                 VolumeCommand::Outdate { .. } | VolumeCommand::Open { .. } => {
                     found.push(vec![Move::Unclear(at), Move::Heal(from, peer)]);
                     found.push(vec![Move::Unclear(at), Move::Kill(from), Move::Gone(from)]);
@@ -40,7 +40,7 @@ impl World {
                 _ => {}
             }
         }
-        // R31: frames of a primary that stands still, or is cut off.
+        // R31: frames of a frozen or partitioned primary.
         for it in self.streams.iter().filter(|it| !it.down.is_empty()) {
             let writes = it.down.iter().any(|frame| matches!(frame, super::streams::Frame::Write { .. }));
             if writes {
@@ -61,19 +61,19 @@ impl World {
         for peer in (0..self.sides()).filter(|peer| *peer != side) {
             let ends = [Move::Kill(side), Move::Power(side, kept)];
             for flight in path.flights.iter().filter(|flight| flight.begun) {
-                // R29: one copy has a write, and the other has not.
+                // R29: only one replica has a write.
                 if flight.local != (flight.legs[peer] == Leg::Done) {
                     found.extend(
                         ends.iter().map(|end| vec![end.clone(), Move::Gone(side), Move::Assign(peer)]),
                     );
                 }
-                // R32: one copy has flushed, and the other has not.
+                // R32: only one replica has flushed.
                 if matches!(flight.what, What::Flush(_)) {
                     found.push(all(kept).collect());
                 }
             }
             if path.modes[peer] == PeerMode::Required && !path.sent[peer].is_empty() {
-                // R29: answered, and not flushed by one of them.
+                // R29: acknowledged, but not flushed on one replica.
                 found.push(vec![Move::Power(peer, 0), Move::Return(peer)]);
                 found.push(vec![
                     Move::Power(side, 0),
@@ -92,7 +92,7 @@ impl World {
                 }
             }
             if path.through == Some(peer) {
-                // R27: what the own disk lacks is known to the peer alone.
+                // R27: only the peer knows which extents the local disk lacks.
                 let mended = Move::MendDisk { side, other: false };
                 found.push(vec![
                     Move::Kill(side),

@@ -30,7 +30,7 @@ use crate::{
     time::WallTime,
 };
 
-/// How often things happened.
+/// Event counts of a walk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     pub writes: u64,
@@ -48,7 +48,7 @@ pub struct Counts {
     pub unclear: u64,
 }
 
-/// What the registry showed after one change.
+/// The registry's state after one change.
 #[derive(Clone, Debug)]
 pub struct Shown {
     pub facts: Option<(Volume, Revision)>,
@@ -56,14 +56,14 @@ pub struct Shown {
     pub release: bool,
 }
 
-/// A command under way to the log.
+/// A command in flight to the log.
 #[derive(Clone, Debug)]
 pub struct Asked {
     pub from: Side,
     pub incarnation: u64,
     pub command: VolumeCommand,
     pub read: Option<Revision>,
-    /// Its outcome was said: it may be applied all the same.
+    /// An outcome was reported, but the command may still be applied.
     pub answered: bool,
 }
 
@@ -76,7 +76,6 @@ pub struct Server {
     pub incarnation: u64,
 }
 
-/// See the module.
 #[derive(Clone)]
 pub struct World {
     pub settings: Settings,
@@ -86,7 +85,7 @@ pub struct World {
     pub asked: Vec<Asked>,
     pub cut: BTreeSet<(Side, Side)>,
     pub streams: Vec<Stream>,
-    /// Data went apart between a primary and a peer, and an operator was not yet asked.
+    /// Pairs of primary and peer in split brain, not yet resolved by an operator.
     pub apart: BTreeSet<(Side, Side)>,
     pub promise: Promise,
     /// The number of the next request.
@@ -94,11 +93,10 @@ pub struct World {
     pub counts: Counts,
     pub broken: Option<String>,
     pub trace: VecDeque<String>,
-    /// What happens is written to the trace.
+    /// Whether to record a trace.
     pub telling: bool,
-    /// What the machines did is collected.
+    /// Collects the state transitions, if set.
     pub table: Option<Table>,
-    /// What is not let happen.
     pub held: Held,
 }
 
@@ -142,7 +140,7 @@ fn config(sides: usize) -> ClusterConfig {
 }
 
 impl World {
-    /// All servers run, and nobody has opened the volume yet.
+    /// All servers run, and the volume has never been opened.
     pub fn new(settings: Settings) -> Self {
         let (sides, extents) = (settings.sides, settings.extents);
         let disk = || Disk::new(extents);
@@ -245,8 +243,7 @@ impl World {
         true
     }
 
-    /// The process ends at once. With the power also goes what was not flushed, but for what these
-    /// bits name.
+    /// Kills the process. A power loss also drops the unflushed writes, except those selected by the bits.
     pub fn end_process(&mut self, side: Side, power: Option<u32>) -> bool {
         let server = &mut self.servers[side];
         server.frozen = false;

@@ -10,7 +10,7 @@ fn at(seconds: u64) -> Timestamp {
     Timestamp(seconds * 1_000_000_000)
 }
 
-/// The reference's `oracle-watch`, as another kind: 5 s, 60 s, no retries, start delay 30 s.
+/// A monitor of the given kind: interval 5 s, timeout 60 s, start delay 30 s.
 fn watch(kind: MonitorKind, timing: MonitorTiming, retries: u32) -> MonitorConfig {
     MonitorConfig {
         comment: String::new(),
@@ -51,7 +51,7 @@ fn say(actions: &[Action]) -> String {
     words.collect::<Vec<_>>().join(", ")
 }
 
-/// Plays a story: the second, what happens, what follows, when it wants to be woken next.
+/// Runs a scenario. Each row has the second, the event, the expected actions and the next wake-up.
 fn play(watch: &mut Watch, story: &[(u64, Event, &str, Option<u64>)]) {
     for (second, event, expected, wakes) in story {
         let actions = watch.on(event.clone(), at(*second));
@@ -78,7 +78,7 @@ fn oracle_watch_finds_the_end_of_its_process_at_once_after_the_start_delay() {
             (39, Event::Tick, "", Some(40)),
             (40, Event::Tick, "Normal, mended", None),
             (100, ended(), "Error (killed by signal 9), found: killed by signal 9", Some(105)),
-            // Still so: said again after each interval, so that the ladder can climb.
+            // A persistent failure is reported after each interval, so that recovery can escalate.
             (104, Event::Tick, "", Some(105)),
             (105, Event::Tick, "found: killed by signal 9", Some(110)),
             // Its recovery stops and starts the target; the new process is another one.
@@ -124,7 +124,7 @@ fn a_change_is_probed_at_once_and_a_caution_gives_its_reason() {
             (0, Event::Suspended(false), "Unknown, look", None),
             (1, doubtful("never opened"), "Caution (never opened)", Some(6)),
             (2, Event::Changed, "look", None),
-            // Again, before that look has ended: what it sees may be from before.
+            // Another change during that probe, whose result may be stale.
             (2, Event::Changed, "", None),
             (3, doubtful("being copied"), "Caution (being copied), look", None),
             (4, GOOD, "Normal, mended", Some(9)),
@@ -147,12 +147,12 @@ fn a_requested_probe_runs_at_once_and_reports_again() {
             (32, GOOD, "Normal (healthy here, but not on kiki)", Some(37)),
             (33, asked(&["kiki"]), "", Some(37)),
             (37, Event::Tick, "look", None),
-            // What began before somebody asked says nothing to them.
+            // A probe that began before the request does not answer it.
             (38, asked(&["kiki", "momo"]), "", None),
             (39, GOOD, "look", None),
             (40, GOOD, "Normal (healthy here, but not on kiki, momo)", Some(45)),
             (41, asked(&[]), "Normal", Some(45)),
-            // Whoever waits for an answer is not left waiting between two tries.
+            // While a request is pending, there is no pause between retries.
             (42, asked(&["kiki"]), "look", None),
             (43, bad(), "look", None),
             (44, bad(), "Error (exit code 1), found: exit code 1", Some(49)),
@@ -216,7 +216,7 @@ fn a_failure_needs_more_consecutive_failed_probes_than_retries() {
             (36, bad(), "", Some(41)),
             (41, Event::Tick, "look", None),
             (41, bad(), "", Some(46)),
-            // One good look, and they are counted from the first again.
+            // One successful probe resets the failure count.
             (46, Event::Tick, "look", None),
             (46, GOOD, "", Some(51)),
             (51, Event::Tick, "look", None),
@@ -257,7 +257,7 @@ fn a_suspended_monitor_does_not_probe_and_ignores_pending_results() {
             (0, Event::TargetOnline(true), "Unknown", Some(30)),
             (30, Event::Tick, "look", None),
             (31, Event::Suspended(true), "Unused (suspended)", None),
-            // Never two looks at a time, and the target has been up for long.
+            // Probes never overlap, and the start delay has long passed.
             (32, Event::Suspended(false), "Unknown", None),
             (33, bad(), "look", None),
             (34, GOOD, "Normal, mended", Some(39)),
@@ -304,7 +304,7 @@ fn a_late_probe_is_no_failure_and_is_reported_if_the_next_is_late_too() {
             (18, Event::Tick, "look", None),
             (18, late(), "", Some(19)),
             (19, Event::Tick, "look", None),
-            // Neither good nor bad: this one is the second in a row.
+            // An inconclusive probe does not count: this is the second consecutive failure.
             (19, bad(), "Error (exit code 1), found: exit code 1", Some(24)),
             (24, Event::Tick, "look", None),
             (24, late(), "", Some(25)),
@@ -326,7 +326,7 @@ fn a_suspended_monitor_withdraws_its_failure_and_stops_probing() {
             (1, bad(), "Error (exit code 1), found: exit code 1", Some(6)),
             (2, Event::SetAside(true), "Unused, mended", None),
             (3, Event::Said("as said".into()), "", None),
-            // Both are lifted before it looks again.
+            // Both must be lifted before probing resumes.
             (4, Event::Suspended(true), "", None),
             (5, Event::SetAside(false), "", None),
             (6, Event::Suspended(false), "Unknown, look", None),
@@ -348,10 +348,10 @@ fn an_injected_failure_is_reported_once_and_lasts_a_while() {
             (0, Event::Tick, "Unknown, look", None),
             (1, GOOD, "Normal, mended", Some(21)),
             (21, Event::Tick, "look", None),
-            // The look that was under way says nothing about it, and no retries are waited for.
+            // The probe in flight does not affect an injected failure, and retries are skipped.
             (22, said(), "Error (as said), found: as said", None),
             (23, GOOD, "", Some(42)),
-            // Another server is better off now: whom that concerns is told.
+            // Another server is now healthier, so the affected groups are notified.
             (24, Event::Changed, "found: as said", Some(42)),
             (42, Event::Tick, "look", None),
             (43, GOOD, "Normal, mended", Some(63)),
@@ -375,14 +375,14 @@ fn an_injected_process_failure_ends_with_the_restart() {
             (4, Event::TargetOnline(true), "Normal, mended", None),
             (5, said(), "Error (as said), found: as said", Some(10)),
             (10, Event::Tick, "Normal, mended", None),
-            // A true end counts at once.
+            // A real exit counts at once.
             (11, said(), "Error (as said), found: as said", Some(16)),
             (12, Event::Ended("exit code 1".into()), "found: exit code 1", Some(17)),
         ],
     );
 }
 
-/// The states of a monitor that looks while its target is online, each with the way there.
+/// The states of a monitor that probes while its target is online, each with a monitor in that state.
 fn situations() -> Vec<(&'static str, Watch)> {
     let mut all = Vec::new();
     let mut one = new(&watch(script(), MonitorTiming::WhileActive, 0));
@@ -433,7 +433,7 @@ fn table_of_all_transitions() {
     assert_eq!(table, expected, "\n{}", table.join("\n"));
 }
 
-/// What must hold after each event, whatever came before.
+/// Checks the invariants after each event.
 struct Witness {
     looking: bool,
     ended_look: Option<u64>,
@@ -446,7 +446,7 @@ impl Witness {
     fn check(&mut self, watch: &Watch, event: &Event, actions: &[Action], second: u64, retries: u32) {
         let script = format!("{event:?} -> {actions:?}");
         if *event == Event::Changed {
-            self.was_off = true; // it need not rest
+            self.was_off = true; // it need not wait for the interval
         }
         if let (true, Event::Answer(answer)) = (self.looking, event) {
             (self.looking, self.ended_look) = (false, Some(second));

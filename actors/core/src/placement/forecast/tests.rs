@@ -245,7 +245,7 @@ fn a_server_that_comes_back_takes_home_what_fails_back() {
     tell(&mut picture.state, Command::SetConfig { config });
     tell(&mut picture.state, Command::ServerGone { server: "kiki".into(), incarnation: Incarnation(1) });
     let picture = ClusterSnapshot::of(picture.state);
-    // First what is under way now: lala takes it; then home is back.
+    // The pending move to lala completes first; then the home server returns.
     let forecast = forecast(&picture, &[Change::ServerUp { server: "kiki".into() }], "aoi").unwrap();
     let web = about(&forecast, "web");
     assert_eq!(web.to, Some("kiki".into()));

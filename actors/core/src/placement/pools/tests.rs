@@ -57,7 +57,7 @@ fn available(names: &[&str]) -> BTreeSet<ServerName> {
     names.iter().map(|name| (*name).into()).collect()
 }
 
-/// Fills, and makes what came out the present membership.
+/// Fills the pools and stores the result as the current membership.
 fn filled(state: &mut State, names: &[&str]) -> String {
     let members = fill(state, &available(names));
     let text = members.iter().map(|(server, pool)| format!("{server}={pool}")).collect::<Vec<_>>().join(" ");
@@ -78,7 +78,7 @@ fn minima_come_first_then_what_is_left_goes_up_to_the_maxima_and_then_to_free() 
     ];
     let mut grown = state(6, &pools);
     for (count, expected) in fills {
-        // All at once gives as many to each as one after the other.
+        // Pool sizes are the same whether servers arrive together or one by one.
         let mut fresh = state(count, &pools);
         let sizes = |text: &str| (text.matches("=front").count(), text.matches("=back").count());
         assert_eq!(sizes(&filled(&mut fresh, &SERVERS[..count])), sizes(expected));
@@ -120,7 +120,7 @@ fn then_from_a_less_important_pool_at_its_minimum_the_least_important_first() {
     assert_eq!(filled(&mut state, &SERVERS[..3]), "kiki=b lala=c momo=a");
     assert_eq!(filled(&mut state, &["lala", "momo"]), "lala=c momo=b");
     assert_eq!(filled(&mut state, &["lala"]), "lala=b");
-    // And back: whoever comes goes where it is needed, nobody moves.
+    // A returning server goes where it is needed; no other server moves.
     assert_eq!(filled(&mut state, &["lala", "momo"]), "lala=b momo=c");
     assert_eq!(filled(&mut state, &["kiki", "lala", "momo"]), "kiki=a lala=b momo=c");
 }
@@ -136,7 +136,7 @@ fn a_pool_never_takes_for_more_than_its_minimum_nor_from_one_of_the_same_importa
     let mut one = state(1, &equal);
     one.pool_members = Some(item(BTreeMap::from([("kiki".into(), "b".into())])));
     assert_eq!(filled(&mut one, &["kiki"]), "kiki=b");
-    // From the same pool, what is above the minimum may go.
+    // At equal importance, only servers above a pool's minimum may move.
     let mut two = state(2, &equal);
     let both = SERVERS[..2].iter().map(|name| ((*name).into(), "b".into())).collect();
     two.pool_members = Some(item(both));
@@ -236,8 +236,8 @@ fn a_pool(servers: usize) -> impl Strategy<Value = PoolConfig> {
     )
 }
 
-/// Up to five servers and four pools, who is there, and where each was before: with whoever is away
-/// now, in pools that changed since.
+/// Up to five servers and four pools, the servers that are up, and an earlier membership, which may include
+/// absent servers and pools that have since changed.
 fn a_case() -> impl Strategy<Value = (State, BTreeSet<ServerName>)> {
     (1usize..=5).prop_flat_map(|count| {
         let pools = collection::vec(a_pool(count), 1..=4);
@@ -267,10 +267,10 @@ fn size(members: &Members, pool: &PoolName) -> u32 {
     u32::try_from(members.values().filter(|name| *name == pool).count()).unwrap()
 }
 
-/// What is better is greater. Written apart from the code: in whole pools, not in moves.
+/// The score of an assignment; greater is better. Unlike the implementation, it rates whole pools, not moves.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Worth {
-    /// By importance, the higher first: how much of the minima there is.
+    /// How much of the minima is met, by descending importance.
     minima: Vec<u32>,
     /// Servers that were taken out of a pool.
     taken: Reverse<usize>,

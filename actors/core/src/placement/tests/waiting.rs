@@ -14,7 +14,7 @@ fn address(last: u8) -> ResourceConfig {
     ResourceConfig::of(ResourceKind::FloatingIp(floating))
 }
 
-/// `web` with an address runs on kiki, and every member knows every word.
+/// `web` with an address runs on kiki, at the newest feature level.
 fn with_address() -> Story {
     let mut story = Story::running(|web| {
         web.servers.push("mimi".into());
@@ -67,7 +67,7 @@ fn a_resource_that_went_to_another_group_is_waited_for_as_long_as_its_old_group_
     });
     assert_eq!(story.decide(), "");
     assert_eq!(why_nowhere(&story, "front"), "it waits for web, which still has 10.0.0.7");
-    // Taken back, it is nobody else's.
+    // After the change is reverted, no other group claims it.
     push(&mut story, |config| {
         let ip = config.groups.remove(&"front".into()).unwrap().resources.remove(&"ip".into()).unwrap();
         config.groups.get_mut(&"web".into()).unwrap().resources.insert("ip".into(), ip);
@@ -139,7 +139,7 @@ fn no_failback_until_the_missing_prerequisite_returns() {
     story.decide();
     story.report(GroupState::Online, None);
     assert_eq!((story.owner().as_deref(), story.decide().as_str()), (Some("mimi"), ""));
-    // lala follows its interface as long as anybody lacks it.
+    // lala monitors its interface as long as any server lacks it.
     let (group, resource) = ("web".into(), "ip".into());
     let back = Command::Lacks { group, epoch: Epoch(1), resource, server: "lala".into(), what: None };
     assert!(matches!(story.tell(back), Reply::Applied { .. }));

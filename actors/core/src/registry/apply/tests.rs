@@ -147,7 +147,7 @@ fn refusal(reply: &Reply) -> &Refusal {
 }
 
 impl Play {
-    /// Initialised, configured, nobody but kiki has joined.
+    /// Initialised and configured; only kiki has joined.
     fn empty() -> Self {
         let mut play = Self { state: State::default() };
         let (lineage, founder) = (Lineage::new("history-1"), "kiki".into());
@@ -187,7 +187,7 @@ impl Play {
         }
     }
 
-    /// Says it, expects a refusal, and that nothing changed.
+    /// Applies a command, and expects a refusal and an unchanged state.
     fn refused(&mut self, command: Command) -> Refusal {
         let before = self.state.clone();
         let reply = self.say(command);
@@ -219,7 +219,7 @@ impl Play {
         self.state.groups[&group.into()].target.value
     }
 
-    /// What the leader says, and why.
+    /// Applies a leader's command with its reason.
     fn leader_says(&mut self, command: Command, reason: Reason) -> Reply {
         let mut said = proposal(&self.state, command);
         said.author = Author::Leader("momo".into());
@@ -227,7 +227,7 @@ impl Play {
         apply(&mut self.state, &said)
     }
 
-    /// Every member reads what this program does.
+    /// Raises the cluster to the newest feature level.
     fn read_all_words(&mut self) {
         for server in ["kiki", "lala", "momo"] {
             let server = ServerName::from(server);

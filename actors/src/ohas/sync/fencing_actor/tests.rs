@@ -1,3 +1,5 @@
+//! Tests of the fencing actor, with fake devices.
+
 use tasuki_core::config::FenceConfig;
 
 use super::*;
@@ -56,7 +58,7 @@ async fn r11_a_leader_that_was_deposed_meanwhile_switches_nothing_off() {
     let (server, because) = (ServerName::from("lala"), "it is silent".to_owned());
     let request = Command::RequestFence { server, incarnation: Incarnation(1), because };
     mock::tell(&context, request).await.expect("it is asked for");
-    mock::settle().await; // it waits for the leader before, which may still be at the device
+    mock::settle().await; // it waits for the previous leader, which may still be using the device
     context.leading.send_replace(None);
     tokio::time::sleep(context.timing().lease * 5).await;
     assert_eq!(machine.done(), [""; 0]);

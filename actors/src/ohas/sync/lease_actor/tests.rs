@@ -1,3 +1,5 @@
+//! Tests of the lease actor, on a fake machine with paused time.
+
 use tasuki_core::{
     ids::BootId,
     registry::level::{KNOWN, SupportedVersion},

@@ -4,7 +4,7 @@ use super::*;
 use crate::config::Value;
 use crate::group::changes::{ResourceChange, changes};
 
-/// The group of the other stories, up, and a change of its configuration.
+/// Starts the standard test group, then changes its configuration.
 fn up_then(change: impl FnOnce(&mut GroupConfig)) -> (Lifecycle, Event) {
     let mut group = group();
     group.on(begin(&["ip", "db", "watch"]), Timestamp(0));
@@ -164,7 +164,7 @@ fn agent(size: i64, timeout: u64) -> ResourceKind {
     })
 }
 
-/// What an agent took runs as that; what it did not take is as it was until its next start.
+/// Parameters that the agent reloads take effect; the others wait for the next start.
 #[test]
 fn an_agent_is_asked_whether_it_takes_other_parameters_while_its_resource_runs() {
     let (mut group, push) =
@@ -191,7 +191,7 @@ fn an_agent_is_asked_whether_it_takes_other_parameters_while_its_resource_runs()
     assert_eq!(runs(&group), agent(3, 5));
 }
 
-/// What listens by a file is told of other end points, and is otherwise what was started.
+/// A file-configured listener is notified of new endpoints; its other settings stay as started.
 #[test]
 fn a_listener_learns_of_other_end_points_while_it_runs_or_by_a_start() {
     let listens = |port: &str| {

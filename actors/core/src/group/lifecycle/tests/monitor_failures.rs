@@ -15,9 +15,9 @@ fn a_finding_restarts_what_it_concerns_and_what_depends_on_it_and_nothing_else()
         &[
             (begin(&["ip", "db", "watch"]), "report"),
             (found(&["db"], 1), "count m db, stop watch, report"),
-            // Said again while that is going on, it asks for nothing more.
+            // A repeated failure during the restart causes no further action.
             (found(&["db"], 1), ""),
-            // What ends on the way is stopped in its turn.
+            // A resource that exits meanwhile is stopped in the normal order.
             (Event::Ended("db".into(), "killed".into()), "report"),
             (checked("db", CheckedState::Failed("gone".into()), ""), ""),
             (stopped("watch"), "stop db, report"),
@@ -30,7 +30,7 @@ fn a_finding_restarts_what_it_concerns_and_what_depends_on_it_and_nothing_else()
         ],
     );
     assert_eq!(group.state(), GroupState::Online);
-    // Its only restart is used up: the leader's turn. Everything runs on until that decides.
+    // Its only restart is used up, so it escalates. Everything keeps running until the leader decides.
     play(&mut group, &[(found(&["db"], 1), "report"), (found(&["db"], 1), "")]);
     assert_eq!(group.state(), GroupState::Error);
     let failed = group.failed().unwrap();
@@ -47,13 +47,13 @@ fn a_link_lost_during_a_start_counts_after_the_start() {
             (begin(&["ip", "db"]), "start watch, report"),
             (stands(&["db"], 2), ""),
             (started("watch"), "count m db, stop watch, report"),
-            // Said again while its restart goes on, it waits for the next look, as every finding.
+            // A failure repeated during the restart waits for the next probe, like any other.
             (stands(&["db"], 2), ""),
             (stopped("watch"), "stop db, report"),
             (stopped("db"), "start db, report"),
             (started("db"), "start watch, report"),
             (started("watch"), "report"),
-            // What was well again before the end of the start is forgotten.
+            // A failure that clears before the start completes is forgotten.
             (mended(), ""),
             (Event::Ended("db".into(), "killed".into()), "count db, start db, report"),
             (stands(&["db"], 2), ""),
@@ -126,7 +126,7 @@ fn a_finding_keeps_nothing_else_from_being_restarted_and_yields_to_a_failure() {
     assert_eq!(group.failed().map(|f| f.kind), Some(FailureKind::Found));
     play(&mut group, &[(ended(), "report")]);
     assert_eq!(group.failed().map(|f| f.kind), Some(FailureKind::Ended));
-    // That stands, whatever the monitor says.
+    // Later monitor results do not change that.
     play(&mut group, &[(mended(), ""), (found(&["ip"], 0), "")]);
     assert_eq!(group.failed().map(|f| f.kind), Some(FailureKind::Ended));
 }
@@ -230,12 +230,12 @@ fn a_monitors_counters_start_again_once_it_is_well_and_its_target_has_been_up_lo
     group.on(found(&["watch"], 2), now(100));
     group.on(stopped("watch"), now(101));
     group.on(started("watch"), now(102));
-    // The monitor has not said that it is well.
+    // The monitor has not reported recovery.
     assert_eq!(group.on(Event::Tick, now(200)), []);
     group.on(mended(), now(210));
     assert_eq!(group.on(Event::Tick, now(269)), []);
     assert_eq!(say(&group.on(Event::Tick, now(270))), "steady watch m");
     assert_eq!(group.on(Event::Tick, now(271)), []);
-    // Both are there again.
+    // The restart counters are reset.
     assert_eq!(say(&group.on(found(&["watch"], 1), now(272))), "count m watch, stop watch, report");
 }

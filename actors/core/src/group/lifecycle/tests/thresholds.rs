@@ -13,7 +13,7 @@ fn uptime_threshold_is_each_resources_own() {
     assert_eq!(say(&group.on(Event::Tick, now(602))), "steady db");
 }
 
-/// How many failures, so many seconds apart, until it is given up, and as what.
+/// The number of failures, `apart` seconds apart, until the group gives up, and the failure kind.
 fn failures_until_given_up(apart: u64) -> (u32, FailureKind) {
     let now = |s: u64| Timestamp(s * 1_000_000_000);
     let mut group = with_db(|db| {
@@ -36,7 +36,7 @@ fn failures_until_given_up(apart: u64) -> (u32, FailureKind) {
 fn so_many_failures_within_the_interval_are_one_too_many() {
     assert_eq!(failures_until_given_up(0), (3, FailureKind::TooOften));
     assert_eq!(failures_until_given_up(29), (3, FailureKind::TooOften));
-    // The first of three is a minute old at the third: only the retries end.
+    // The first of three failures is a minute old at the third, so only the retry limit applies.
     assert_eq!(failures_until_given_up(30), (6, FailureKind::Ended));
 }
 
@@ -161,7 +161,7 @@ fn a_disk_that_is_lost_takes_its_programs_along_and_brings_them_back() {
             (stopped("md"), "start md, report"),
             (started("md"), "start db, report"),
             (started("db"), "report"),
-            // Its retries are used up: the group is handed on.
+            // Its retries are used up: the group fails over.
             (Event::Ended("md".into(), "the device is gone".into()), "report"),
         ],
     );
@@ -218,7 +218,7 @@ fn abandoned_resources_are_retried_with_backoff_on_every_server() {
         assert_eq!(say(&group.on(Event::Tick, at(now))), "climb anew db, start db, report");
         assert_eq!((group.state(), group.next_try()), (GroupState::OnlinePending, None));
     }
-    // Well for a minute, it begins with short pauses again.
+    // After a healthy minute, the back-off is reset.
     group.on(started("db"), at(now));
     assert_eq!(say(&group.on(Event::Tick, at(now + 60))), "steady db");
     group.on(Event::Ended("db".into(), "killed".into()), at(now + 61));

@@ -119,7 +119,7 @@ fn only_the_network_in_which_an_address_lies_on_that_server_takes_it_along() {
     let picture = picture(elsewhere);
     assert_eq!(fails(&after(&picture, &[cut("kiki", "lan")])), [""; 0]);
     assert_eq!(fails(&after(&picture, &[cut("kiki", "cross")])), ["kiki"]);
-    // Nor one of another server, nor anything of a program.
+    // Nor does another server's link matter, and programs are unaffected.
     assert_eq!(after(&picture, &[cut("lala", "lan"), cut("mimi", "cross")]).interruptions, []);
 }
 
@@ -200,7 +200,7 @@ fn a_server_with_a_dead_link_takes_over_no_address() {
 
 #[test]
 fn a_network_that_cuts_one_server_off_takes_the_addresses_of_the_others_along() {
-    // Nobody hears kiki but on lan, so web leaves it; but no other server has a cable for it.
+    // kiki is reachable only on lan, so web leaves it; but no other server has a link for it.
     let broken = BTreeSet::from([("kiki".into(), "cross".into())]);
     let rows = matrix(&picture(|_| ()), &broken);
     let of = |loss: Loss| rows.iter().find(|row| row.loss == loss).unwrap();
@@ -212,7 +212,7 @@ fn a_network_that_cuts_one_server_off_takes_the_addresses_of_the_others_along() 
     assert!(kiki.interruptions[0].wait_ms > 1000, "its lease has to end first");
 }
 
-/// `web` as above, with an address that stands on the network resource `net`.
+/// `web` as above, with an address on the network resource `net`.
 fn with_network() -> ClusterSnapshot {
     let mut config = with_address(|ip| {
         let ResourceKind::FloatingIp(floating) = &mut ip.kind else { return };

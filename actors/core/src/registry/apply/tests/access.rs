@@ -32,7 +32,7 @@ fn revoke(which: RevocationScope) -> Command {
     Command::Revoke { which }
 }
 
-/// All are up and read all words; lala and momo have shown their keys.
+/// All servers are up at the newest feature level; lala and momo have presented their keys.
 fn shown() -> Play {
     let mut play = Play::all_up();
     assert!(matches!(play.refused(show("lala", 2, "lala's")), Refusal::NotYet { .. }));

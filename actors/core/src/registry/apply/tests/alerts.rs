@@ -10,14 +10,14 @@ use crate::{
 };
 
 impl Play {
-    /// Every member reads what this program does.
+    /// A cluster at the newest feature level.
     fn alert() -> Self {
         let mut play = Self::all_up();
         play.read_all_words();
         play
     }
 
-    /// The newest alerts, as `kind object`, with a `-` before those that are over.
+    /// The newest alerts, as `kind object`, with a `-` before resolved ones.
     fn alerts(&self) -> Vec<String> {
         let word =
             |alert: &Alert| format!("{}{} {}", if alert.over { "-" } else { "" }, alert.kind, alert.object);

@@ -33,8 +33,8 @@ fn copy(generation: u64, disk: DiskState) -> SurvivingReplica {
     SurvivingReplica::Copy(LocalCopy { geometry, epoch, disk, history: History(vec![step]), crashed: true })
 }
 
-/// `web` runs on kiki with the volume `data`, whose copies on these servers are good in generation 4; `mail` was
-/// stopped by hand.
+/// `web` runs on kiki with the volume `data`, whose replicas on these servers are good in generation 4;
+/// `mail` was stopped by an operator.
 fn play(good: &[&str]) -> Play {
     let mut play = Play::web_on_kiki();
     let disk = MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into());
@@ -93,7 +93,7 @@ fn r35_desired_state_survives_and_facts_about_lost_servers_do_not() {
     let reason = state.history.back().unwrap().reason.clone().unwrap();
     assert_eq!(reason, "recovered on lala, without kiki, momo");
 
-    // What was stopped stays so when its node has started.
+    // A stopped group stays stopped after the node starts.
     let mut play = Play { state };
     play.start("lala", 5, "boot-9");
     assert_eq!((play.target("web"), play.target("mail")), (Target::Online, Target::Offline));
@@ -109,7 +109,7 @@ fn r24_no_epoch_comes_again_and_the_old_lineage_is_refused() {
     let of_old = proposal(&old, started("lala", 3, "boot-2"));
     let refused = apply(&mut state, &of_old);
     assert_eq!(refusal(&refused), &Refusal::OtherLineage(Some(Lineage::new("history-1"))));
-    // Again and again: always above.
+    // Each further recovery yields higher numbers.
     let later = anew(&state, copy(5, DiskState::Consistent), false).state;
     assert!(later.retired_epoch > state.retired_epoch);
 }

@@ -94,10 +94,10 @@ fn a_certificate_is_renewed_in_the_last_third_of_its_time_or_when_it_has_no_end(
         play.ok(certify("first", in_days(days)));
         assert_eq!(due(&play, "first", in_days(days), NOW), expected, "{days} days are left");
     }
-    // One that was off for two years.
+    // A member that was off for two years.
     play.ok(certify("first", in_days(0)));
     assert_eq!(due(&play, "first", in_days(0), in_days(730)), CertificateStep::Renew);
-    // With the next one it says that it uses its key, and has time again.
+    // With the next certificate it reports that it uses the new key, and nothing more is due.
     play.ok(certify("second", in_days(730 + year)));
     assert_eq!(due(&play, "second", in_days(730 + year), in_days(730)), CertificateStep::Say);
     play.ok(uses("second"));

@@ -27,7 +27,7 @@ fn ready() -> Play {
     play
 }
 
-/// The token of who holds it.
+/// The lock's holder and fencing token.
 fn held(play: &Play, name: &str) -> Option<(u64, Epoch)> {
     let first = play.state.claims.at(&lock(name)).first()?;
     Some((first.id.0, first.token.unwrap()))
@@ -140,8 +140,8 @@ fn there_are_only_so_many_and_none_without_a_proper_name() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever happens: who holds a lock holds it until its own end, the next one is who has waited longest, and each
-    /// holder's token is above all before.
+    /// A holder keeps a lock until its own claim ends, waiters are served in order, and tokens strictly
+    /// increase.
     #[test]
     fn a_lock_holder_keeps_the_lock_until_its_end(
         steps in vec((0..6_u8, select(vec!["a", "b"]), select(vec!["kiki", "lala", "momo"]), 0..12_u64), 1..120)

@@ -68,7 +68,7 @@ fn a_server_that_is_back_early_waits_for_the_others_to_stop() {
 
 #[test]
 fn a_leader_that_could_not_report_its_stop_does_not_keep_the_cluster_down() {
-    // The last to leave has nobody to commit its farewell with: it stays up in the registry.
+    // The last server to leave has no quorum to commit its departure, so it stays up in the registry.
     for back in [Some("boot-2"), None] {
         let mut play = Play::all_up();
         play.stop_cluster();

@@ -131,7 +131,7 @@ fn r9_an_automatic_value_holds_until_an_operator_sets_it() {
     let raised = Duration::from_secs(5);
     play.ok(Command::SetKnob { setting: DetectSetting::first(raised) });
     automatic(&mut play, false);
-    play.ok(Command::SetKnob { setting: DetectSetting::first(Duration::from_secs(3)) }); // it was on its way
+    play.ok(Command::SetKnob { setting: DetectSetting::first(Duration::from_secs(3)) }); // already in flight
     assert_eq!(play.state.timing(), began.clone().map(|timing| Timing { automatic: false, ..timing }));
     let waited_for = crate::membership::timing_transition::before(&play.state).map(|timing| timing.detect);
     assert_eq!(waited_for, Some(raised), "by a node that starts now");

@@ -76,11 +76,11 @@ fn intermediate_is_up_but_not_online() {
     let left = play.ok(db(1, "kiki", ResourceState::Intermediate, 2000));
     let facts = play.facts();
     assert_eq!((facts.starts, facts.rose, facts.left_online, facts.fell), (1, rose, left, Revision(0)));
-    // Back online: what waits for ONLINE comes back, but it did not start.
+    // Back online: dependants that wait for ONLINE return, but this does not count as a start.
     let back = play.ok(db(1, "kiki", ResourceState::Online, 2100));
     let facts = play.facts();
     assert_eq!((facts.starts, facts.rose, facts.last_restart), (1, back, WallTime(1300)));
-    // From INTERMEDIATE to nothing it leaves ONLINE no second time.
+    // Stopping from INTERMEDIATE does not count as leaving ONLINE again.
     let left = play.ok(db(1, "kiki", ResourceState::Intermediate, 2200));
     let fell = play.ok(db(1, "kiki", ResourceState::Offline, 2300));
     assert_eq!((play.facts().left_online, play.facts().fell), (left, fell));

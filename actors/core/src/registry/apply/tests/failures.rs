@@ -56,7 +56,7 @@ fn each_failure_is_in_the_history_once_with_what_failed() {
         play.ok(db_is(before, None));
         play.ok(db_is(now, given_up));
         assert_eq!(play.history(), [kind], "{before} to {now}, {given_up:?}");
-        // Told again with another word: still one failure.
+        // Reported again with different details: still one failure.
         play.ok(db_is(now, Some(FailureKind::Start)));
         assert_eq!(play.history(), [kind]);
         let record = play.state.groups[&web()].failures.value.history[&"db".into()][0].clone();
@@ -103,7 +103,7 @@ fn a_monitors_restarts_count_for_the_monitor() {
     // Only from the present owner.
     assert!(matches!(play.refused(restart("watch", 2, "kiki")), Refusal::OtherEpoch { .. }));
     assert!(matches!(play.refused(restart("watch", 1, "lala")), Refusal::NotOwner { .. }));
-    // A failover is charged to it, and being steady ends both.
+    // A failover is charged to it, and a stable period resets both counters.
     let charge = Some(Charge::Monitor("watch".into()));
     play.ok(Command::Release {
         group: web(),

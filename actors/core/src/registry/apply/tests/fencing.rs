@@ -166,7 +166,7 @@ fn only_the_leader_fences_and_no_server_fences_itself() {
     assert!(matches!(duties(&play.state, &lala, true)[..], [FencingTask::AskAgain { .. }]));
 }
 
-/// R5, R10: only what the guard of the present incarnation told counts.
+/// R5, R10: only a watchdog reported by the current incarnation's guard counts.
 #[test]
 fn r10_a_watchdog_confirms_only_for_the_incarnation_whose_guard_has_armed_it() {
     let mut play = Play::web_on_kiki();

@@ -36,7 +36,7 @@ fn a_smaller_cardinality_stops_what_is_too_many() {
     assert_eq!((one.owner.clone(), one.release.clone()), (Some("kiki".into()), None));
     play.ok(Command::Released { group: "db#2".into(), epoch: Epoch(1), server: "lala".into() });
     assert_eq!(play.instances(), ["db#1"]);
-    // Its epochs do not come again.
+    // Its epochs are not reused.
     play.set_db(Cardinality::Number(2));
     assert!(matches!(play.refused(assign("db#2", "lala", 1)), Refusal::OtherEpoch { .. }));
     play.assign("db#2", "lala", 2);

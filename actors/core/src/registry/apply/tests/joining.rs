@@ -15,7 +15,7 @@ fn r23_a_rejoining_server_gets_a_new_raft_id() {
     let reply = play.say(join("again", "secret", "kiki"));
     assert!(matches!(reply, Reply::Applied { raft_id: Some(RaftId(4)), .. }), "{reply:?}");
     assert_eq!(ids(&play), [RaftId(4), RaftId(2), RaftId(3)]);
-    // What its old incarnation owned may still run.
+    // Groups owned by its old incarnation may still run.
     assert_eq!(play.owner(), Some("kiki"));
     assert_eq!(play.state.presence(&"kiki".into()).unwrap().incarnation, Incarnation(1));
 }
@@ -61,17 +61,17 @@ fn r23_a_repeated_join_gets_the_same_slot_and_a_fresh_one_another() {
     let presence = play.state.presence(&"lala".into()).cloned();
     assert_eq!(place(&play.say(by_key("t", "lala", "k", 10))), first);
     assert_eq!(play.state.presence(&"lala".into()).cloned(), presence, "nothing is given twice");
-    // Somebody else, another server, another key, and what was on its way since before.
+    // Refused: another requester, another server, another key, and a delayed earlier request.
     let used = Refusal::Token(TokenRefusal::Used);
     assert_eq!(play.refused(join("t", "secret", "lala")), used);
     assert_eq!(play.refused(by_key("t", "momo", "k", 10)), used);
     assert_eq!(play.refused(by_key("t", "lala", "other", 11)), used);
     assert_eq!(play.refused(by_key("t", "lala", "k", 9)), used);
-    // What ran under the first place may be lost: it votes under it no more.
+    // State under the first Raft id may be lost, so the server never votes under that id again.
     let second = place(&play.say(by_key("t", "lala", "k", 20)));
     assert_ne!(second, first);
     assert_eq!(play.refused(by_key("t", "lala", "k", 10)), used);
-    // A place that another token has taken since is not given again.
+    // A membership that another token has since taken is not granted again.
     play.issue("u", None, 1000);
     play.ok(join("u", "secret", "lala"));
     assert_eq!(play.refused(by_key("t", "lala", "k", 20)), used);
@@ -93,7 +93,7 @@ fn the_place_of_a_server_that_is_up_is_not_given_away() {
     assert_eq!(play.refused(by_key("t", "kiki", "k", 10)), up, "its answer was not lost");
 }
 
-/// Whether a witness runs is not written in the registry.
+/// The registry does not record whether a witness is running.
 #[test]
 fn the_place_of_a_witness_is_given_away_by_a_token_for_it_alone() {
     let mut play = Play::all_up();

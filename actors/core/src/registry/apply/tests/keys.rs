@@ -74,12 +74,12 @@ fn a_member_that_was_taken_out_is_not_waited_for() {
     assert_eq!(play.state.stage_of_keys(), Some(Stage::Known));
 }
 
-/// What can happen next.
+/// A step of the rotation.
 #[derive(Clone, Debug)]
 enum Happens {
-    /// The registry of a member becomes as new as the cluster's.
+    /// A member's registry catches up with the cluster's.
     Reads(usize),
-    /// It does what its copy of the registry says.
+    /// A member acts on its copy of the registry.
     Acts(usize),
     Begins(usize),
     Finishes,

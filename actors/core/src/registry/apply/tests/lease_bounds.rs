@@ -25,7 +25,7 @@ fn set(play: &mut Play, timing: &Timing) {
     play.configure(|config| config.settings.timing = timing.clone());
 }
 
-/// All three servers are up at level 11 and have never known other times.
+/// All three servers are up at level 11, and the timing has never changed.
 fn cluster(timing: &Timing) -> Play {
     let mut play = Play::all_up();
     play.read_all_words();
@@ -127,7 +127,7 @@ enum Step {
     Renew {
         long: bool,
     },
-    /// kiki applies the present times without getting a grant.
+    /// kiki applies the current timing without getting a grant.
     Learn,
     Restart,
 }
@@ -148,7 +148,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The registry, its leader, and what kiki's guard goes by.
+/// The registry, its leader, and the deadline of kiki's guard.
 struct Walk {
     play: Play,
     grantor: Grantor,

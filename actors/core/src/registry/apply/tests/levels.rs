@@ -21,7 +21,7 @@ fn announced(levels: [(&str, u32); 3]) -> Play {
     play
 }
 
-/// As the leader does it: with everything that it read.
+/// Raises the level as the leader does, citing everything that it read.
 fn raise(play: &mut Play) -> Option<Reply> {
     let (level, read) = next_level(&play.state)?;
     let command = Command::RaiseLevel { level };
@@ -66,7 +66,7 @@ fn it_rises_to_what_all_have_in_common() {
     assert_eq!(play.state.level(), Level(3));
 }
 
-/// It reads the log when it returns, with the version that it has.
+/// When it returns, it must read the log with the version that it has.
 #[test]
 fn a_member_that_is_down_holds_the_level() {
     let mut play = announced([("kiki", 2), ("lala", 2), ("momo", 1)]);
@@ -93,7 +93,7 @@ fn a_server_that_has_not_joined_does_not_hold_it() {
     assert!(matches!(raise(&mut play), Some(Reply::Applied { .. })));
 }
 
-/// What it said before its restart, another version may have said.
+/// The level announced before a restart may have come from another version.
 #[test]
 fn a_restart_voids_the_announced_level() {
     let mut play = announced([("kiki", 2), ("lala", 2), ("momo", 2)]);
@@ -136,8 +136,7 @@ fn a_command_is_refused_until_the_registry_has_its_level() {
     assert_eq!(play.state.history.back().unwrap().reason.as_deref(), Some("new disks"));
 }
 
-/// A program of the first level, which does not know the word, cannot read the entry at all: that is
-/// what the level is for.
+/// A level-1 binary cannot parse an entry with an unknown variant; the feature level exists to prevent that.
 #[cfg(not(feature = "level-1"))]
 #[test]
 fn only_what_needs_the_second_level_has_words_of_it() {

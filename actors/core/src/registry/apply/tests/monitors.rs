@@ -103,7 +103,7 @@ fn fail(server: &str) -> Command {
 }
 
 impl Play {
-    /// Every member reads what operators say of monitors.
+    /// A cluster whose feature level supports operators' monitor commands.
     fn in_hand() -> Self {
         let mut play = Self::watched();
         play.read_all_words();

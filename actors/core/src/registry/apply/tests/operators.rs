@@ -118,7 +118,7 @@ fn a_report_is_kept_as_its_owner_gave_it() {
     assert_eq!(play.state.groups[&web()].report.as_ref().unwrap().value, report);
 }
 
-// --- the leader in an operator's place --------------------------------------------------------
+// --- operator commands issued by the leader ---------------------------------------------------
 
 #[test]
 fn the_leader_gives_a_reason_and_clears_no_failures() {
@@ -134,7 +134,7 @@ fn the_leader_gives_a_reason_and_clears_no_failures() {
     let needed = Reason::NeededBy { group: "mail".into() };
     let runs = Refusal::AlreadyRuns { group: web(), server: "kiki".into() };
     assert_eq!(refusal(&play.leader_says(start(), needed.clone())), &runs);
-    // Not even what is in Error: that is for operators.
+    // Not even a group in Error: only operators may clear that.
     play.ok(report(1, "kiki", GroupState::Error));
     assert_eq!(refusal(&play.leader_says(start(), needed.clone())), &runs);
     play.ok(Command::StopGroup { group: web(), force: false });
@@ -144,12 +144,12 @@ fn the_leader_gives_a_reason_and_clears_no_failures() {
     assert_eq!(play.target("web"), Target::Online);
     assert_eq!(play.ownership().vacated.as_ref().unwrap().reason, needed);
     assert_eq!(play.state.groups[&web()].failures, failures);
-    // An operator does forgive.
+    // Only an operator's start resets the failure counters.
     play.ok(start());
     assert_eq!(play.state.groups[&web()].failures.value, Failures::default());
 }
 
-// --- groups that do not share -----------------------------------------------------------------
+// --- exclusive groups -------------------------------------------------------------------------
 
 #[test]
 fn exclusive_groups_do_not_share_a_server_when_one_of_them_is_so_completely() {
@@ -181,7 +181,7 @@ fn exclusive_groups_do_not_share_a_server_when_one_of_them_is_so_completely() {
     }
 }
 
-// --- what stops with it -----------------------------------------------------------------------
+// --- stop dependencies ------------------------------------------------------------------------
 
 impl Play {
     /// `mail` stops with the program `db` of `web`; both run on kiki. `mail` may run there only, or
@@ -238,7 +238,7 @@ fn a_command_that_would_stop_others_asks_first() {
     play.ok(stop(true));
     assert_eq!(play.ownership().release.as_ref().unwrap().to, None);
 
-    // Nobody is in the way of what does not run.
+    // A group that is not running blocks nothing.
     let mut play = Play::dependent(false);
     play.ok(Command::Released { group: "mail".into(), epoch: Epoch(1), server: "kiki".into() });
     play.ok(stop(false));

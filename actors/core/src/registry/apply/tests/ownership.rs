@@ -7,7 +7,7 @@ fn r13_a_new_owner_only_after_the_old_one_released() {
     let mut play = Play::web_on_kiki();
     let owned = Refusal::StillOwned { group: web(), owner: "kiki".into() };
     assert_eq!(play.refused(assign("web", "lala", 2)), owned);
-    // The wish to move is not the end of the ownership.
+    // A request to move does not end the ownership.
     play.ok(release(1, Some("lala")));
     assert_eq!(play.refused(assign("web", "lala", 2)), owned);
     assert_eq!(play.owner(), Some("kiki"));

@@ -26,7 +26,7 @@ fn r13_a_repeated_proposal_changes_once_and_is_answered_as_the_first_time() {
         "what it read has moved on, and it is done all the same"
     );
     assert_eq!(play.state, done);
-    // Without its name it is another one, which comes too late.
+    // Without its id it counts as a new proposal, which is stale.
     let unnamed = Proposal { id: None, ..stop };
     assert!(matches!(refusal(&apply(&mut play.state, &unnamed)), Refusal::MovedOn { .. }));
 }

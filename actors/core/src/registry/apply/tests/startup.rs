@@ -6,7 +6,7 @@ const STARTUPS: [(&str, Startup); 3] =
     [("always", Startup::Always), ("restore", Startup::Restore), ("never", Startup::Never)];
 
 impl Play {
-    /// For each word, an instance that runs anywhere and a local resource.
+    /// For each AUTO_START value, an instance that runs anywhere and a local resource.
     fn with_startups() -> Self {
         let mut play = Self::all_up();
         play.configure(|config| {
@@ -68,7 +68,7 @@ fn the_start_of_the_cluster_follows_auto_start() {
         assert_eq!(play.targets("", 1), [Online, before, Offline]);
         let vacated = play.state.groups[&"always#1".into()].ownership.value.vacated.clone().unwrap();
         assert_eq!((vacated.reason, vacated.event), (Reason::ClusterStarted, StartEvent::Start));
-        // The next server starts no cluster any more.
+        // The second server's start is not a cluster start.
         play.set_targets("", 1, Offline);
         play.start("kiki", 2, "boot-2");
         assert_eq!(play.targets("", 1), [Offline; 3]);

@@ -37,7 +37,7 @@ impl Play {
         play
     }
 
-    /// Says it, decided on the volume as it is now.
+    /// Applies a command that cites the volume's current revision.
     fn volume(&mut self, command: VolumeCommand) -> Result<(), Refusal> {
         let now = self.revision_of(&Key::Volume(data()));
         self.volume_read_at(now, command)
@@ -76,7 +76,7 @@ fn r25_a_command_that_was_decided_on_older_facts_is_refused() {
     play.volume(outdate(&["lala"])).unwrap();
     let late = play.volume_read_at(before, up_to_date("lala"));
     assert!(matches!(late, Err(Refusal::MovedOn { .. })), "{late:?}");
-    // One that names no facts at all is none of an owner's.
+    // A command that cites no revision cannot come from an owner.
     let unread = play.refused(Command::Volume { volume: data(), command: up_to_date("lala") });
     assert!(matches!(unread, Refusal::MovedOn { .. }), "{unread:?}");
 }
