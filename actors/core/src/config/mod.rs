@@ -116,6 +116,9 @@ pub enum OnHang {
     Reset,
 }
 
+const DEFAULT_PORT: u16 = 29001;
+const DEFAULT_HEARTBEAT_PORT: u16 = 29002;
+
 impl ClusterSettings {
     /// The defaults of the configuration file, with no networks and `detect` fixed at one second.
     #[must_use]
@@ -128,8 +131,8 @@ impl ClusterSettings {
             startup_wait: Duration::from_secs(30),
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),
-            port: 29001,
-            heartbeat_port: 29002,
+            port: DEFAULT_PORT,
+            heartbeat_port: DEFAULT_HEARTBEAT_PORT,
             votes: Votes::default(),
             fences: BTreeMap::new(),
             on_hang: OnHang::default(),
