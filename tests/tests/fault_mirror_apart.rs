@@ -138,7 +138,7 @@ fn go_apart(stage: &MirroredCluster) {
     // The peer stays outdated, so only one side gets the next writes.
     done(stage.cluster.power_off(lala));
     done(stage.await_good(1));
-    done(stage.on_disk(kiki, "mkdir sub; echo \"kiki's\" >sub/only-kiki; sync -f ."));
+    done(stage.on_disk(kiki, "mountpoint .; mkdir sub; echo \"kiki's\" >sub/only-kiki; sync -f ."));
     done(stage.cluster.power_on(lala));
     done(stage.told(stage.cluster.await_servers()));
     done(stage.cluster.power_off(kiki));
