@@ -135,7 +135,7 @@ fn a_foreign_management_area_is_refused_and_left_alone() {
     for (at, mark, says) in [
         (1080, &b"\x53\xef"[..], "a file system (ext2)"),
         (0, b"XFSB", "a file system (xfs)"),
-        (9, b"?", "bytes"),
+        (9, b"?", "unrecognised data"),
     ] {
         let area = MemoryArea::new(MANAGEMENT_LEAST);
         area.write_at(mark, at).unwrap();

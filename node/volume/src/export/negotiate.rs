@@ -138,7 +138,7 @@ pub fn answer(
             return Some(Outcome::Ended);
         }
         option::START_TLS => match tls {
-            _ if !body.is_empty() => say(out, which, reply::INVALID, b"STARTTLS takes no data"),
+            _ if !body.is_empty() => say(out, which, reply::INVALID, b"STARTTLS takes no payload"),
             Tls::Absent => say(out, which, reply::POLICY, b"TLS is not offered on this socket"),
             Tls::Stands => say(out, which, reply::INVALID, b"TLS is already established"),
             Tls::Demanded => {
