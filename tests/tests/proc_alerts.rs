@@ -126,7 +126,7 @@ fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
     let tried = json(&trio.servers[1], &["alert", "test"]);
     assert!(tried.as_array().unwrap().iter().all(|one| one["works"] == true), "{tried}");
     assert_eq!((tried.as_array().unwrap().len(), site.with("trial")), (3, 1), "{tried}");
-    await_true("the trial mail", || Ok(post.with("trial") == 1)).unwrap();
+    await_true("the trial mail", || Ok(post.with("this is a test") == 1)).unwrap();
 
     let leader = json(&trio.servers[0], &["cluster", "status"])["leader"].as_str().unwrap().to_owned();
     let lost = trio.servers.iter().position(|server| server.name() == leader).unwrap();

@@ -216,7 +216,7 @@ fn r14_of_two_servers_with_a_voting_file_the_survivor_goes_on_alone_and_takes_th
     until_online(&trio.servers[1], 1);
     until_noted(&trio.servers[0], &other);
     // The record is written only after the registry notes it. Losing one server in between would stop both.
-    let written = format!("the record at voting files {} says", other.display());
+    let written = format!("the record at voting files {} is now", other.display());
     let has = |log: String| log.lines().any(|line| line.contains(&written) && line.contains("may claim"));
     await_true("the record is in the other file", || Ok(trio.servers.iter().any(|server| has(server.log()))))
         .unwrap();

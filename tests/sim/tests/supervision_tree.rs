@@ -28,12 +28,12 @@ const DYNAMIC: [(&str, &str); 8] = [
 /// reconciles. The groups' reconciler does more than that.
 const ELSEWHERE: [(&str, &str); 7] = [
     ("links", "sync/mod.rs"),
-    ("links_keeper", "../keeper.rs"),
+    ("links_keeper", "../reconciler.rs"),
     ("voting_files", "sync/mod.rs"),
-    ("voting_files_keeper", "../keeper.rs"),
+    ("voting_files_keeper", "../reconciler.rs"),
     ("groups_keeper", "crs/groups/mod.rs"),
-    ("monitors_keeper", "../keeper.rs"),
-    ("mirrors_keeper", "../keeper.rs"),
+    ("monitors_keeper", "../reconciler.rs"),
+    ("mirrors_keeper", "../reconciler.rs"),
 ];
 
 fn golden() -> PathBuf {
