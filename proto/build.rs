@@ -25,13 +25,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 methods.push(Method {
                     path: format!("/{}.{}/{}", file.package(), service.name(), method.name()),
                     request: method.input_type().to_owned(),
-                    answer: method.output_type().to_owned(),
-                    streams: method.server_streaming(),
+                    response: method.output_type().to_owned(),
+                    server_streaming: method.server_streaming(),
                 });
             }
         }
     }
-    fs::write(out.join("calls.rs"), calls(&methods)?)?;
+    fs::write(out.join("calls.rs"), generate_call_impls(&methods)?)?;
     tonic_prost_build::configure()
         .build_client(true)
         .build_server(true)
@@ -48,12 +48,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 struct Method {
     path: String,
     request: String,
-    answer: String,
-    streams: bool,
+    response: String,
+    server_streaming: bool,
 }
 
 /// Implements `Call` or `Watch` for every request type that only one method uses.
-fn calls(methods: &[Method]) -> Result<String, std::fmt::Error> {
+fn generate_call_impls(methods: &[Method]) -> Result<String, std::fmt::Error> {
     let mut uses = BTreeMap::new();
     for method in methods {
         *uses.entry(&method.request).or_insert(0) += 1;
@@ -61,12 +61,12 @@ fn calls(methods: &[Method]) -> Result<String, std::fmt::Error> {
     let mut text = String::new();
     let last = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
     for method in methods.iter().filter(|method| uses[&method.request] == 1) {
-        let kind = if method.streams { "Watch" } else { "Call" };
+        let kind = if method.server_streaming { "Watch" } else { "Call" };
         writeln!(
             text,
             "impl crate::{kind} for {} {{ type Answer = {}; const PATH: &'static str = {:?}; }}",
             last(&method.request),
-            last(&method.answer),
+            last(&method.response),
             method.path
         )?;
     }

@@ -49,8 +49,8 @@ pub enum StoreLocation {
 }
 
 impl From<PathBuf> for StoreLocation {
-    fn from(folder: PathBuf) -> Self {
-        Self::Folder(folder)
+    fn from(dir: PathBuf) -> Self {
+        Self::Folder(dir)
     }
 }
 
@@ -153,7 +153,7 @@ pub struct Context {
     /// Set when this server has left and the node can exit.
     pub left: watch::Sender<bool>,
     /// The timing in effect in the sync service, once the lease actor has published it.
-    present: Mutex<Option<Timing>>,
+    current_timing: Mutex<Option<Timing>>,
     /// The servers whose leases this one renews, while it leads.
     renewed: Mutex<BTreeSet<ServerName>>,
     /// Whether this server, if it leads, suppresses its heartbeats to allow an election: see the core's verdict.
@@ -194,7 +194,7 @@ impl Context {
             sync_moved: AtomicU64::new(0),
             healthy: AtomicBool::new(true),
             left: watch::Sender::new(false),
-            present: Mutex::default(),
+            current_timing: Mutex::default(),
             renewed: Mutex::default(),
             still: AtomicBool::new(false),
             turns: ProposalLimiter::default(),
@@ -248,12 +248,12 @@ impl Context {
     /// the core's `TimingTransition`, which the lease actor owns.
     #[must_use]
     pub fn present_timing(&self) -> Timing {
-        let present = self.present.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let present = self.current_timing.lock().unwrap_or_else(PoisonError::into_inner).clone();
         present.unwrap_or_else(|| self.timing())
     }
 
     pub fn set_present_timing(&self, timing: Timing) {
-        *self.present.lock().unwrap_or_else(PoisonError::into_inner) = Some(timing);
+        *self.current_timing.lock().unwrap_or_else(PoisonError::into_inner) = Some(timing);
     }
 
     /// The servers whose leases this one renews, while it leads.
@@ -299,7 +299,7 @@ impl Context {
         let held = self.holds_lease();
         self.lease.send_replace(end);
         if held != self.holds_lease() {
-            self.lease_turns.send_modify(|turns| *turns += 1);
+            self.lease_turns.send_modify(|count| *count += 1);
         }
     }
 

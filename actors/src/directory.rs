@@ -34,7 +34,7 @@ pub struct Directory {
 struct AddressCache {
     /// Sequence number of the profile they came from; `None` for the start-up configuration.
     sequence: Option<Revision>,
-    places: BTreeMap<ServerName, PeerAddress>,
+    addresses: BTreeMap<ServerName, PeerAddress>,
 }
 
 impl Directory {
@@ -46,7 +46,7 @@ impl Directory {
         adopted: Option<Arc<Profile>>,
         started_with: &ClusterConfig,
     ) -> Self {
-        let known = AddressCache { sequence: None, places: places(started_with) };
+        let known = AddressCache { sequence: None, addresses: peer_addresses(started_with) };
         Self { inner, registry, adopted, known: Mutex::new(known) }
     }
 
@@ -60,13 +60,13 @@ impl Directory {
             && known.sequence != Some(sequence)
             && let Some(config) = registry.config()
         {
-            *known = AddressCache { sequence: Some(sequence), places: places(&config) };
+            *known = AddressCache { sequence: Some(sequence), addresses: peer_addresses(&config) };
         }
-        known.places.get(&to.server).cloned().unwrap_or_else(|| to.clone())
+        known.addresses.get(&to.server).cloned().unwrap_or_else(|| to.clone())
     }
 }
 
-fn places(config: &ClusterConfig) -> BTreeMap<ServerName, PeerAddress> {
+fn peer_addresses(config: &ClusterConfig) -> BTreeMap<ServerName, PeerAddress> {
     config.servers.keys().map(|name| (name.clone(), address_of(&member_of(config, name)))).collect()
 }
 

@@ -98,10 +98,10 @@ impl Alarm {
         tokio::spawn(async move {
             loop {
                 let next = *at.borrow_and_update();
-                let set_anew = match next {
+                let rearmed = match next {
                     None => at.changed().await,
                     Some(next) => tokio::select! {
-                        set_anew = at.changed() => set_anew,
+                        rearmed = at.changed() => rearmed,
                         () = sleep_until(next) => {
                             if actor.cast(make()).is_err() {
                                 return;
@@ -110,7 +110,7 @@ impl Alarm {
                         }
                     },
                 };
-                if set_anew.is_err() {
+                if rearmed.is_err() {
                     return;
                 }
             }
@@ -143,47 +143,47 @@ mod tests {
         async fn pre_start(
             &self,
             _: ActorRef<()>,
-            tell: Self::State,
+            tx: Self::State,
         ) -> Result<Self::State, ActorProcessingErr> {
-            Ok(tell)
+            Ok(tx)
         }
 
         async fn handle(
             &self,
             _: ActorRef<()>,
             (): (),
-            tell: &mut Self::State,
+            tx: &mut Self::State,
         ) -> Result<(), ActorProcessingErr> {
-            Ok(tell.send(Instant::now())?)
+            Ok(tx.send(Instant::now())?)
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn beats_that_begin_later_fall_in_step() {
-        let ((tell, mut told), origin) = (mpsc::unbounded_channel(), Instant::now());
+        let ((tx, mut rx), origin) = (mpsc::unbounded_channel(), Instant::now());
         sleep(Duration::from_millis(130)).await;
         let _beats =
-            TaskGuard::beats(origin, Duration::from_millis(50), mock::start(Listener, tell).await, || ());
+            TaskGuard::beats(origin, Duration::from_millis(50), mock::start(Listener, tx).await, || ());
         for after in [130, 150, 200] {
-            assert_eq!(told.recv().await, Some(origin + Duration::from_millis(after)));
+            assert_eq!(rx.recv().await, Some(origin + Duration::from_millis(after)));
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_alarm_fires_once_and_only_for_the_latest_time() {
-        let (tell, mut told) = mpsc::unbounded_channel();
-        let alarm = Alarm::of(mock::start(Listener, tell).await, || ());
+        let (tx, mut rx) = mpsc::unbounded_channel();
+        let alarm = Alarm::of(mock::start(Listener, tx).await, || ());
         let second = Duration::from_secs(1);
         let began = Instant::now();
         alarm.set(Some(second));
         sleep(second / 2).await;
         alarm.set(Some(second * 2));
-        assert_eq!(told.recv().await, Some(began + second / 2 + second * 2));
+        assert_eq!(rx.recv().await, Some(began + second / 2 + second * 2));
         sleep(second * 9).await;
         alarm.set(Some(second));
         sleep(second / 2).await;
         alarm.set(None);
         sleep(second * 9).await;
-        assert!(told.try_recv().is_err());
+        assert!(rx.try_recv().is_err());
     }
 }

@@ -126,11 +126,11 @@ impl NodeHandle {
     pub async fn claim(
         &self,
         by: Author,
-        place: ClaimTarget,
-        says: String,
+        target: ClaimTarget,
+        description: String,
         near: bool,
     ) -> Result<ClaimSession, RegistryError> {
-        self.parts().crs.claims.enter(self.context(), by, place, says, near).await
+        self.parts().crs.claims.enter(self.context(), by, target, description, near).await
     }
 
     /// Installs the local job manager. Only the first call has an effect.

@@ -106,11 +106,11 @@ impl Journal {
         since_start: Duration,
         decisions: Vec<Decision>,
     ) {
-        self.keep_damped(at, state, fit, &BTreeSet::new(), since_start, decisions);
+        self.record_with_damped(at, state, fit, &BTreeSet::new(), since_start, decisions);
     }
 
     /// Also records the servers under flap damping, which a replay needs.
-    pub(crate) fn keep_damped(
+    pub(crate) fn record_with_damped(
         &self,
         at: WallTime,
         state: &Arc<State>,
@@ -143,14 +143,14 @@ fn record(round: Round) -> Result<journal::Decision, StoreError> {
         id: 0,
         at,
         kind: PLACEMENT.to_owned(),
-        about: about(&decisions),
+        about: subject(&decisions),
         input: input.map_or(Ok(serde_json::Value::Null), json)?,
         outcome: json(serde_json::to_value(&decisions))?,
     })
 }
 
 /// The subject of a round: its groups, or their number if there are many.
-fn about(decisions: &[RecordedDecision]) -> String {
+fn subject(decisions: &[RecordedDecision]) -> String {
     let groups: BTreeSet<&GroupName> = decisions.iter().filter_map(|d| group_of(&d.command)).collect();
     match groups.len() {
         0 => "cluster".to_owned(),
@@ -250,7 +250,14 @@ mod tests {
         let journal = Journal::start(Some(dir.path().to_owned()));
         let state = Arc::new(State::default());
         let fit = BTreeSet::from(["kiki".into()]);
-        journal.keep_damped(WallTime(7), &state, &fit, &fit, Duration::from_secs(3), vec![assign("web")]);
+        journal.record_with_damped(
+            WallTime(7),
+            &state,
+            &fit,
+            &fit,
+            Duration::from_secs(3),
+            vec![assign("web")],
+        );
         let kept = loop {
             match find(dir.path(), 1).unwrap() {
                 Some(kept) => break kept,

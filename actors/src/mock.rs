@@ -208,13 +208,13 @@ impl Machine {
 
     /// Simulates a crash of a resource's process.
     pub fn kill(&self, group: &str, resource: &str) {
-        let told = self.inner().running.remove(&(group.into(), resource.into()));
-        for tell in told.expect("it runs") {
-            let _ = tell.send("killed".into()); // the receiver may be gone
+        let watchers = self.inner().running.remove(&(group.into(), resource.into()));
+        for tx in watchers.expect("it runs") {
+            let _ = tx.send("killed".into()); // the receiver may be gone
         }
     }
 
-    fn say(&self, what: impl Into<String>) {
+    fn log_call(&self, what: impl Into<String>) {
         self.inner().log.push(what.into());
     }
 }
@@ -245,58 +245,61 @@ impl Guard for Machine {
     }
 
     fn hangs(&self, part: WatchedComponent, why: &str) {
-        self.say(format!("hangs: {part} {why}"));
+        self.log_call(format!("hangs: {part} {why}"));
     }
 
     async fn end_lease(&self) -> Result<(), String> {
         self.inner().lease = None;
-        self.say("the lease is over");
+        self.log_call("the lease is over");
         Ok(())
     }
 
     fn stand_down(&self, why: &str) {
-        self.say(format!("stands down: {why}"));
+        self.log_call(format!("stands down: {why}"));
     }
 
     fn reset(&self, why: &str) {
-        self.say(format!("resets: {why}"));
+        self.log_call(format!("resets: {why}"));
     }
 
     fn leave(&self, _after: AfterStop) {
-        self.say("leaves");
+        self.log_call("leaves");
     }
 }
 
 #[async_trait]
 impl ResourceAgent for Machine {
-    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        self.say(format!("start {}", order.resource));
+    async fn start(
+        &self,
+        request: &ResourceRequest,
+    ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        self.log_call(format!("start {}", request.resource));
         if self.inner().starts_hang {
             return std::future::pending().await;
         }
-        let (tell, ended) = oneshot::channel();
-        let which = (order.group.clone(), order.resource.clone());
-        self.inner().running.entry(which).or_default().push(tell);
+        let (tx, ended) = oneshot::channel();
+        let which = (request.group.clone(), request.resource.clone());
+        self.inner().running.entry(which).or_default().push(tx);
         Ok(Some(ended))
     }
 
-    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
-        self.say(format!("stop {}", order.resource));
-        self.inner().running.remove(&(order.group.clone(), order.resource.clone()));
+    async fn stop(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        self.log_call(format!("stop {}", request.resource));
+        self.inner().running.remove(&(request.group.clone(), request.resource.clone()));
         Ok(())
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let which = (order.group.clone(), order.resource.clone());
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let which = (request.group.clone(), request.resource.clone());
         let mut inner = self.inner();
-        let Some(told) = inner.running.get_mut(&which) else { return Ok(RunStatus::Stopped) };
-        let (tell, ended) = oneshot::channel();
-        told.push(tell);
+        let Some(watchers) = inner.running.get_mut(&which) else { return Ok(RunStatus::Stopped) };
+        let (tx, ended) = oneshot::channel();
+        watchers.push(tx);
         Ok(RunStatus::Running(Some(ended)))
     }
 
-    async fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
-        self.say(format!("reload {}", order.resource));
+    async fn reload(&self, request: &ResourceRequest) -> Result<Reload, AgentError> {
+        self.log_call(format!("reload {}", request.resource));
         Ok(Reload::Taken)
     }
 
@@ -305,7 +308,7 @@ impl ResourceAgent for Machine {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        self.say(format!("clean {resource}"));
+        self.log_call(format!("clean {resource}"));
         self.inner().running.remove(&(group.clone(), resource.clone()));
         Ok(())
     }
@@ -338,8 +341,8 @@ impl PeerTransport for Machine {
 
 #[async_trait]
 impl Prober for Machine {
-    async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
-        if order.program.is_none() {
+    async fn look(&self, request: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
+        if request.program.is_none() {
             return Err(ProbeError::Failed("no answer".into()));
         }
         let code = self.inner().exit_codes.pop_front().unwrap_or(0);
@@ -372,8 +375,8 @@ impl VotingFiles for Machine {
 
 #[async_trait]
 impl Fencer for Machine {
-    async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
-        self.say(format!("{:?} {} by {}", order.action, order.target, order.device));
+    async fn act(&self, request: &FenceAttempt) -> Result<(), String> {
+        self.log_call(format!("{:?} {} by {}", request.action, request.target, request.device));
         Ok(())
     }
 }

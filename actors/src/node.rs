@@ -71,7 +71,7 @@ pub async fn start_on(
     let context = Arc::new(Context::new(options, ports, threads, registry));
     let parts = Parts::new(&context);
     let spawned = Actor::spawn(None, Supervisor, ohas::children(&context, &parts)).await;
-    let (root, ended) = spawned.map_err(|error| cause(&error))?;
+    let (root, ended) = spawned.map_err(|error| root_cause(&error))?;
     let mut tasks = Vec::new();
     if let Some(incoming) = incoming {
         let routing = route(context.clone(), parts.sync.clone(), incoming, Handle::current());
@@ -85,10 +85,10 @@ pub async fn start_on(
 }
 
 /// The root cause of a start failure, without the intermediate supervisors.
-fn cause(error: &SpawnErr) -> String {
+fn root_cause(error: &SpawnErr) -> String {
     match error {
         SpawnErr::StartupFailed(inner) => match inner.downcast_ref::<SpawnErr>() {
-            Some(inner) => cause(inner),
+            Some(inner) => root_cause(inner),
             None => inner.to_string(),
         },
         other => other.to_string(),
@@ -134,7 +134,7 @@ async fn route(
                 parts.links.beat(&(from, path), seq, echo);
             }
             Ok(LinkMessage::Sign { number, body }) => {
-                registry.spawn(answer_sign(context.clone(), (from, path), number, body));
+                registry.spawn(ack_raft_heartbeat(context.clone(), (from, path), number, body));
             }
             Ok(LinkMessage::Signed { number, body }) => context.signs.answered(number, body),
             Ok(LinkMessage::Roll { call, standing }) => {
@@ -154,7 +154,7 @@ async fn route(
 }
 
 /// Acknowledges a Raft heartbeat. The leader resends an unacknowledged one by RPC.
-async fn answer_sign(context: Arc<Context>, (from, path): PathKey, number: u64, body: Vec<u8>) {
+async fn ack_raft_heartbeat(context: Arc<Context>, (from, path): PathKey, number: u64, body: Vec<u8>) {
     let Some(raft) = context.raft.borrow().clone() else { return };
     match raft.serve_sign(&body).await {
         Ok(answer) => {

@@ -23,7 +23,7 @@ impl Default for ProposalLimiter {
 impl ProposalLimiter {
     /// Waits for a permit if the command is limited. Hold it until the answer arrives.
     pub async fn take(&self, command: &Command) -> Option<SemaphorePermit<'_>> {
-        let turns = match command {
+        let semaphore = match command {
             Command::Assign { .. }
             | Command::Report { .. }
             | Command::CountRetry { .. }
@@ -33,6 +33,6 @@ impl ProposalLimiter {
             Command::Claim { .. } => &self.programs,
             _ => return None,
         };
-        turns.acquire().await.ok()
+        semaphore.acquire().await.ok()
     }
 }

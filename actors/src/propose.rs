@@ -103,26 +103,26 @@ async fn lineage(context: &Context) -> Result<Lineage, RegistryError> {
 pub async fn read(context: &Arc<Context>) -> Result<Arc<State>, RegistryError> {
     let index = match ask_leader(context, ToLeader::ReadIndex).await {
         Ok(FromLeader::Index(index)) => index,
-        Ok(FromLeader::Failed(why) | FromLeader::Unclear(why)) => return Err(not_read(&why)),
-        Ok(other) => return Err(not_read(&format!("the leader answered {other:?}"))),
-        Err(error) => return Err(a_question(error)),
+        Ok(FromLeader::Failed(why) | FromLeader::Unclear(why)) => return Err(read_error(&why)),
+        Ok(other) => return Err(read_error(&format!("the leader answered {other:?}"))),
+        Err(error) => return Err(into_read_error(error)),
     };
     let mut applied = context.applied.subscribe();
     let reached = tokio::time::timeout(LIMIT, applied.wait_for(|applied| *applied >= index)).await;
     match reached {
         Ok(Ok(_)) => Ok(context.state()),
-        _ => Err(not_read("this server is lagging behind the leader")),
+        _ => Err(read_error("this server is lagging behind the leader")),
     }
 }
 
-fn not_read(why: &str) -> RegistryError {
+fn read_error(why: &str) -> RegistryError {
     RegistryError::NoQuorum(format!("this cannot be read now ({why})"))
 }
 
 /// Maps an error for a read, which cannot have an unknown outcome.
-fn a_question(error: RegistryError) -> RegistryError {
+fn into_read_error(error: RegistryError) -> RegistryError {
     match error {
-        RegistryError::NoQuorum(why) | RegistryError::Unclear(why) => not_read(&why),
+        RegistryError::NoQuorum(why) | RegistryError::Unclear(why) => read_error(&why),
         refused @ RegistryError::Refused(_) => refused,
     }
 }
@@ -148,7 +148,7 @@ async fn ask_leader(context: &Arc<Context>, request: ToLeader) -> Result<FromLea
         }
     };
     // A large request's longer timeout applies only once a leader has received it.
-    let nobody_asked = async {
+    let unsent_timeout = async {
         tokio::time::sleep(LIMIT).await;
         if asked.load(Ordering::Relaxed) {
             std::future::pending().await
@@ -157,7 +157,7 @@ async fn ask_leader(context: &Arc<Context>, request: ToLeader) -> Result<FromLea
     tokio::select! {
         biased;
         answer = asking => answer,
-        () = nobody_asked => Err(RegistryError::NoQuorum("no leader was found in time".into())),
+        () = unsent_timeout => Err(RegistryError::NoQuorum("no leader was found in time".into())),
         () = tokio::time::sleep(request.patience()) => {
             Err(RegistryError::Unclear("the leader did not answer in time".into()))
         }
@@ -195,7 +195,7 @@ async fn ask_once(
             let answered = tokio::select! {
                 biased;
                 answered = call => answered,
-                () = another_leads(context, &address.server) => {
+                () = wait_for_other_leader(context, &address.server) => {
                     given_up.store(true, Ordering::Relaxed);
                     return Ok(None);
                 }
@@ -221,7 +221,7 @@ async fn ask_once(
 
 /// Resolves a grace period after another leader becomes known: the old one may have transferred leadership
 /// with its reply still in flight.
-async fn another_leads(context: &Context, asked: &ServerName) {
+async fn wait_for_other_leader(context: &Context, asked: &ServerName) {
     let mut status = context.raft_status.subscribe();
     let other = status.wait_for(|status| status.leader.as_ref().is_some_and(|leader| leader != asked));
     if other.await.is_err() {
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn an_unanswered_query_is_never_indeterminate() {
         for error in [RegistryError::Unclear("late".into()), RegistryError::NoQuorum("late".into())] {
-            assert_eq!(a_question(error).to_string(), "no quorum: this cannot be read now (late)");
+            assert_eq!(into_read_error(error).to_string(), "no quorum: this cannot be read now (late)");
         }
     }
 }

@@ -32,40 +32,40 @@ fn read(dir: &Path, at: &Module, found: &mut BTreeMap<Module, String>) {
 }
 
 /// Identifiers and path punctuation, without comments and trailing tests.
-fn words(text: &str) -> Vec<String> {
+fn tokenize(text: &str) -> Vec<String> {
     let text = text.split("#[cfg(test)]\nmod").next().unwrap();
     let code = text.lines().map(|line| line.split("//").next().unwrap());
-    let mut words: Vec<String> = Vec::new();
+    let mut tokens: Vec<String> = Vec::new();
     for sign in code.flat_map(|line| line.chars().chain([' '])) {
-        let is_word = sign.is_alphanumeric() || sign == '_';
-        match words.last_mut() {
-            Some(last) if is_word && last.ends_with(|c: char| c.is_alphanumeric() || c == '_') => {
+        let is_ident_char = sign.is_alphanumeric() || sign == '_';
+        match tokens.last_mut() {
+            Some(last) if is_ident_char && last.ends_with(|c: char| c.is_alphanumeric() || c == '_') => {
                 last.push(sign);
             }
             Some(last) if sign == ':' && last == ":" => last.push(sign),
-            _ => words.push(sign.to_string()),
+            _ => tokens.push(sign.to_string()),
         }
     }
-    words.retain(|word| word != " ");
-    words
+    tokens.retain(|token| token != " ");
+    tokens
 }
 
 /// Collects the paths of the `use` tree at `at`, each prefixed with `before`; returns the tree's end.
-fn tree(words: &[String], mut at: usize, before: &[String], found: &mut Vec<Module>) -> usize {
+fn tree(tokens: &[String], mut at: usize, before: &[String], found: &mut Vec<Module>) -> usize {
     let mut path = before.to_vec();
     loop {
-        match words.get(at).map(String::as_str) {
+        match tokens.get(at).map(String::as_str) {
             Some("{") => {
-                while words[at] != "}" {
-                    at = tree(words, at + 1, &path, found);
+                while tokens[at] != "}" {
+                    at = tree(tokens, at + 1, &path, found);
                 }
                 return at + 1;
             }
-            Some(word) if word.starts_with(|c: char| c.is_alphabetic() || c == '_') => {
-                path.push(word.to_owned());
-                if words.get(at + 1).is_none_or(|next| next != "::") {
+            Some(token) if token.starts_with(|c: char| c.is_alphabetic() || c == '_') => {
+                path.push(token.to_owned());
+                if tokens.get(at + 1).is_none_or(|next| next != "::") {
                     found.push(path);
-                    let renamed = words.get(at + 1).is_some_and(|next| next == "as");
+                    let renamed = tokens.get(at + 1).is_some_and(|next| next == "as");
                     return if renamed { at + 3 } else { at + 1 };
                 }
                 at += 2;
@@ -81,18 +81,18 @@ fn tree(words: &[String], mut at: usize, before: &[String], found: &mut Vec<Modu
 
 /// The files of this crate that a file refers to, in `use` lines or inline paths.
 fn named(files: &BTreeMap<Module, String>, module: &Module) -> BTreeSet<Module> {
-    let words = words(&files[module]);
+    let tokens = tokenize(&files[module]);
     let mut found = Vec::new();
-    for (at, word) in words.iter().enumerate() {
-        let begins_path = words.get(at + 1).is_some_and(|next| next == "::");
-        match word.as_str() {
-            "use" => tree(&words, at + 1, &[], &mut found),
-            "crate" | "self" | "super" if begins_path => tree(&words, at, &[], &mut found),
+    for (at, token) in tokens.iter().enumerate() {
+        let begins_path = tokens.get(at + 1).is_some_and(|next| next == "::");
+        match token.as_str() {
+            "use" => tree(&tokens, at + 1, &[], &mut found),
+            "crate" | "self" | "super" if begins_path => tree(&tokens, at, &[], &mut found),
             _ => at,
         };
     }
     let whole = |path: Module| {
-        let ups = path.iter().take_while(|word| *word == "super").count();
+        let ups = path.iter().take_while(|token| *token == "super").count();
         match path[0].as_str() {
             "crate" => Some(path[1..].to_vec()),
             "self" => Some([module, &path[1..]].concat()),
@@ -111,7 +111,7 @@ fn named(files: &BTreeMap<Module, String>, module: &Module) -> BTreeSet<Module> 
 }
 
 /// The largest set of files that all reach each other.
-fn largest_circle(imports: &Imports) -> BTreeSet<Module> {
+fn largest_cycle(imports: &Imports) -> BTreeSet<Module> {
     let reached = |from: &Module| {
         let (mut reached, mut next) = (BTreeSet::new(), vec![from]);
         while let Some(module) = next.pop() {
@@ -120,14 +120,14 @@ fn largest_circle(imports: &Imports) -> BTreeSet<Module> {
         reached
     };
     let reach: Imports = imports.keys().map(|module| (module.clone(), reached(module))).collect();
-    let circle = |(module, reached): (&Module, &BTreeSet<Module>)| {
+    let cycle = |(module, reached): (&Module, &BTreeSet<Module>)| {
         reached.iter().filter(|other| reach[*other].contains(module)).cloned().collect::<BTreeSet<_>>()
     };
-    reach.iter().map(circle).max_by_key(BTreeSet::len).unwrap_or_default()
+    reach.iter().map(cycle).max_by_key(BTreeSet::len).unwrap_or_default()
 }
 
-fn show(circle: &BTreeSet<Module>) -> String {
-    circle.iter().map(|module| module.join("/")).collect::<Vec<_>>().join("\n")
+fn show(cycle: &BTreeSet<Module>) -> String {
+    cycle.iter().map(|module| module.join("/")).collect::<Vec<_>>().join("\n")
 }
 
 #[test]
@@ -135,8 +135,8 @@ fn no_import_cycle_is_too_large() {
     let mut files = BTreeMap::new();
     read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &Module::new(), &mut files);
     let imports = files.keys().map(|module| (module.clone(), named(&files, module))).collect();
-    let circle = largest_circle(&imports);
-    assert!(circle.len() <= LARGEST, "{} files import each other:\n{}", circle.len(), show(&circle));
+    let cycle = largest_cycle(&imports);
+    assert!(cycle.len() <= LARGEST, "{} files import each other:\n{}", cycle.len(), show(&cycle));
 }
 
 #[test]
@@ -152,5 +152,5 @@ fn a_cycle_is_found_however_it_is_written() {
     ]);
     let imports: Imports = files.keys().map(|module| (module.clone(), named(&files, module))).collect();
     assert_eq!(imports[&module("a")], BTreeSet::from([module("b"), module("c")]));
-    assert_eq!(show(&largest_circle(&imports)), "a\nb\nc\nc/d");
+    assert_eq!(show(&largest_cycle(&imports)), "a\nb\nc\nc/d");
 }

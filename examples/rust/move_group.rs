@@ -20,12 +20,12 @@ use tonic::{
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let words: Vec<String> = env::args().skip(1).collect();
-    let [address, folder, group, to] = &words[..] else {
+    let args: Vec<String> = env::args().skip(1).collect();
+    let [address, dir, group, to] = &args[..] else {
         eprintln!("move_group ADDRESS:PORT FOLDER GROUP SERVER");
         return ExitCode::from(2);
     };
-    match move_group(address, Path::new(folder), group, to).await {
+    match move_group(address, Path::new(dir), group, to).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{}", explain(&*error));
@@ -34,8 +34,8 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn move_group(address: &str, folder: &Path, group: &str, to: &str) -> Result<(), Box<dyn Error>> {
-    let channel = connect(address, folder).await?;
+async fn move_group(address: &str, dir: &Path, group: &str, to: &str) -> Result<(), Box<dyn Error>> {
+    let channel = connect(address, dir).await?;
 
     let status =
         ClusterClient::new(channel.clone()).status(tasuki::ClusterStatusRequest {}).await?.into_inner();
@@ -59,8 +59,8 @@ async fn move_group(address: &str, folder: &Path, group: &str, to: &str) -> Resu
     println!("accepted as revision {}", accepted.revision);
 
     // The move is asynchronous: read the status again after each change.
-    while let Some(said) = changes.message().await? {
-        if let Some(change) = said.change {
+    while let Some(message) = changes.message().await? {
+        if let Some(change) = message.change {
             println!("  revision {}: {} ({})", change.revision, change.what, change.author);
         }
         let now = groups.get(tasuki::GetGroupRequest { group: group.to_owned() }).await?.into_inner();
@@ -73,14 +73,14 @@ async fn move_group(address: &str, folder: &Path, group: &str, to: &str) -> Resu
 }
 
 /// Connects with the certificate in a directory written by `tasuki cluster certificate`.
-async fn connect(address: &str, folder: &Path) -> Result<Channel, Box<dyn Error>> {
-    let key = fs::read_dir(folder)?
+async fn connect(address: &str, dir: &Path) -> Result<Channel, Box<dyn Error>> {
+    let key = fs::read_dir(dir)?
         .filter_map(|entry| Some(entry.ok()?.path()))
         .find(|path| path.extension().is_some_and(|it| it == "key"))
-        .ok_or_else(|| format!("no key in {}", folder.display()))?;
+        .ok_or_else(|| format!("no key in {}", dir.display()))?;
     let certificate = fs::read(key.with_extension("pem"))?;
     let tls = ClientTlsConfig::new()
-        .ca_certificate(Certificate::from_pem(fs::read(folder.join("ca.pem"))?))
+        .ca_certificate(Certificate::from_pem(fs::read(dir.join("ca.pem"))?))
         .identity(Identity::from_pem(certificate, fs::read(key)?));
     let endpoint = Endpoint::from_shared(format!("https://{address}"))?
         .connect_timeout(Duration::from_secs(5))

@@ -12,10 +12,12 @@ pub const HOLD_VARIABLE: &str = "TASUKI_HOLD_LEVEL";
 /// # Errors
 /// When the variable is not a valid level.
 pub fn supported_version() -> Result<SupportedVersion, String> {
-    held(&env::var_os(HOLD_VARIABLE).map(|text| text.to_string_lossy().into_owned()).unwrap_or_default())
+    capped_version(
+        &env::var_os(HOLD_VARIABLE).map(|text| text.to_string_lossy().into_owned()).unwrap_or_default(),
+    )
 }
 
-fn held(text: &str) -> Result<SupportedVersion, String> {
+fn capped_version(text: &str) -> Result<SupportedVersion, String> {
     let known = SupportedVersion::here(env!("CARGO_PKG_VERSION"));
     if text.trim().is_empty() {
         return Ok(known);
@@ -39,15 +41,15 @@ mod tests {
 
     #[test]
     fn a_program_reads_what_it_knows_unless_it_is_held_lower() {
-        assert_eq!(held("").unwrap().level, KNOWN);
-        assert_eq!(held(" 1 ").unwrap().level, Level::BASE);
-        assert_eq!(held("1000").unwrap().level, KNOWN, "it cannot say more than it knows");
+        assert_eq!(capped_version("").unwrap().level, KNOWN);
+        assert_eq!(capped_version(" 1 ").unwrap().level, Level::BASE);
+        assert_eq!(capped_version("1000").unwrap().level, KNOWN, "it cannot say more than it knows");
     }
 
     #[test]
     fn an_invalid_level_is_not_treated_as_unset() {
         for text in ["0", "-1", "one", "1.0"] {
-            assert!(held(text).unwrap_err().starts_with("TSK-1842"), "{text}");
+            assert!(capped_version(text).unwrap_err().starts_with("TSK-1842"), "{text}");
         }
     }
 }

@@ -37,7 +37,7 @@ fn main() -> ExitCode {
         Some(HELPER_COMMAND) => return tasuki_probes::run_helper(arguments),
         _ => {}
     }
-    let CommandLine { options, word } = CommandLine::parse_from(words());
+    let CommandLine { options, word } = CommandLine::parse_from(cli_args());
     match word {
         TopCommand::Noun(noun) => tasuki_cli::run(options, noun, config_builder::run),
         TopCommand::Guard(arguments) => tasuki_cli::guard::run(&options, &arguments),
@@ -63,19 +63,19 @@ fn main() -> ExitCode {
 
 /// The command-line arguments. If the program is invoked under the name of another cluster manager's command,
 /// the matching subcommand is inserted.
-fn words() -> Vec<OsString> {
-    let mut words: Vec<OsString> = std::env::args_os().collect();
-    let name = words.first().map(Path::new).and_then(Path::file_name);
+fn cli_args() -> Vec<OsString> {
+    let mut args: Vec<OsString> = std::env::args_os().collect();
+    let name = args.first().map(Path::new).and_then(Path::file_name);
     if name == Some(OsStr::new("clp_ora10mon")) {
-        words.insert(1, "watch-database".into());
+        args.insert(1, "watch-database".into());
     } else if let Some(name) = name.and_then(OsStr::to_str).filter(|name| shim::NAMES.contains(name)) {
-        let stands_in = ["__stand-in", name, "--"].map(OsString::from);
-        words.splice(1..1, stands_in);
+        let shim_args = ["__stand-in", name, "--"].map(OsString::from);
+        args.splice(1..1, shim_args);
     } else if let Some(name) = name.and_then(OsStr::to_str).filter(|name| tasuki_cli::compat::knows(name)) {
-        let face = ["faces", "run", name, "--"].map(OsString::from);
-        words.splice(1..1, face);
+        let compat_args = ["faces", "run", name, "--"].map(OsString::from);
+        args.splice(1..1, compat_args);
     }
-    words
+    args
 }
 
 /// Logs one line per event to stderr, filtered by `TASUKI_LOG`. A separate thread writes, so logging never

@@ -48,19 +48,22 @@ impl Renewal {
 
     /// Runs until the registry stops.
     pub async fn follow(self, mut registry: watch::Receiver<Arc<State>>) {
-        let mut said = String::new();
+        let mut last_error = String::new();
         // The time of the next certificate check.
-        let mut look = Instant::now();
+        let mut next_check = Instant::now();
         loop {
             let state = registry.borrow_and_update().clone();
             let next = state.next_with_keys(self.identity.server(), &self.identity.known_keys());
             let done = match next {
                 RotationStep::Nothing => {
-                    match self.due(&state).filter(|_| look <= Instant::now()).zip(state.config()) {
+                    match self.due(&state).filter(|_| next_check <= Instant::now()).zip(state.config()) {
                         None => {
                             // Wake up for the next check even if the registry does not change.
-                            let next =
-                                if look > Instant::now() { look } else { Instant::now() + CHECK_INTERVAL };
+                            let next = if next_check > Instant::now() {
+                                next_check
+                            } else {
+                                Instant::now() + CHECK_INTERVAL
+                            };
                             if let Ok(Err(_)) = timeout_at(next, registry.changed()).await {
                                 return;
                             }
@@ -71,7 +74,7 @@ impl Renewal {
                             // The two servers' clocks disagree about whether renewal is due. One of them may
                             // be set soon.
                             let in_vain = due != CertificateStep::Say && matches!(certified, Ok(false));
-                            look = Instant::now() + if in_vain { CHECK_INTERVAL } else { SETTLES };
+                            next_check = Instant::now() + if in_vain { CHECK_INTERVAL } else { SETTLES };
                             match certified {
                                 // Registering the current certificate is not urgent.
                                 Err(error) if due == CertificateStep::Say => {
@@ -85,9 +88,9 @@ impl Renewal {
                         }
                     }
                 }
-                RotationStep::Go(stage) => self.go_on(stage),
+                RotationStep::Go(stage) => self.advance_rotation(stage),
                 RotationStep::Take | RotationStep::Say(_) => match state.config() {
-                    Some(config) => self.ask(&config).await.map(drop),
+                    Some(config) => self.request_rotation_step(&config).await.map(drop),
                     None => Ok(()),
                 },
             };
@@ -95,10 +98,10 @@ impl Renewal {
                 Ok(()) if matches!(next, RotationStep::Go(_)) => continue,
                 Ok(()) => {}
                 // A full disk or an unreachable server persists for a while: log it once.
-                Err(error) if error.to_string() == said => {}
+                Err(error) if error.to_string() == last_error => {}
                 Err(error) => {
-                    said = error.to_string();
-                    tracing::warn!("cannot renew this member's keys or certificate: {said}");
+                    last_error = error.to_string();
+                    tracing::warn!("cannot renew this member's keys or certificate: {last_error}");
                 }
             }
             // The effect of a request arrives as a registry change.
@@ -109,7 +112,7 @@ impl Renewal {
     /// Polls the servers, for a witness that has no registry.
     pub async fn ask_now_and_then(self, config: ClusterConfig) {
         loop {
-            match self.ask(&config).await {
+            match self.request_rotation_step(&config).await {
                 Ok(true) => continue,
                 Ok(false) => {}
                 Err(error) => tracing::debug!("cannot check for new keys: {error}"),
@@ -135,7 +138,7 @@ impl Renewal {
         let (has, until, wants) = (self.identity.public_key()?, self.identity.ends()?, next.public_key());
         let mut last = no_server();
         for (server, address) in self.servers(config) {
-            let asked = self.reach(&server, address, async |client| {
+            let asked = self.call_server(&server, address, async |client| {
                 client.keys_certify(has.clone(), until, wants.clone()).await
             });
             match asked.await {
@@ -154,7 +157,7 @@ impl Renewal {
         Err(last)
     }
 
-    fn go_on(&self, stage: Stage) -> Result<(), AppError> {
+    fn advance_rotation(&self, stage: Stage) -> Result<(), AppError> {
         self.identity.go_on_with_keys(&self.data, stage)?;
         match stage {
             Stage::Taken | Stage::Known => {}
@@ -166,12 +169,12 @@ impl Renewal {
 
     /// Requests the next rotation step from each server in turn, and takes it. Returns whether another may
     /// follow.
-    async fn ask(&self, config: &ClusterConfig) -> Result<bool, AppError> {
+    async fn request_rotation_step(&self, config: &ClusterConfig) -> Result<bool, AppError> {
         let mut last = no_server();
         for (server, address) in self.servers(config) {
             let held = self.identity.known_keys();
             let (key, (second, stage)) = (self.identity.public_key()?, held.second.unzip());
-            let asked = self.reach(&server, address, async |client| {
+            let asked = self.call_server(&server, address, async |client| {
                 client.keys_collect(key.clone(), held.first.clone(), second.clone(), stage).await
             });
             match asked.await {
@@ -180,7 +183,9 @@ impl Renewal {
                     tracing::info!("received the cluster's new keys from {server}");
                     return Ok(true);
                 }
-                Ok(KeyUpdate { stage: Some(stage), .. }) => return self.go_on(stage).map(|()| true),
+                Ok(KeyUpdate { stage: Some(stage), .. }) => {
+                    return self.advance_rotation(stage).map(|()| true);
+                }
                 Ok(_) => return Ok(false),
                 Err(error) => last = error,
             }
@@ -203,7 +208,7 @@ impl Renewal {
     }
 
     /// Calls one server.
-    async fn reach<T>(
+    async fn call_server<T>(
         &self,
         server: &ServerName,
         address: SocketAddr,

@@ -26,7 +26,7 @@ use tokio::{
 /// Raft, its log and the calls between servers.
 const REGISTRY: usize = 4;
 /// Kept small, so that operators' requests queue instead of delaying services.
-const FACES: usize = 2;
+const API_THREADS: usize = 2;
 /// Spawning a program blocks a thread until it has started.
 const WORK_AT_LEAST: usize = 4;
 
@@ -39,7 +39,7 @@ pub struct Runtimes {
     sync: Handle,
     sync_monitor: Handle,
     /// Dropping these stops the two single-threaded runtimes.
-    _until: [oneshot::Sender<()>; 2],
+    _stop_on_drop: [oneshot::Sender<()>; 2],
 }
 
 /// Handles to the runtimes other than the registry's.
@@ -58,12 +58,12 @@ pub struct RuntimeHandles {
 impl RuntimeHandles {
     /// The handles for the actors, with the runtime of the probes.
     #[must_use]
-    pub fn of_actors(&self, looks: Handle) -> Threads {
+    pub fn of_actors(&self, probes: Handle) -> Threads {
         Threads {
             sync: Some(self.sync.clone()),
             sync_monitor: Some(self.sync_monitor.clone()),
             work: Some(self.work.clone()),
-            looks: Some(looks),
+            looks: Some(probes),
         }
     }
 }
@@ -75,27 +75,27 @@ impl Runtimes {
     /// When threads cannot be created.
     pub fn start() -> io::Result<Self> {
         let cores = available_parallelism().map_or(1, usize::from);
-        let (sync, until) = single("sync")?;
-        let (sync_monitor, watches_until) = single("sync-monitor")?;
+        let (sync, until) = single_threaded("sync")?;
+        let (sync_monitor, watches_until) = single_threaded("sync-monitor")?;
         Ok(Self {
-            registry: pool("registry", REGISTRY, in_time)?,
-            work: pool("work", WORK_AT_LEAST.max(cores * 2), ahead)?,
-            faces: pool("faces", FACES, || {})?,
+            registry: pool("registry", REGISTRY, set_high_priority)?,
+            work: pool("work", WORK_AT_LEAST.max(cores * 2), set_raised_priority)?,
+            faces: pool("faces", API_THREADS, || {})?,
             sync,
             sync_monitor,
-            _until: [until, watches_until],
+            _stop_on_drop: [until, watches_until],
         })
     }
 
     /// Runs a node until it stops.
     pub fn run<F: Future>(self, node: impl FnOnce(RuntimeHandles) -> F) -> F::Output {
-        let places = RuntimeHandles {
+        let handles = RuntimeHandles {
             sync: self.sync.clone(),
             sync_monitor: self.sync_monitor.clone(),
             work: self.work.handle().clone(),
             faces: self.faces.handle().clone(),
         };
-        let ended = self.registry.block_on(node(places));
+        let ended = self.registry.block_on(node(handles));
         // Do not wait for a running forecast.
         self.faces.shutdown_background();
         self.work.shutdown_background();
@@ -115,7 +115,7 @@ fn pool(name: &str, threads: usize, as_it_starts: fn()) -> io::Result<Runtime> {
 
 /// A single-threaded runtime. Real-time priority is safe here: it computes little, and shares no lock on
 /// which another thread spins (the store's threads do).
-fn single(name: &'static str) -> io::Result<(Handle, oneshot::Sender<()>)> {
+fn single_threaded(name: &'static str) -> io::Result<(Handle, oneshot::Sender<()>)> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     let (until, ended) = oneshot::channel();
@@ -130,10 +130,10 @@ fn single(name: &'static str) -> io::Result<(Handle, oneshot::Sender<()>)> {
     Ok((handle, until))
 }
 
-fn in_time() {
+fn set_high_priority() {
     scheduling::thread_in_time(); // as far as permitted
 }
 
-fn ahead() {
+fn set_raised_priority() {
     scheduling::thread_ahead(); // as far as permitted
 }

@@ -124,9 +124,9 @@ pub fn run(data: &Path, run: &Path) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    match runtimes.run(async |places| {
+    match runtimes.run(async |handles| {
         tracing::info!(locked_memory = locked, "the node starts");
-        serve(data, run, places).await
+        serve(data, run, handles).await
     }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -137,8 +137,8 @@ pub fn run(data: &Path, run: &Path) -> ExitCode {
 }
 
 /// Each component is created inside its runtime, so that the tasks that it spawns run there.
-async fn serve(data: &Path, run: &Path, places: RuntimeHandles) -> Result<(), NodeError> {
-    let guard = on(&places.sync, SystemGuard::connect).map(Arc::new)?;
+async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), NodeError> {
+    let guard = in_runtime(&handles.sync, SystemGuard::connect).map(Arc::new)?;
     if recover::is_unfinished(data) {
         return Err(RecoverError::Unfinished(data.to_owned()).into());
     }
@@ -168,19 +168,21 @@ async fn serve(data: &Path, run: &Path, places: RuntimeHandles) -> Result<(), No
         SystemProber::start(&layout).map_err(|e| NodeError::System("the health check helpers", e))?;
     let cuts = Cuts::from_environment();
     cuts.set_configured(&config);
-    let volumes = on(&places.work, || SystemVolumes::start(&identity, &timing, cuts.clone(), &layout))
-        .map_err(|e| NodeError::System("the mirror's listener", e))?;
+    let volumes =
+        in_runtime(&handles.work, || SystemVolumes::start(&identity, &timing, cuts.clone(), &layout))
+            .map_err(|e| NodeError::System("the mirror's listener", e))?;
     let volumes = Arc::new(volumes);
-    let agent = on(&places.work, || SystemAgent::new(layout, clock.boot_id(), timing.lease * 2));
+    let agent = in_runtime(&handles.work, || SystemAgent::new(layout, clock.boot_id(), timing.lease * 2));
     let agent = Arc::new(agent);
     let prober = prober.following(agent.network());
-    let threads = places.of_actors(prober.thread());
+    let threads = handles.of_actors(prober.thread());
     let cleaned = agent.clean_up_leftovers(guard.lease_end().is_some()).await;
     cleaned.map_err(|e| NodeError::System("the records of leftover resources", std::io::Error::other(e)))?;
     let own = own_addresses(&config, &identity);
     let doors = sockets(&config, &own);
     let listeners = bind_tcp(&doors)?;
-    let links = on(&places.sync, || HeartbeatPaths::new(&identity, incarnation, &config, cuts.clone()));
+    let links =
+        in_runtime(&handles.sync, || HeartbeatPaths::new(&identity, incarnation, &config, cuts.clone()));
     let links = Arc::new(links);
     let peers = Arc::new(GrpcPeers::new(identity.clone(), PeerSettings::from_timing(&timing), cuts.clone()));
 
@@ -238,19 +240,24 @@ async fn serve(data: &Path, run: &Path, places: RuntimeHandles) -> Result<(), No
         .with_machine(Arc::new(crate::ports::SystemLogs))
         .with_guard(guard.guarded());
     let shutdown = CancellationToken::new();
-    names::begin(&node.watch(), &places.faces, &shutdown);
-    let app = with_web_manager(app, &identity, &config, &places.faces, &shutdown);
-    let app = with_clock(app, &places.faces, &shutdown);
-    let (faces, _health) =
+    names::begin(&node.watch(), &handles.faces, &shutdown);
+    let app = with_web_manager(app, &identity, &config, &handles.faces, &shutdown);
+    let app = with_clock(app, &handles.faces, &shutdown);
+    let (api_routes, _health) =
         routes(app, identity.lineage().clone()).await.map_err(|e| NodeError::Tree(e.to_string()))?;
-    let everything: Routes = faces.clone().add_service(peer_service(node.clone(), &identity, cuts));
-    let local = on(&places.faces, || bind_uds(&data.join("tasuki.sock")))?;
+    let everything: Routes = api_routes.clone().add_service(peer_service(node.clone(), &identity, cuts));
+    let local = in_runtime(&handles.faces, || bind_uds(&data.join("tasuki.sock")))?;
     match LocalRoles::of_this_server() {
         Ok(roles) if roles.is_empty() => {}
         Ok(roles) => {
             // Next to the run directory, which only root may enter: `/run/tasuki.sock`.
-            let place = run.with_extension("sock");
-            drop(places.faces.spawn(let_users_in(place, roles, faces.clone(), shutdown.clone())));
+            let socket_path = run.with_extension("sock");
+            drop(handles.faces.spawn(serve_user_socket(
+                socket_path,
+                roles,
+                api_routes.clone(),
+                shutdown.clone(),
+            )));
         }
         // An invalid setting locks out local users, but must not stop the services.
         Err(why) => tracing::error!("{why}; only root has local access"),
@@ -258,21 +265,21 @@ async fn serve(data: &Path, run: &Path, places: RuntimeHandles) -> Result<(), No
     let port = Port {
         identity: identity.clone(),
         routes: everything,
-        faces: places.faces.clone(),
+        api_runtime: handles.faces.clone(),
         shutdown: shutdown.clone(),
     };
     let mut tcp = tokio::spawn(port.clone().serve(listeners));
     let moved = tokio::spawn(follow_addresses(node.clone(), identity.clone(), doors, port));
-    let mut uds = places.faces.spawn(serve_uds(local, faces, shutdown.clone()));
-    let defence = places.work.spawn(clones::defend(node.clone(), identity.server().clone(), own));
+    let mut uds = handles.faces.spawn(serve_uds(local, api_routes, shutdown.clone()));
+    let defence = handles.work.spawn(clones::defend(node.clone(), identity.server().clone(), own));
     let teller = node.clone();
-    let tell = move |kind: &str, text: &str| teller.tell(kind, "registry", text);
+    let emit_event = move |kind: &str, text: &str| teller.tell(kind, "registry", text);
     let backups =
-        backups::run_backup_schedule(data.to_owned(), identity.server().clone(), node.watch(), tell);
-    let backups = places.faces.spawn(backups);
+        backups::run_backup_schedule(data.to_owned(), identity.server().clone(), node.watch(), emit_event);
+    let backups = handles.faces.spawn(backups);
     let keys = Renewal::new(data.to_owned(), identity.clone()).follow(node.watch());
-    let keys = places.faces.spawn(keys);
-    let follow = places.work.spawn(follow_config(
+    let keys = handles.faces.spawn(keys);
+    let follow = handles.work.spawn(follow_config(
         data.to_owned(),
         bootstrap,
         config,
@@ -307,13 +314,13 @@ async fn serve(data: &Path, run: &Path, places: RuntimeHandles) -> Result<(), No
 }
 
 /// Starts slewing this server's clock towards another's, if that is enabled.
-fn with_clock(app: App, faces: &Handle, shutdown: &CancellationToken) -> App {
+fn with_clock(app: App, api_runtime: &Handle, shutdown: &CancellationToken) -> App {
     match following::is_asked_for() {
         Ok(false) => app,
         Ok(true) => {
             let (app, following) = app.with_clock(Arc::new(SystemWallClock));
             let shutdown = shutdown.clone();
-            drop(faces.spawn(async move { shutdown.run_until_cancelled(following.run()).await }));
+            drop(api_runtime.spawn(async move { shutdown.run_until_cancelled(following.run()).await }));
             app
         }
         Err(why) => {
@@ -328,7 +335,7 @@ fn with_web_manager(
     app: App,
     identity: &Identity,
     config: &ClusterConfig,
-    faces: &Handle,
+    api_runtime: &Handle,
     shutdown: &CancellationToken,
 ) -> App {
     // An invalid setting disables the web manager, but must not stop the services.
@@ -343,13 +350,14 @@ fn with_web_manager(
     };
     let shown = identity.clone();
     let fingerprint = move || shown.certificate_fingerprint();
-    let door = LoginLinks::new(settings.place(config, identity.server()), fingerprint).open(settings.always);
-    let door = Arc::new(door);
-    let served = app.clone().with_web(door.clone());
-    let web = Web::new(served.clone(), door, identity, settings);
+    let login_links =
+        LoginLinks::new(settings.place(config, identity.server()), fingerprint).open(settings.always);
+    let login_links = Arc::new(login_links);
+    let served = app.clone().with_web(login_links.clone());
+    let web = Web::new(served.clone(), login_links, identity, settings);
     match web {
         Ok(web) => {
-            drop(faces.spawn(tasuki_web::serve(web, identity.web_tls(), shutdown.clone())));
+            drop(api_runtime.spawn(tasuki_web::serve(web, identity.web_tls(), shutdown.clone())));
             served
         }
         Err(error) => {
@@ -359,15 +367,20 @@ fn with_web_manager(
     }
 }
 
-async fn let_users_in(place: PathBuf, roles: LocalRoles, faces: Routes, shutdown: CancellationToken) {
-    if let Err(error) = serve_users(&place, roles, faces, shutdown).await {
+async fn serve_user_socket(
+    socket_path: PathBuf,
+    roles: LocalRoles,
+    api_routes: Routes,
+    shutdown: CancellationToken,
+) {
+    if let Err(error) = serve_users(&socket_path, roles, api_routes, shutdown).await {
         tracing::error!("{error}; only root has local access");
     }
 }
 
 /// Runs `make` in the context of a runtime.
-fn on<T>(place: &Handle, make: impl FnOnce() -> T) -> T {
-    let _here = place.enter();
+fn in_runtime<T>(runtime: &Handle, make: impl FnOnce() -> T) -> T {
+    let _here = runtime.enter();
     make()
 }
 
@@ -376,13 +389,13 @@ fn on<T>(place: &Handle, make: impl FnOnce() -> T) -> T {
 struct Port {
     identity: Identity,
     routes: Routes,
-    faces: Handle,
+    api_runtime: Handle,
     shutdown: CancellationToken,
 }
 
 impl Port {
     async fn serve(self, listeners: Vec<TcpListener>) -> Result<(), ServeError> {
-        serve_tcp_apart(listeners, self.identity, self.routes, &self.faces, self.shutdown).await
+        serve_tcp_apart(listeners, self.identity, self.routes, &self.api_runtime, self.shutdown).await
     }
 }
 
@@ -396,11 +409,11 @@ fn refuse_witness(config: &ClusterConfig, identity: &Identity) -> Result<(), Wit
 }
 
 fn load_bootstrap(data: &Path) -> Result<Bootstrap, NodeError> {
-    let place = Bootstrap::path(data);
+    let path = Bootstrap::path(data);
     match Bootstrap::load(data) {
         Ok(Some(bootstrap)) => Ok(bootstrap),
-        Ok(None) => Err(NodeError::Bootstrap(place, "there is none".into())),
-        Err(error) => Err(NodeError::Bootstrap(place, error.to_string())),
+        Ok(None) => Err(NodeError::Bootstrap(path, "there is none".into())),
+        Err(error) => Err(NodeError::Bootstrap(path, error.to_string())),
     }
 }
 

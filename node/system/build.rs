@@ -13,9 +13,9 @@ const SOURCES: [&str; 2] = ["src", "../../actors/core/src"];
 
 fn main() -> io::Result<()> {
     let mut files = Vec::new();
-    for folder in SOURCES {
-        println!("cargo::rerun-if-changed={folder}");
-        find(Path::new(folder), &mut files)?;
+    for dir in SOURCES {
+        println!("cargo::rerun-if-changed={dir}");
+        find(Path::new(dir), &mut files)?;
     }
     files.sort();
     let mut sources = DefaultHasher::new();
@@ -27,8 +27,8 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
-fn find(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn find(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() { find(&path, files)? } else { files.push(path) }
     }

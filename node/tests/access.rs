@@ -67,24 +67,24 @@ impl Kiki {
     }
 
     /// `tasuki` on this server, by root.
-    async fn tasuki(&self, words: &[&str]) -> Output {
+    async fn tasuki(&self, args: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tasuki"));
-        command.args(words).arg("--data").arg(self.data.path()).env_clear().stdin(Stdio::null());
+        command.args(args).arg("--data").arg(self.data.path()).env_clear().stdin(Stdio::null());
         tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap()
     }
 
-    async fn json(&self, words: &[&str]) -> Value {
-        let output = self.tasuki(&[words, &["--json"]].concat()).await;
-        assert!(output.status.success(), "{words:?}: {}", err(&output));
+    async fn json(&self, args: &[&str]) -> Value {
+        let output = self.tasuki(&[args, &["--json"]].concat()).await;
+        assert!(output.status.success(), "{args:?}: {}", err(&output));
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
     /// The role and status of each certificate listed for this name.
     async fn listed(&self, name: &str) -> Vec<(String, String)> {
         let all = self.json(&["cluster", "certificate", "list"]).await;
-        let word = |one: &Value, key: &str| one[key].as_str().unwrap().to_owned();
+        let field = |one: &Value, key: &str| one[key].as_str().unwrap().to_owned();
         let all = all["certificates"].as_array().unwrap().iter().filter(|one| one["name"] == name);
-        all.map(|one| (word(one, "role"), word(one, "standing"))).collect()
+        all.map(|one| (field(one, "role"), field(one, "standing"))).collect()
     }
 
     async fn connect(&self, tls: ClientTlsConfig) -> Channel {
@@ -106,16 +106,17 @@ impl Kiki {
         (request.store(welcome, &self.identity.new_token().unwrap()).unwrap(), key)
     }
 
-    async fn say(&self, command: Said) {
+    async fn propose(&self, command: Said) {
         self.node.propose(Author::Operator("root".into()), command, None, Vec::new()).await.unwrap();
     }
 
     async fn joins(&self, name: &str, public_key: &[u8]) {
         let (id, digest, server) = (format!("t-{name}"), "d".to_owned(), ServerName::from(name));
         let expires = WallTime(u64::MAX);
-        self.say(Said::IssueToken { id: id.clone(), digest: digest.clone(), server: None, expires }).await;
+        self.propose(Said::IssueToken { id: id.clone(), digest: digest.clone(), server: None, expires })
+            .await;
         let by = Joiner { key: key_sent(public_key), began: None };
-        self.say(Said::JoinByKey { token: id, digest, server, by }).await;
+        self.propose(Said::JoinByKey { token: id, digest, server, by }).await;
     }
 }
 
@@ -136,14 +137,14 @@ fn refused(answer: Result<(), Status>, code: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_certificate_is_refused_also_on_a_connection_that_stands() {
     let kiki = Kiki::serves(true).await;
-    let folder = kiki.data.path().join("for-mei");
-    let words = ["cluster", "certificate", "mei", "--role", "viewer", "--out", folder.to_str().unwrap()];
-    let made = kiki.json(&words).await;
+    let dir = kiki.data.path().join("for-mei");
+    let args = ["cluster", "certificate", "mei", "--role", "viewer", "--out", dir.to_str().unwrap()];
+    let made = kiki.json(&args).await;
     assert_eq!(made["listed"], true, "{made}");
     assert_eq!(kiki.listed("mei").await, [("viewer".to_owned(), "good".to_owned())]);
     assert_eq!(kiki.listed("kiki").await, [("server".to_owned(), "good".to_owned())]);
 
-    let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
+    let read = |name: &str| std::fs::read_to_string(dir.join(name)).unwrap();
     let credentials = tasuki_identity::Credentials { certificate: read("mei.pem"), key: read("mei.key") };
     let mei = kiki.connect(credentials.client_tls(&read("ca.pem"), None)).await;
     status(&mei).await.unwrap();
@@ -151,8 +152,12 @@ async fn a_revoked_certificate_is_refused_also_on_a_connection_that_stands() {
     let asked = kiki.tasuki(&["cluster", "certificate", "revoke", "mei"]).await;
     assert!(err(&asked).contains("TSK-1660") && err(&asked).contains("mei (viewer)"), "{}", err(&asked));
     status(&mei).await.unwrap();
-    let nobody = kiki.tasuki(&["cluster", "certificate", "revoke", "kiki", "--yes"]).await;
-    assert!(err(&nobody).contains("TSK-1647") && err(&nobody).contains("server remove"), "{}", err(&nobody));
+    let of_server = kiki.tasuki(&["cluster", "certificate", "revoke", "kiki", "--yes"]).await;
+    assert!(
+        err(&of_server).contains("TSK-1647") && err(&of_server).contains("server remove"),
+        "{}",
+        err(&of_server)
+    );
     let beginning = &made["fingerprint"].as_str().unwrap()[..12];
     let by_key = ["cluster", "certificate", "revoke", "--fingerprint", beginning, "--yes"];
     kiki.json(&by_key).await;
@@ -169,7 +174,7 @@ async fn a_certificate_ends_also_for_a_connection_that_stands() {
     let mut watched =
         EventClient::new(mei.clone()).watch(WatchEventsRequest::default()).await.unwrap().into_inner();
     let (key, name) = (issued.fingerprint().unwrap(), "mei".to_owned());
-    kiki.say(Said::IssueCertificate { key, name, role: Role::Viewer, until: WallTime(1) }).await;
+    kiki.propose(Said::IssueCertificate { key, name, role: Role::Viewer, until: WallTime(1) }).await;
     refused(status(&mei).await, "TSK-1128");
     // Streams that were already open end too.
     let ended = loop {
@@ -197,21 +202,21 @@ async fn certificates_from_before_are_seen_and_can_be_refused_and_root_always_ma
     refused(status(&rin).await, "TSK-1126");
 
     // Root needs no certificate, and issues a new one.
-    let folder = kiki.data.path().join("new");
-    let words = ["cluster", "certificate", "aoi", "--role", "admin", "--out", folder.to_str().unwrap()];
-    assert_eq!(kiki.json(&words).await["listed"], true);
+    let dir = kiki.data.path().join("new");
+    let args = ["cluster", "certificate", "aoi", "--role", "admin", "--out", dir.to_str().unwrap()];
+    assert_eq!(kiki.json(&args).await["listed"], true);
     let address = kiki.address.to_string();
-    let place = ["cluster", "status", "--address", &address, "--identity", folder.to_str().unwrap()];
-    let again = kiki.tasuki(&place).await;
+    let status_args = ["cluster", "status", "--address", &address, "--identity", dir.to_str().unwrap()];
+    let again = kiki.tasuki(&status_args).await;
     assert!(again.status.success(), "{}", err(&again));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn while_some_member_reads_less_all_is_as_before() {
     let kiki = Kiki::serves(false).await;
-    let folder = kiki.data.path().join("for-mei");
-    let words = ["cluster", "certificate", "mei", "--role", "viewer", "--out", folder.to_str().unwrap()];
-    let made = kiki.tasuki(&words).await;
+    let dir = kiki.data.path().join("for-mei");
+    let args = ["cluster", "certificate", "mei", "--role", "viewer", "--out", dir.to_str().unwrap()];
+    let made = kiki.tasuki(&args).await;
     assert!(made.status.success() && err(&made).contains("needs feature level 7"), "{}", err(&made));
     let revoke = kiki.tasuki(&["cluster", "certificate", "revoke", "mei", "--yes"]).await;
     assert!(err(&revoke).contains("TSK-1840"), "{}", err(&revoke));
@@ -221,8 +226,8 @@ async fn while_some_member_reads_less_all_is_as_before() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_calls_with_its_own_key_until_it_is_taken_out() {
     let kiki = Kiki::serves(true).await;
-    let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let (lala, key) = kiki.certify(folders[0].path(), "lala");
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let (lala, key) = kiki.certify(dirs[0].path(), "lala");
     let calls = async |who: &Identity| kiki.connect(who.client_tls(&"kiki".into())).await;
     let channel = calls(&lala).await;
     refused(status(&channel).await, "TSK-1127");
@@ -230,18 +235,18 @@ async fn a_server_calls_with_its_own_key_until_it_is_taken_out() {
     status(&channel).await.unwrap();
 
     // The authority's key can sign a certificate, but the forger lacks lala's registered key.
-    let (forged, _) = kiki.certify(folders[1].path(), "lala");
+    let (forged, _) = kiki.certify(dirs[1].path(), "lala");
     refused(status(&calls(&forged).await).await, "TSK-1127");
 
     // A witness votes, but may make no requests.
-    let (mimi, key) = kiki.certify(folders[2].path(), "mimi");
+    let (mimi, key) = kiki.certify(dirs[2].path(), "mimi");
     kiki.joins("mimi", &key).await;
     refused(status(&calls(&mimi).await).await, "TSK-1630");
 
     let mut config = support::config();
     config.servers.remove(&"lala".into());
     config.groups.values_mut().for_each(|group| group.servers.retain(|one| one.as_str() != "lala"));
-    kiki.say(Said::RemoveServer { server: "lala".into(), config, text: None }).await;
+    kiki.propose(Said::RemoveServer { server: "lala".into(), config, text: None }).await;
     refused(status(&channel).await, "TSK-1126");
     // It learns of its removal when it starts.
     ProfileClient::new(channel).show(ShowProfileRequest {}).await.unwrap();

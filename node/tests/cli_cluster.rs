@@ -99,8 +99,12 @@ async fn a_server_on_standby_is_emptied_and_takes_groups_again() {
     assert!(resumed.status.success(), "{resumed:?}");
     let again = run(&["server", "resume", "kiki"]).await;
     assert_eq!((again.status.code(), err(&again).contains("TSK-1629")), (Some(4), true), "{again:?}");
-    let nobody = run(&["server", "standby", "momo"]).await;
-    assert_eq!((nobody.status.code(), err(&nobody).contains("TSK-1602")), (Some(3), true), "{nobody:?}");
+    let unknown_server = run(&["server", "standby", "momo"]).await;
+    assert_eq!(
+        (unknown_server.status.code(), err(&unknown_server).contains("TSK-1602")),
+        (Some(3), true),
+        "{unknown_server:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,7 +156,7 @@ async fn ctrl_c_leaves_the_work_running_and_reports_that() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reading_works_for_every_noun() {
     let (data, _stop) = served(app(FakeNode::new(Registry::running(), true), willing())).await;
-    for (arguments, word) in [
+    for (arguments, expected) in [
         (&["cluster", "status"][..], "demo"),
         (&["cluster", "times"], "misscount"),
         (&["cluster", "tree"], "ohas"),
@@ -166,7 +170,7 @@ async fn reading_works_for_every_noun() {
         (&["explain", "web"], "the group starts with the cluster"),
     ] {
         let human = run(data.path(), arguments).await;
-        assert!(human.status.success() && out(&human).contains(word), "{arguments:?}: {human:?}");
+        assert!(human.status.success() && out(&human).contains(expected), "{arguments:?}: {human:?}");
         let json = run(data.path(), &[arguments, &["--json"]].concat()).await;
         let value: Result<serde_json::Value, _> = serde_json::from_slice(&json.stdout);
         assert!(value.is_ok(), "{arguments:?}: {json:?}");
@@ -192,8 +196,8 @@ async fn each_error_has_its_exit_code() {
         assert!(output.stdout.is_empty());
     }
     let empty = tempfile::tempdir().unwrap();
-    let nobody = run(empty.path(), &["cluster", "status"]).await;
-    assert_eq!((nobody.status.code(), err(&nobody).contains("TSK-1622")), (Some(5), true));
+    let no_node = run(empty.path(), &["cluster", "status"]).await;
+    assert_eq!((no_node.status.code(), err(&no_node).contains("TSK-1622")), (Some(5), true));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -232,8 +236,8 @@ async fn status_is_short_for_cluster_status() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_push_reports_each_server_and_a_refusal_changes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cluster.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cluster.toml");
     let mut config = support::config();
     config.settings.comment = "new".into();
     fs::write(&file, tasuki_config::to_toml(&config)).unwrap();
@@ -259,8 +263,8 @@ async fn a_push_reports_each_server_and_a_refusal_changes_nothing() {
     assert!(dry.status.success() && out(&dry).contains("nothing was changed"), "{dry:?}");
     assert_eq!(tasuki_app::Node::watch(&*node).borrow().revision, before);
     let pushed = run(data.path(), &["config", "push", file]).await;
-    for words in ["kiki    applied", "lala    applied", "mimi    not joined"] {
-        assert!(out(&pushed).contains(words), "{words}: {pushed:?}");
+    for expected in ["kiki    applied", "lala    applied", "mimi    not joined"] {
+        assert!(out(&pushed).contains(expected), "{expected}: {pushed:?}");
     }
     assert!(tasuki_app::Node::watch(&*node).borrow().revision > before);
 }
@@ -356,14 +360,14 @@ async fn a_server_joins_once_with_its_token() {
 #[tokio::test(flavor = "multi_thread")]
 async fn remote_callers_have_the_role_of_their_certificate() {
     let (data, address, identity, _stop) = founder().await;
-    let folder = data.path().join("identity");
+    let dir = data.path().join("identity");
     let address = address.to_string();
-    let remote = |folder: &Path, arguments: &[&str]| {
+    let remote = |dir: &Path, arguments: &[&str]| {
         let mut command = tasuki(arguments);
-        command.args(["--address", &address, "--identity"]).arg(folder);
+        command.args(["--address", &address, "--identity"]).arg(dir);
         tokio::task::spawn_blocking(move || command.output().unwrap())
     };
-    let admin = remote(&folder, &["cluster", "status"]).await.unwrap();
+    let admin = remote(&dir, &["cluster", "status"]).await.unwrap();
     assert!(admin.status.success(), "{}", err(&admin));
 
     let viewers = tempfile::tempdir().unwrap();
@@ -393,16 +397,16 @@ async fn a_certificate_made_on_a_server_is_all_a_remote_client_needs() {
     let (data, address, _identity, _stop) = founder().await;
     let address = address.to_string();
     let made = |name: &'static str, role: &'static str| {
-        let folder = data.path().join("for").join(name);
-        let words = ["cluster", "certificate", name, "--role", role, "--out", folder.to_str().unwrap()];
-        let mut command = tasuki(&words);
+        let dir = data.path().join("for").join(name);
+        let args = ["cluster", "certificate", name, "--role", role, "--out", dir.to_str().unwrap()];
+        let mut command = tasuki(&args);
         command.arg("--json").arg("--data").arg(data.path());
         let output = command.output().unwrap();
-        (folder, output)
+        (dir, output)
     };
-    let remote = |folder: &Path, arguments: &[&str]| {
+    let remote = |dir: &Path, arguments: &[&str]| {
         let mut command = tasuki(arguments);
-        command.args(["--address", &address, "--identity"]).arg(folder);
+        command.args(["--address", &address, "--identity"]).arg(dir);
         tokio::task::spawn_blocking(move || command.output().unwrap())
     };
     let (viewer, said) = made("mei", "viewer");
@@ -428,10 +432,10 @@ async fn a_certificate_made_on_a_server_is_all_a_remote_client_needs() {
     assert_eq!((missing.status.code(), err(&missing).contains("TSK-1102")), (Some(3), true));
 }
 
-fn write_credentials(folder: &Path, name: &str, ca_pem: &str, credentials: &tasuki_identity::Credentials) {
-    fs::write(folder.join("ca.pem"), ca_pem).unwrap();
-    fs::write(folder.join(format!("{name}.pem")), &credentials.certificate).unwrap();
-    fs::write(folder.join(format!("{name}.key")), &credentials.key).unwrap();
+fn write_credentials(dir: &Path, name: &str, ca_pem: &str, credentials: &tasuki_identity::Credentials) {
+    fs::write(dir.join("ca.pem"), ca_pem).unwrap();
+    fs::write(dir.join(format!("{name}.pem")), &credentials.certificate).unwrap();
+    fs::write(dir.join(format!("{name}.key")), &credentials.key).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -455,8 +459,8 @@ fn a_port_in_use_is_one_clear_error() {
     let address = first[0].local_addr().unwrap();
     let error = bind_tcp(&[address]).unwrap_err().to_string();
     assert!(error.contains("TSK-1680") && error.contains(&address.to_string()), "{error}");
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("tasuki.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("tasuki.sock");
     let held = bind_uds(&path).unwrap();
     let error = bind_uds(&path).err().unwrap().to_string();
     assert!(error.contains("TSK-1680"), "{error}");

@@ -111,8 +111,8 @@ async fn a_file_from_before_undoes_nobodys_change() {
 
     let before = served.config();
     fs::write(&mine, shown.replace("startup = \"always\"", "startup = \"never\"")).unwrap();
-    for words in [&["config", "push"][..], &["config", "push", "--dry-run"]] {
-        let refused = served.run(&[words, &[mine.to_str().unwrap()]].concat()).await;
+    for args in [&["config", "push"][..], &["config", "push", "--dry-run"]] {
+        let refused = served.run(&[args, &[mine.to_str().unwrap()]].concat()).await;
         assert_eq!((refused.code, refused.err.contains("TSK-1728")), (Some(4), true), "{refused:?}");
         assert!(refused.err.contains("+comment = \"theirs still\""), "{}", refused.err);
         let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).unwrap();

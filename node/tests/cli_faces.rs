@@ -93,15 +93,15 @@ pub fn made(text: &str) -> Registry {
 /// A cluster with the compatibility commands installed.
 pub struct Cluster {
     node: Arc<FakeNode>,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     _stop: tokio_util::sync::CancellationToken,
 }
 
 impl Cluster {
     pub async fn of(registry: Registry) -> Self {
         let node = FakeNode::new(registry, true);
-        let (folder, stop) = served(app(node.clone(), willing())).await;
-        Self { node, folder, _stop: stop }
+        let (dir, stop) = served(app(node.clone(), willing())).await;
+        Self { node, dir, _stop: stop }
     }
 
     async fn example() -> Self {
@@ -118,13 +118,13 @@ impl Cluster {
     pub async fn typed(&self, line: &str) -> Done {
         // Text in double quotes is one argument.
         let parts = line.split('"').enumerate();
-        let words = parts.flat_map(|(at, part)| match at % 2 {
-            0 => part.split(' ').filter(|word| !word.is_empty()).map(str::to_owned).collect::<Vec<_>>(),
+        let args = parts.flat_map(|(at, part)| match at % 2 {
+            0 => part.split(' ').filter(|arg| !arg.is_empty()).map(str::to_owned).collect::<Vec<_>>(),
             _ => vec![part.to_owned()],
         });
-        let words: Vec<String> = words.collect();
-        let mut command = Command::new(self.link(&words[0]));
-        command.args(&words[1..]).env_clear().env("TASUKI_DATA", self.folder.path()).stdin(Stdio::null());
+        let args: Vec<String> = args.collect();
+        let mut command = Command::new(self.link(&args[0]));
+        command.args(&args[1..]).env_clear().env("TASUKI_DATA", self.dir.path()).stdin(Stdio::null());
         let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
         Done {
             code: output.status.code(),
@@ -134,7 +134,7 @@ impl Cluster {
     }
 
     fn link(&self, name: &str) -> PathBuf {
-        let link = self.folder.path().join(name);
+        let link = self.dir.path().join(name);
         if !link.exists() {
             symlink(env!("CARGO_BIN_EXE_tasuki"), &link).unwrap();
         }
@@ -183,8 +183,8 @@ async fn clpstat_prints_what_the_reference_prints() {
     let expected =
         reference.lines().filter(|line| !line.contains("comhb1") && line.trim() != "...").map(|line| {
             let server = line.contains(".....: Normal") || line.contains("userw");
-            let word = if line.contains("userw") { "Caution" } else { "Online" };
-            words(&if server { line.replace("Normal", word) } else { line.to_owned() })
+            let state = if line.contains("userw") { "Caution" } else { "Online" };
+            words(&if server { line.replace("Normal", state) } else { line.to_owned() })
         });
     let mut ours = whole.lines().map(words);
     for line in expected {
@@ -251,8 +251,8 @@ async fn the_cluster_is_suspended_resumed_stopped_and_started_with_clpcl() {
     assert!(cluster.ok("clpstat").await.contains("    lala ............: Online"));
     let both = cluster.typed("clpcl -s -t").await;
     assert!(both.code == Some(2) && both.err.contains("takes one of -s, -t"), "{both:?}");
-    let nobody = cluster.typed("clpcl -t -h mimi").await;
-    assert!(nobody.code == Some(3) && nobody.err.contains("TSK-1602"), "{nobody:?}");
+    let unreachable = cluster.typed("clpcl -t -h mimi").await;
+    assert!(unreachable.code == Some(3) && unreachable.err.contains("TSK-1602"), "{unreachable:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -283,29 +283,29 @@ async fn resources_and_monitors_have_their_commands() {
 #[tokio::test(flavor = "multi_thread")]
 async fn clpcfctrl_pushes_a_directory_and_a_bad_file_changes_nothing() {
     let cluster = Cluster::example().await;
-    let folder = cluster.folder.path().join("conf");
-    fs::create_dir(&folder).unwrap();
-    let push = format!("clpcfctrl --push -l -x {}", folder.display());
-    let refused = |done: Done, said: &str| {
-        assert!(done.code != Some(0) && done.out.is_empty() && done.err.contains(said), "{done:?}");
+    let dir = cluster.dir.path().join("conf");
+    fs::create_dir(&dir).unwrap();
+    let push = format!("clpcfctrl --push -l -x {}", dir.display());
+    let refused = |done: Done, expected: &str| {
+        assert!(done.code != Some(0) && done.out.is_empty() && done.err.contains(expected), "{done:?}");
     };
     let before = cluster.state().revision;
     refused(cluster.typed(&push).await, "has no clp.conf");
-    fs::write(folder.join("clp.conf"), "<?xml version=\"1.0\"?>\n<root></root>\n").unwrap();
+    fs::write(dir.join("clp.conf"), "<?xml version=\"1.0\"?>\n<root></root>\n").unwrap();
     refused(cluster.typed(&push).await, "from-clusterpro.md");
-    fs::write(folder.join("clp.conf"), EXAMPLE.replace("address = \"10.1.0.87\"", "adress = 1")).unwrap();
+    fs::write(dir.join("clp.conf"), EXAMPLE.replace("address = \"10.1.0.87\"", "adress = 1")).unwrap();
     refused(cluster.typed(&push).await, "TSK-1650");
     refused(cluster.typed("clpcfctrl --push -l").await, "-x DIR");
     assert_eq!(cluster.state().revision, before);
 
     let changed = EXAMPLE.replace("WebManager group", "for operators");
-    fs::write(folder.join("clp.conf"), changed).unwrap();
+    fs::write(dir.join("clp.conf"), changed).unwrap();
     golden("faces/clpcfctrl.txt", &cluster.ok(&push).await);
     assert!(cluster.ok("clpstat").await.contains("Online           for operators"));
     let pull = push.replace("--push", "--pull");
     refused(cluster.typed(&pull).await, "TSK-1670");
     cluster.ok(&format!("{pull} --force")).await;
-    assert!(fs::read_to_string(folder.join("clp.conf")).unwrap().contains("for operators"));
+    assert!(fs::read_to_string(dir.join("clp.conf")).unwrap().contains("for operators"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

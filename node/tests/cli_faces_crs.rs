@@ -161,8 +161,8 @@ async fn the_registry_is_checked_shown_and_goes_into_a_file() {
     assert!(checked.contains("Cluster registry integrity check succeeded"), "{checked}");
     let shown = cluster.ok("ocrdump -stdout -keyname servers/kiki").await;
     assert!(shown.starts_with("servers/kiki/") && !shown.contains("servers/lala"), "{shown}");
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("kept").display().to_string();
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("kept").display().to_string();
     assert!(cluster.ok(&format!("ocrconfig -export {file}")).await.contains("is whole: cluster ml-cluster"));
     let kept = cluster.ok(&format!("ocrdump -backupfile {file}")).await;
     assert!(kept.contains("groups/scan1/config"), "{kept}");

@@ -196,15 +196,15 @@ async fn resources_are_added_changed_and_taken_out() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_gives_what_words_do_not() {
     let cluster = Cluster::of(engine()).await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("api.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("api.toml");
     let file_name = file.to_str().unwrap();
     fs::write(&file, "# ours\n[[resource]]\nstart = \"/bin/true\"\nload = 3\n").unwrap();
     cluster.ok(&["resource", "add", "api", "--type", "exec", "--file", file_name, "--attr", "load=4"]).await;
     assert_eq!(cluster.state().definitions[&"api".into()].value.load, 4);
     fs::write(&file, "name = \"other\"\ntype = \"exec\"\n").unwrap();
     cluster.refused(&["resource", "add", "next", "--file", file_name], 2, "TSK-1601").await;
-    let none = folder.path().join("none.toml");
+    let none = dir.path().join("none.toml");
     cluster.refused(&["resource", "add", "next", "--file", none.to_str().unwrap()], 1, "TSK-1670").await;
 }
 

@@ -46,8 +46,8 @@ fn usage_errors() {
 
 #[test]
 fn a_configuration_is_checked_without_a_cluster() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cluster.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cluster.toml");
     fs::write(&file, tasuki_config::to_toml(&support::config())).unwrap();
     let (code, stdout, stderr) = run(&["config", "check", file.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{stderr}");
@@ -64,10 +64,10 @@ fn a_configuration_is_checked_without_a_cluster() {
 
 #[test]
 fn init_makes_a_cluster_once_and_only_for_its_servers() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cluster.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cluster.toml");
     fs::write(&file, tasuki_config::to_toml(&support::config())).unwrap();
-    let (file, data) = (file.to_str().unwrap(), folder.path().join("data"));
+    let (file, data) = (file.to_str().unwrap(), dir.path().join("data"));
     let init = |server: &str| {
         run(&["cluster", "init", "--config", file, "--server", server, "--data", data.to_str().unwrap()])
     };

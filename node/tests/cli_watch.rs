@@ -60,37 +60,37 @@ fn serve(client: &mut TcpStream, hand_on: &mpsc::Sender<String>) -> std::io::Res
     }
 }
 
-fn program(name: &Path, words: &[&str]) -> Command {
+fn program(name: &Path, args: &[&str]) -> Command {
     let mut command = Command::new(name);
-    command.args(words).env_clear().stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.args(args).env_clear().stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
 
-fn tasuki(words: &[&str]) -> Output {
-    program(Path::new(env!("CARGO_BIN_EXE_tasuki")), words).output().unwrap()
+fn tasuki(args: &[&str]) -> Output {
+    program(Path::new(env!("CARGO_BIN_EXE_tasuki")), args).output().unwrap()
 }
 
 /// Starts it under the name and with the arguments that scripts use.
-fn watch(folder: &Path, id: &str, database: &Database) -> Child {
-    let link = folder.join("clp_ora10mon");
+fn watch(dir: &Path, id: &str, database: &Database) -> Child {
+    let link = dir.join("clp_ora10mon");
     if !link.exists() {
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_tasuki"), &link).unwrap();
     }
-    let words = [id, "-d", &database.connect, "-u", "system", "-p", "x", "-t", "beats", "-i", "1", "-c", "1"];
-    program(&link, &words).spawn().unwrap()
+    let args = [id, "-d", &database.connect, "-u", "system", "-p", "x", "-t", "beats", "-i", "1", "-c", "1"];
+    program(&link, &args).spawn().unwrap()
 }
 
 #[test]
 fn a_watch_writes_and_reads_until_the_database_is_gone_or_it_is_stopped() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let database = Database::start();
     let id = format!("watch-{}", std::process::id());
-    let watching = watch(folder.path(), &id, &database);
+    let watching = watch(dir.path(), &id, &database);
     let first = database.asked.recv().unwrap();
     for part in ["CREATE TABLE IF NOT EXISTS beats", "INSERT INTO beats", "SELECT beat FROM beats"] {
         assert!(first.contains(part) && first.contains(&id), "{first}");
     }
-    let again = watch(folder.path(), &id, &database).wait_with_output().unwrap();
+    let again = watch(dir.path(), &id, &database).wait_with_output().unwrap();
     assert!(String::from_utf8_lossy(&again.stderr).contains("TSK-1796"), "{again:?}");
     assert_eq!(again.status.code(), Some(4));
     assert_ne!(database.asked.recv().unwrap(), first, "another beat");
@@ -99,28 +99,31 @@ fn a_watch_writes_and_reads_until_the_database_is_gone_or_it_is_stopped() {
     assert!(stopped.status.success(), "{stopped:?}");
     let ended = watching.wait_with_output().unwrap();
     assert!(ended.status.success() && ended.stderr.is_empty(), "{ended:?}");
-    let nobody = tasuki(&["watch-database", &id, "--stop"]);
-    assert!(nobody.status.success(), "a stop script must not fail for that: {nobody:?}");
+    let not_running = tasuki(&["watch-database", &id, "--stop"]);
+    assert!(not_running.status.success(), "a stop script must not fail for that: {not_running:?}");
 
-    let watching = watch(folder.path(), &id, &database);
+    let watching = watch(dir.path(), &id, &database);
     while !database.asked.recv().unwrap().contains("INSERT") {}
     database.well.store(false, Ordering::SeqCst);
     let ended = watching.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert_eq!(ended.status.code(), Some(1), "{said}");
-    assert!(said.contains("(1 of 2)") && said.contains("(2 of 2)") && said.contains("TSK-1795"), "{said}");
+    let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
+    assert_eq!(ended.status.code(), Some(1), "{stderr}");
+    assert!(
+        stderr.contains("(1 of 2)") && stderr.contains("(2 of 2)") && stderr.contains("TSK-1795"),
+        "{stderr}"
+    );
 }
 
 #[test]
 fn an_invalid_database_name_is_reported_at_once() {
-    for (words, said) in [
+    for (args, expected) in [
         (&["watch-database", "w", "-d", "orcl"][..], "postgresql://"),
         (&["watch-database", "w; DROP", "-d", "mysql://a"], "watcher name"),
         (&["watch-database", "w", "-d", "mysql://a", "-i", "0"], "1..=10000"),
         (&["watch-database", "w"], "--connect"),
     ] {
-        let done = tasuki(words);
+        let done = tasuki(args);
         let error = String::from_utf8_lossy(&done.stderr).into_owned();
-        assert!(done.status.code() == Some(2) && error.contains(said), "{words:?}: {error}");
+        assert!(done.status.code() == Some(2) && error.contains(expected), "{args:?}: {error}");
     }
 }

@@ -101,8 +101,8 @@ fn one_service(text: &mut String, file: &File, links: &BTreeMap<String, String>)
         let role = role.as_deref().unwrap_or_default();
         let verbs: Vec<String> = intentions
             .iter()
-            .filter(|intention| intention.rpc == Some(&*format!("{service}/{name}")))
-            .filter_map(|intention| Some(format!("`tasuki {}`", intention.verb.as_ref()?)))
+            .filter(|operation| operation.rpc == Some(&*format!("{service}/{name}")))
+            .filter_map(|operation| Some(format!("`tasuki {}`", operation.verb.as_ref()?)))
             .collect();
         let (request, answer) = (linked(request, links), linked(answer, links));
         let verbs = verbs.join(", ");

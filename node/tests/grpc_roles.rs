@@ -56,9 +56,9 @@ async fn every_call_is_for_the_role_that_its_comment_names() {
         let (issued, _) = identity.issue_operator("mei", role, Duration::from_secs(3600)).unwrap();
         connect(address, issued.client_tls(&identity.ca_pem(), None))
     };
-    let nobody = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(identity.ca_pem()));
+    let anonymous = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(identity.ca_pem()));
     let callers = [
-        (None, connect(address, nobody).await),
+        (None, connect(address, anonymous).await),
         (Some(Role::Viewer), with(Role::Viewer).await),
         (Some(Role::Operator), with(Role::Operator).await),
         (Some(Role::Admin), with(Role::Admin).await),
@@ -69,22 +69,24 @@ async fn every_call_is_for_the_role_that_its_comment_names() {
     for file in package.files.iter().filter(|file| !file.between_servers()) {
         for call in &file.calls {
             let path = format!("/tasuki.v1.{}/{}", file.service.as_deref().unwrap(), call.name);
-            let words = call.role.as_deref().unwrap();
-            let needs = Role::parse(words.split([',', ' ']).next().unwrap());
+            let role_text = call.role.as_deref().unwrap();
+            let needs = Role::parse(role_text.split([',', ' ']).next().unwrap());
             for (has, channel) in &callers {
                 let status = raw::ask(channel.clone(), &path).await;
-                let (code, said) =
+                let (code, message) =
                     status.map_or((Code::Ok, String::new()), |it| (it.code(), it.message().to_owned()));
                 // `Join` requires a token instead, and rejects an empty one.
                 let admitted = needs.is_none() || *has >= needs;
                 let refused = match code {
-                    Code::Unauthenticated => has.is_none() && said.contains("TSK-1631"),
-                    Code::PermissionDenied => has.is_some() && said.contains("TSK-1630"),
+                    Code::Unauthenticated => has.is_none() && message.contains("TSK-1631"),
+                    Code::PermissionDenied => has.is_some() && message.contains("TSK-1630"),
                     _ => false,
                 };
                 calls += 1;
                 if admitted == refused {
-                    wrong.push(format!("{path} is for {words}; with {has:?} it answers {code:?} {said}"));
+                    wrong.push(format!(
+                        "{path} is for {role_text}; with {has:?} it answers {code:?} {message}"
+                    ));
                 }
             }
         }
@@ -97,8 +99,8 @@ async fn every_call_is_for_the_role_that_its_comment_names() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unauthenticated_request_is_refused_before_it_is_read() {
     let (_data, address, identity) = served().await;
-    let nobody = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(identity.ca_pem()));
-    let channel = connect(address, nobody).await;
+    let anonymous = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(identity.ca_pem()));
+    let channel = connect(address, anonymous).await;
     for path in ["/tasuki.v1.Config/Push", "/tasuki.v1.Event/Watch"] {
         // The channel's own timeout would give `Cancelled`.
         let status = raw::ask_without_end(channel.clone(), path).await;

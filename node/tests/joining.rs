@@ -101,8 +101,8 @@ struct Cluster {
 impl Cluster {
     async fn new(loses: bool) -> Self {
         let data = TempDir::new().unwrap();
-        let place = data.path().join("kiki");
-        let identity = create_cluster(&place, "demo", &"kiki".into(), &[[127, 0, 0, 1].into()]).unwrap();
+        let data_dir = data.path().join("kiki");
+        let identity = create_cluster(&data_dir, "demo", &"kiki".into(), &[[127, 0, 0, 1].into()]).unwrap();
         let mut config = support::config();
         for number in 4..=16 {
             let mut server = config.servers[&"mimi".into()].clone();
@@ -126,9 +126,9 @@ impl Cluster {
         let app = App::new(node.clone(), fleet, Arc::new(identity.clone()), "/".into());
         let (routes, _) = routes(app.clone(), lineage).await.unwrap();
         let here = "127.0.0.1:0".parse().unwrap();
-        let [kiki, nobody] = <[_; 2]>::try_from(bind_tcp(&[here, here]).unwrap()).unwrap();
-        let members = [&nobody, &kiki].map(|one| one.local_addr().unwrap().to_string()).to_vec();
-        tokio::spawn(async move { while nobody.accept().await.is_ok() {} });
+        let [kiki, dead_member] = <[_; 2]>::try_from(bind_tcp(&[here, here]).unwrap()).unwrap();
+        let members = [&dead_member, &kiki].map(|one| one.local_addr().unwrap().to_string()).to_vec();
+        tokio::spawn(async move { while dead_member.accept().await.is_ok() {} });
         tokio::spawn(serve_tcp(vec![kiki], identity.clone(), routes, CancellationToken::new()));
         Self { data, identity, node, app, members }
     }
@@ -142,18 +142,18 @@ impl Cluster {
     /// Like `tasuki cluster join` with a data directory of this name.
     async fn join(
         &self,
-        folder: &str,
+        dir: &str,
         server: &str,
         token: &Token,
     ) -> Result<(KeyRequest, Admission), AppError> {
-        let (folder, server) = (self.data.path().join(folder), server.into());
-        let key = KeyRequest::again(&folder, &server, token)?;
+        let (dir, server) = (self.data.path().join(dir), server.into());
+        let key = KeyRequest::again(&dir, &server, token)?;
         let joining = JoinAttempt { token, server: &server, key: &key, witness: false };
         let admission = joining.ask(&self.members, |_| {}).await?;
         Ok((key, admission))
     }
 
-    fn place(&self, server: &str) -> Option<RaftId> {
+    fn raft_id(&self, server: &str) -> Option<RaftId> {
         Some(self.node.watch().borrow().presence(&server.into())?.raft_id)
     }
 }
@@ -166,15 +166,15 @@ async fn fifteen_servers_join_at_once_while_answers_get_lost() {
     let joins = names.iter().map(|name| async move {
         let token = cluster.token(Some(*name)).await.unwrap();
         let (key, admission) = cluster.join(name, name, &token).await.unwrap();
-        assert_eq!(Some(admission.welcome.raft_id), cluster.place(name));
+        assert_eq!(Some(admission.welcome.raft_id), cluster.raft_id(name));
         key.store(admission.welcome, &token).unwrap();
         Identity::load(&cluster.data.path().join(name)).unwrap().raft_id()
     });
-    let places: BTreeSet<RaftId> = futures::future::join_all(joins).await.into_iter().collect();
-    assert_eq!(places.len(), names.len());
+    let raft_ids: BTreeSet<RaftId> = futures::future::join_all(joins).await.into_iter().collect();
+    assert_eq!(raft_ids.len(), names.len());
     assert_eq!(cluster.node.lost.lock().unwrap().len(), names.len(), "each lost an answer");
     // One Raft id each, however often the join was retried.
-    assert_eq!(places.last(), Some(&RaftId(1 + names.len() as u64)));
+    assert_eq!(raft_ids.last(), Some(&RaftId(1 + names.len() as u64)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -187,7 +187,7 @@ async fn a_join_that_was_cut_short_is_repeated_with_its_token_by_that_machine_on
     assert_eq!(elsewhere.code(), "TSK-1640", "{elsewhere}");
     let (key, admission) = cluster.join("lala", "lala", &token).await.unwrap();
     assert!(admission.welcome.raft_id > first, "R23: what it had may have run");
-    assert_eq!(Some(admission.welcome.raft_id), cluster.place("lala"));
+    assert_eq!(Some(admission.welcome.raft_id), cluster.raft_id("lala"));
     key.store(admission.welcome, &token).unwrap();
     assert!(!cluster.data.path().join("lala/identity/joining.key").exists());
 }
@@ -225,9 +225,9 @@ fn a_key_goes_with_its_token() {
     let data = TempDir::new().unwrap();
     let kiki = create_cluster(&data.path().join("kiki"), "demo", &"kiki".into(), &[]).unwrap();
     let (one, other) = (kiki.new_token().unwrap(), kiki.new_token().unwrap());
-    let key = |folder: &Path, token| KeyRequest::again(folder, &"lala".into(), token).unwrap().public_key();
-    let folder = data.path().join("lala");
-    let first = key(&folder, &one);
-    assert_eq!(key(&folder, &one), first);
-    assert_ne!(key(&folder, &other), first);
+    let key = |dir: &Path, token| KeyRequest::again(dir, &"lala".into(), token).unwrap().public_key();
+    let dir = data.path().join("lala");
+    let first = key(&dir, &one);
+    assert_eq!(key(&dir, &one), first);
+    assert_ne!(key(&dir, &other), first);
 }

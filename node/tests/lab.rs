@@ -20,7 +20,7 @@ use nix::{
 use serde_json::Value;
 
 /// Long enough for a busy host.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The user `nobody` on most systems; any non-root uid would do.
 const NOBODY: u32 = 65534;
 
@@ -30,7 +30,7 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 struct Lab {
     child: Child,
     lines: mpsc::Receiver<String>,
-    folder: PathBuf,
+    dir: PathBuf,
     /// The markers that identify its servers' processes.
     instances: Vec<String>,
     _parent: tempfile::TempDir,
@@ -43,39 +43,39 @@ impl Lab {
         Self::up_with(uid, &[])
     }
 
-    fn up_with(uid: Option<u32>, words: &[&str]) -> Self {
+    fn up_with(uid: Option<u32>, args: &[&str]) -> Self {
         let alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let parent = tempfile::tempdir().unwrap();
-        let folder = parent.path().join("lab");
+        let dir = parent.path().join("lab");
         let mut command = Command::new(env!("CARGO_BIN_EXE_tasuki"));
         if let Some(uid) = uid {
             chown(parent.path(), Some(uid), Some(uid)).unwrap();
             command.uid(uid).gid(uid);
         }
-        command.args(["lab", "--dir"]).arg(&folder).args(words).stdout(Stdio::piped()).stdin(Stdio::null());
+        command.args(["lab", "--dir"]).arg(&dir).args(args).stdout(Stdio::piped()).stdin(Stdio::null());
         let mut child = command.process_group(0).spawn().unwrap();
-        let (tell, lines) = mpsc::channel();
+        let (tx, lines) = mpsc::channel();
         let out = BufReader::new(child.stdout.take().unwrap());
         std::thread::spawn(move || {
             for line in out.lines().map_while(Result::ok) {
                 println!("    {line}");
-                let _ = tell.send(line);
+                let _ = tx.send(line);
             }
         });
-        let mut lab = Self { child, lines, folder, instances: Vec::new(), _parent: parent, _alone: alone };
+        let mut lab = Self { child, lines, dir, instances: Vec::new(), _parent: parent, _alone: alone };
         lab.line("serves  http://127.");
         lab.line("lab --dir");
-        assert_eq!(fs::metadata(&lab.folder).unwrap().permissions().mode() & 0o777, 0o700);
+        assert_eq!(fs::metadata(&lab.dir).unwrap().permissions().mode() & 0o777, 0o700);
         lab.instances = ["kiki", "lala", "mimi"]
-            .map(|server| fs::metadata(lab.folder.join(server)).unwrap())
-            .map(|folder| format!("{:x}-{:x}", folder.dev(), folder.ino()))
+            .map(|server| fs::metadata(lab.dir.join(server)).unwrap())
+            .map(|dir| format!("{:x}-{:x}", dir.dev(), dir.ino()))
             .to_vec();
         lab
     }
 
     /// Waits until it prints a line that contains this text.
     fn line(&self, part: &str) -> String {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let left = end.saturating_duration_since(Instant::now());
             let line = self.lines.recv_timeout(left).unwrap_or_else(|_| panic!("it never printed {part:?}"));
@@ -86,7 +86,7 @@ impl Lab {
     }
 
     fn run(&self, arguments: &[&str]) -> Output {
-        tasuki(&self.folder, arguments)
+        tasuki(&self.dir, arguments)
     }
 
     fn done(&self, arguments: &[&str]) -> String {
@@ -101,7 +101,7 @@ impl Lab {
 
     /// Waits until the status satisfies a condition.
     fn until(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let status = self.status();
             if wanted(&status) {
@@ -123,7 +123,7 @@ impl Lab {
     }
 
     fn wait(&mut self) -> ExitStatus {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
@@ -135,24 +135,24 @@ impl Lab {
 
     /// Processes of the lab that have not ended, by command line.
     fn processes(&self) -> Vec<String> {
-        let folder = self.folder.to_str().unwrap();
-        let of_lab = |place: PathBuf| {
+        let dir = self.dir.to_str().unwrap();
+        let of_lab = |proc_dir: PathBuf| {
             let read = |name: &str| {
-                let bytes = fs::read(place.join(name)).unwrap_or_default();
+                let bytes = fs::read(proc_dir.join(name)).unwrap_or_default();
                 String::from_utf8_lossy(&bytes).replace('\0', " ")
             };
-            let (words, environment) = (read("cmdline"), read("environ"));
+            let (cmdline, environment) = (read("cmdline"), read("environ"));
             let marked = |mark: &String| environment.contains(&format!("TASUKI_RESOURCE={mark}/"));
-            let ours = words.contains(folder) || environment.contains(folder);
-            (ours || self.instances.iter().any(marked)).then_some(words)
+            let ours = cmdline.contains(dir) || environment.contains(dir);
+            (ours || self.instances.iter().any(marked)).then_some(cmdline)
         };
         let entries = fs::read_dir("/proc").unwrap().filter_map(Result::ok).map(|entry| entry.path());
-        entries.filter_map(of_lab).filter(|words| !words.is_empty()).collect()
+        entries.filter_map(of_lab).filter(|cmdline| !cmdline.is_empty()).collect()
     }
 
     fn nothing_is_left(&self) {
         assert_eq!(self.processes(), Vec::<String>::new());
-        assert!(!self.folder.exists(), "its folder is left");
+        assert!(!self.dir.exists(), "its folder is left");
         for hierarchy in ["/sys/fs/cgroup/tasuki", "/sys/fs/cgroup/unified/tasuki"] {
             for instance in &self.instances {
                 assert!(!Path::new(hierarchy).join(instance).exists(), "a control group is left");
@@ -164,17 +164,17 @@ impl Lab {
 impl Drop for Lab {
     /// Cleans up after a failed test too.
     fn drop(&mut self) {
-        if self.folder.exists() {
-            let _ = tasuki(&self.folder, &["down"]);
+        if self.dir.exists() {
+            let _ = tasuki(&self.dir, &["down"]);
         }
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-fn tasuki(folder: &Path, arguments: &[&str]) -> Output {
+fn tasuki(dir: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tasuki"));
-    command.args(["lab", "--dir"]).arg(folder).args(arguments).output().unwrap()
+    command.args(["lab", "--dir"]).arg(dir).args(arguments).output().unwrap()
 }
 
 fn refused(output: &Output, exit: i32, part: &str) {
@@ -288,7 +288,7 @@ fn a_kept_directory_outlives_the_lab_until_it_is_taken_down_again() {
     assert!(lab.done(&["down"]).contains("is kept"));
     assert!(lab.wait().success());
     assert_eq!(lab.processes(), Vec::<String>::new());
-    assert!(lab.folder.join("kiki.log").exists(), "what it was to be kept for");
+    assert!(lab.dir.join("kiki.log").exists(), "what it was to be kept for");
     refused(&lab.run(&[]), 4, "a lab was kept");
     assert!(lab.done(&["down"]).contains("is removed"));
     lab.nothing_is_left();
@@ -309,11 +309,11 @@ fn mistakes_change_nothing() {
     lab.wait();
     lab.nothing_is_left();
 
-    let folder = tempfile::tempdir().unwrap();
-    refused(&tasuki(&folder.path().join("none"), &["status"]), 3, "TSK-1690");
-    refused(&tasuki(&folder.path().join("none"), &["kill", "kiki"]), 3, "TSK-1690");
-    fs::write(folder.path().join("thesis.txt"), "mine").unwrap();
-    refused(&tasuki(folder.path(), &[]), 1, "thesis.txt");
-    refused(&tasuki(&folder.path().join("x".repeat(100)), &[]), 1, "too long");
-    assert_eq!(fs::read_to_string(folder.path().join("thesis.txt")).unwrap(), "mine");
+    let dir = tempfile::tempdir().unwrap();
+    refused(&tasuki(&dir.path().join("none"), &["status"]), 3, "TSK-1690");
+    refused(&tasuki(&dir.path().join("none"), &["kill", "kiki"]), 3, "TSK-1690");
+    fs::write(dir.path().join("thesis.txt"), "mine").unwrap();
+    refused(&tasuki(dir.path(), &[]), 1, "thesis.txt");
+    refused(&tasuki(&dir.path().join("x".repeat(100)), &[]), 1, "too long");
+    assert_eq!(fs::read_to_string(dir.path().join("thesis.txt")).unwrap(), "mine");
 }

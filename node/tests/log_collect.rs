@@ -58,9 +58,9 @@ fn read(archive: &Path, file: &str) -> String {
 async fn one_archive_has_all_servers_and_no_passwords() {
     let (data, _stop) = served(cluster()).await;
     let archive = data.path().join("all.tar.gz");
-    let place = archive.display().to_string();
-    let done = run(data.path(), &["log", "collect", "--output", &place]).await;
-    assert_eq!((done.code, done.out.trim()), (Some(0), place.as_str()), "{done:?}");
+    let archive_path = archive.display().to_string();
+    let done = run(data.path(), &["log", "collect", "--output", &archive_path]).await;
+    assert_eq!((done.code, done.out.trim()), (Some(0), archive_path.as_str()), "{done:?}");
     assert!(
         done.err.contains("kiki: ") && done.err.contains("lala: the data of lala is missing"),
         "{done:?}"
@@ -75,11 +75,11 @@ async fn one_archive_has_all_servers_and_no_passwords() {
     assert!(!String::from_utf8_lossy(&list.stdout).contains("hunter2"));
 
     // One server's logs, into a directory, with machine-readable output.
-    let folder = data.path().display().to_string();
-    let words = ["log", "collect", "--json", "--server", "kiki", "--output", &folder];
-    let json = run(data.path(), &words).await.json();
+    let dir = data.path().display().to_string();
+    let args = ["log", "collect", "--json", "--server", "kiki", "--output", &dir];
+    let json = run(data.path(), &args).await.json();
     let file = json["file"].as_str().unwrap();
-    assert!(file.starts_with(&format!("{folder}/tasuki-demo-20")) && file.ends_with(".tar.gz"), "{file}");
+    assert!(file.starts_with(&format!("{dir}/tasuki-demo-20")) && file.ends_with(".tar.gz"), "{file}");
     assert_eq!((json["servers"].as_array().unwrap().len(), &json["servers"][0]["missing"]), (1, &().into()));
     assert!(read(Path::new(file), "kiki/state/parts.txt").contains("ohas"));
     let left: Vec<_> = fs::read_dir(data.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();

@@ -84,15 +84,15 @@ fn answers(program: &str) -> bool {
 }
 
 /// A program's joined output lines and exit status.
-fn said(line: &str) -> String {
-    let words: Vec<&str> = line.split(' ').collect();
-    let output = Command::new(words[0]).args(&words[1..]).output().unwrap();
+fn output_of(line: &str) -> String {
+    let args: Vec<&str> = line.split(' ').collect();
+    let output = Command::new(args[0]).args(&args[1..]).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 fn dig(question: &str) -> String {
-    said(&format!("dig +time=20 +tries=1 @10.53.0.53 {question}"))
+    output_of(&format!("dig +time=20 +tries=1 @10.53.0.53 {question}"))
 }
 
 /// Gives this thread and its children a private network and resolver configuration.
@@ -132,12 +132,12 @@ fn ask() {
         assert!(parts.iter().all(|part| answer.contains(part)), "{question}: {answer}");
     }
     // Every reply has all addresses, in rotating order.
-    let turns: Vec<String> = (0..3).map(|_| dig("+short orders-scan.ha.example")).collect();
+    let answers: Vec<String> = (0..3).map(|_| dig("+short orders-scan.ha.example")).collect();
     let firsts: std::collections::BTreeSet<&str> =
-        turns.iter().map(|turn| turn.split(' ').next().unwrap()).collect();
-    assert!(firsts.len() == 3 && turns.iter().all(|turn| turn.split(' ').count() == 3), "{turns:?}");
-    assert_eq!(said("getent ahostsv4 webshop.ha.example").split(' ').next(), Some("10.53.0.80"));
-    assert_eq!(said("getent hosts lala"), "10.53.0.2 lala.ha.example", "in the domain that is searched");
+        answers.iter().map(|turn| turn.split(' ').next().unwrap()).collect();
+    assert!(firsts.len() == 3 && answers.iter().all(|turn| turn.split(' ').count() == 3), "{answers:?}");
+    assert_eq!(output_of("getent ahostsv4 webshop.ha.example").split(' ').next(), Some("10.53.0.80"));
+    assert_eq!(output_of("getent hosts lala"), "10.53.0.2 lala.ha.example", "in the domain that is searched");
 }
 
 #[test]
@@ -147,8 +147,8 @@ fn servers_groups_and_the_cluster_have_names_that_programs_find() {
         return;
     }
     let registry = registry();
-    let folder = tempfile::tempdir().unwrap();
-    let resolver = folder.path().join("resolv.conf");
+    let dir = tempfile::tempdir().unwrap();
+    let resolver = dir.path().join("resolv.conf");
     fs::write(&resolver, "nameserver 10.53.0.53\nsearch ha.example\n").unwrap();
     // Network namespaces are per thread.
     let asked = std::thread::spawn(move || {

@@ -95,7 +95,7 @@ impl Neighbour {
         self.command(line).output().unwrap()
     }
 
-    fn says(&self, line: &str) -> String {
+    fn stdout_of(&self, line: &str) -> String {
         String::from_utf8_lossy(&self.run(line).stdout).split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
@@ -122,12 +122,13 @@ fn await_true(what: &str, mut is: impl FnMut() -> bool) {
     }
 }
 
-fn ask(folder: &Path) {
+fn ask(dir: &Path) {
     let mut neighbour = Neighbour::begin();
-    let script = folder.join("ask.py");
+    let script = dir.join("ask.py");
     fs::write(&script, ASK).unwrap();
-    let address =
-        |neighbour: &Neighbour, name: &str| neighbour.says(&format!("python3 {} {name}", script.display()));
+    let address = |neighbour: &Neighbour, name: &str| {
+        neighbour.stdout_of(&format!("python3 {} {name}", script.display()))
+    };
     await_true("name", || address(&neighbour, "orders.local") == "10.53.0.53");
     assert_eq!(address(&neighbour, "Orders-Kiki.local"), "10.53.0.1");
     assert_eq!(address(&neighbour, "orders-webshop.local"), "10.53.0.80");
@@ -136,7 +137,7 @@ fn ask(folder: &Path) {
     assert_eq!(address(&neighbour, "kiki.local"), "");
 
     if ["avahi-daemon", "avahi-browse", "avahi-resolve", "dbus-daemon"].into_iter().all(is_there) {
-        avahi(&mut neighbour, folder);
+        avahi(&mut neighbour, dir);
     } else {
         println!("skipped in part, because Avahi or D-Bus is missing (Debian: avahi-utils, dbus-daemon)");
     }
@@ -147,8 +148,8 @@ fn ask(folder: &Path) {
     await_true("name again", || address(&neighbour, "orders.local") == "10.53.0.53");
 }
 
-fn avahi(neighbour: &mut Neighbour, folder: &Path) {
-    let (bus, settings) = (folder.join("bus.conf"), folder.join("avahi.conf"));
+fn avahi(neighbour: &mut Neighbour, dir: &Path) {
+    let (bus, settings) = (dir.join("bus.conf"), dir.join("avahi.conf"));
     fs::write(&bus, BUS).unwrap();
     let text = "[server]\nhost-name=neighbour\nuse-ipv4=yes\nuse-ipv6=no\n[publish]\npublish-hinfo=no\n";
     fs::write(&settings, text).unwrap();
@@ -157,11 +158,11 @@ fn avahi(neighbour: &mut Neighbour, folder: &Path) {
     neighbour
         .start(&format!("avahi-daemon --no-drop-root --no-chroot --no-rlimits -f {}", settings.display()));
     await_true("name that Avahi finds", || {
-        neighbour.says("avahi-resolve -4 -n orders-webshop.local") == "orders-webshop.local 10.53.0.80"
+        neighbour.stdout_of("avahi-resolve -4 -n orders-webshop.local") == "orders-webshop.local 10.53.0.80"
     });
     let mut found = String::new();
     await_true("service that Avahi finds", || {
-        found = neighbour.says("avahi-browse -rptk _domain._udp");
+        found = neighbour.stdout_of("avahi-browse -rptk _domain._udp");
         found.contains("=;")
     });
     println!("{found}");
@@ -193,8 +194,8 @@ fn names_are_announced_on_the_link_of_the_address_holder() {
         runtime.block_on(async {
             let settings = NameSettings::parse("ha.example 10.53.0.53 mdns").unwrap().unwrap();
             let (_keeps, registry) = watch::channel(Arc::new(registry().0));
-            let folder = tempfile::tempdir().unwrap();
-            let ask = async { spawn_blocking(move || ask(folder.path())).await };
+            let dir = tempfile::tempdir().unwrap();
+            let ask = async { spawn_blocking(move || ask(dir.path())).await };
             tokio::select! {
                 () = serve(settings, registry) => unreachable!(),
                 asked = ask => asked.unwrap(),

@@ -69,7 +69,7 @@ fn one_state_word_for_each_owner_report() {
         (instance.state.word(), instance.details, instance.server.map(|server| server.to_string()))
     };
     let mut registry = engine();
-    for (group, said, word, details, shown) in [
+    for (group, resource_state, state_text, details, shown) in [
         (GroupState::Online, ResourceState::Online, "ONLINE", "fine", true),
         (GroupState::Online, ResourceState::Intermediate, "INTERMEDIATE", "fine", true),
         (GroupState::OnlinePending, ResourceState::OnlinePending, "OFFLINE", "STARTING", true),
@@ -79,9 +79,13 @@ fn one_state_word_for_each_owner_report() {
         (GroupState::Unknown, ResourceState::Unknown, "UNKNOWN", "fine", true),
         (GroupState::OfflinePending, ResourceState::Offline, "OFFLINE", "fine", false),
     ] {
-        say(&mut registry, "db#1", group, said, "fine");
+        say(&mut registry, "db#1", group, resource_state, "fine");
         let server = shown.then(|| "kiki".to_owned());
-        assert_eq!(state_of(&registry, "db", 1), (word, details.to_owned(), server), "{said:?}");
+        assert_eq!(
+            state_of(&registry, "db", 1),
+            (state_text, details.to_owned(), server),
+            "{resource_state:?}"
+        );
     }
     // Just assigned; its owner has not reported yet.
     assign(&mut registry, "Shop#1", "lala");
@@ -97,13 +101,13 @@ fn cleanup_after_a_failure_is_shown() {
     use tasuki_core::registry::state::{FailedResource, FailureKind, GroupReport, ResourceReport};
     let mut registry = engine();
     let ownership = registry.0.groups[&"db#1".into()].ownership.value.clone();
-    let said =
+    let resource_report =
         ResourceReport { state: ResourceState::OfflinePending, detail: String::new(), since: support::AT };
     let report = GroupReport {
         epoch: ownership.epoch,
         server: "kiki".into(),
         state: GroupState::OfflinePending,
-        resources: [("db".into(), said)].into(),
+        resources: [("db".into(), resource_report)].into(),
         failed: Some(FailedResource { resource: "db".into(), kind: FailureKind::Ended, monitor: None }),
     };
     registry.must(Author::Server("kiki".into()), None, Command::Report { group: "db#1".into(), report });

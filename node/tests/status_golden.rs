@@ -25,7 +25,7 @@ use crate::support::{AT, Registry, golden, node_status, view};
 const NOW: WallTime = WallTime(AT.0 + 192_000);
 const ALL: [&str; 3] = ["kiki", "lala", "mimi"];
 
-fn picture(registry: &Registry, heard: &[&str], voters: &[&str], confirmed: bool) -> String {
+fn render_status(registry: &Registry, heard: &[&str], voters: &[&str], confirmed: bool) -> String {
     tasuki_render::cluster(
         &status::cluster(&registry.0, &view(heard), &node_status(voters), confirmed),
         NOW,
@@ -43,7 +43,7 @@ fn three_servers_and_everything_runs() {
     let mut registry = Registry::running();
     registry.join("mimi");
     registry.start("mimi", 1);
-    golden("status/all_up.txt", &picture(&registry, &["lala", "mimi"], &ALL, true));
+    golden("status/all_up.txt", &render_status(&registry, &["lala", "mimi"], &ALL, true));
     let value = status::cluster(&registry.0, &view(&["lala", "mimi"]), &node_status(&ALL), true);
     golden("status/all_up.json", &(serde_json::to_string_pretty(&value).unwrap_or_default() + "\n"));
 }
@@ -108,7 +108,7 @@ fn one_server_is_gone_and_no_more_may_be_lost() {
     let gone = Command::ServerGone { server: "lala".into(), incarnation: Incarnation(1) };
     let silent = std::time::Duration::from_millis(1036);
     registry.must(Author::Leader("kiki".into()), Some(Reason::LeaseRanOut { silent }), gone);
-    golden("status/one_gone.txt", &picture(&registry, &["mimi"], &ALL, true));
+    golden("status/one_gone.txt", &render_status(&registry, &["mimi"], &ALL, true));
     golden("explain/one_gone.txt", &explained(&registry));
 }
 
@@ -157,8 +157,8 @@ fn with_witness(role: MemberRole) -> Registry {
 #[test]
 fn a_witness_is_heard_or_not_and_never_down() {
     let registry = with_witness(MemberRole::Voter { port: 29004 });
-    golden("status/voting_witness.txt", &picture(&registry, &["lala", "mimi"], &ALL, true));
-    golden("status/voting_witness_not_heard.txt", &picture(&registry, &["lala"], &ALL, true));
+    golden("status/voting_witness.txt", &render_status(&registry, &["lala", "mimi"], &ALL, true));
+    golden("status/voting_witness_not_heard.txt", &render_status(&registry, &["lala"], &ALL, true));
 
     let mut registry = with_witness(MemberRole::Register { port: 29004 });
     let record = Record {
@@ -185,19 +185,19 @@ fn a_witness_is_heard_or_not_and_never_down() {
 #[test]
 fn without_a_quorum_there_is_no_leader() {
     let registry = Registry::running();
-    golden("status/no_quorum.txt", &picture(&registry, &[], &ALL, false));
+    golden("status/no_quorum.txt", &render_status(&registry, &[], &ALL, false));
 }
 
 #[test]
 fn a_cluster_of_one_survives_nothing() {
-    golden("status/founder.txt", &picture(&Registry::founded(), &[], &["kiki"], true));
+    golden("status/founder.txt", &render_status(&Registry::founded(), &[], &["kiki"], true));
 }
 
 #[test]
 fn a_suspended_cluster_is_shown_as_suspended() {
     let mut registry = Registry::running();
     registry.must(Author::Operator("aoi".into()), None, Command::SetMode { mode: ClusterMode::Suspended });
-    golden("status/suspended.txt", &picture(&registry, &["lala"], &ALL, true));
+    golden("status/suspended.txt", &render_status(&registry, &["lala"], &ALL, true));
     golden("explain/suspended.txt", &explained(&registry));
 }
 
@@ -240,7 +240,7 @@ fn a_group_in_error_names_its_resource() {
         ResourceState::OnlineFailure,
         "exit code 1: cannot open /srv/web",
     );
-    golden("status/error.txt", &picture(&registry, &["lala"], &ALL, true));
+    golden("status/error.txt", &render_status(&registry, &["lala"], &ALL, true));
     golden("explain/error.txt", &explained(&registry));
 }
 
@@ -249,26 +249,26 @@ fn a_server_that_leaves_takes_no_groups() {
     let mut registry = Registry::running();
     let leave = Command::ServerLeave { server: "lala".into(), after: AfterStop::Reboot };
     registry.must(Author::Operator("aoi".into()), None, leave);
-    golden("status/leaving.txt", &picture(&registry, &["lala"], &ALL, true));
+    golden("status/leaving.txt", &render_status(&registry, &["lala"], &ALL, true));
     golden("explain/leaving.txt", &explained(&registry));
 }
 
 /// The one-line output for monitoring systems.
 #[test]
 fn monitoring_output_reports_overall_health() {
-    let told = |registry: &Registry, heard: &[&str], confirmed: bool| {
+    let health_line = |registry: &Registry, heard: &[&str], confirmed: bool| {
         let status = status::cluster(&registry.0, &view(heard), &node_status(&ALL), confirmed);
         check::line(&health(&status), false) + "\n"
     };
     let mut registry = Registry::running();
     registry.join("mimi");
     registry.start("mimi", 1);
-    let mut text = told(&registry, &["lala", "mimi"], true);
-    text += &told(&registry, &["mimi"], true);
-    text += &told(&registry, &[], false);
+    let mut text = health_line(&registry, &["lala", "mimi"], true);
+    text += &health_line(&registry, &["mimi"], true);
+    text += &health_line(&registry, &[], false);
     let detail = "exit code 1:\ncannot open /srv/web";
     registry.report("web", "kiki", Epoch(1), GroupState::Error, ResourceState::OnlineFailure, detail);
-    text += &told(&registry, &["lala", "mimi"], true);
+    text += &health_line(&registry, &["lala", "mimi"], true);
     golden("status/check.txt", &text);
 }
 
@@ -279,7 +279,7 @@ fn standby_is_shown_for_the_server_and_the_group_that_stays() {
         let standby = Command::ServerStandby { server: server.into(), until, force: false };
         registry.must(Author::Operator("aoi".into()), None, standby);
     }
-    golden("status/standby.txt", &picture(&registry, &["lala"], &ALL, true));
+    golden("status/standby.txt", &render_status(&registry, &["lala"], &ALL, true));
     golden("explain/standby.txt", &explained(&registry));
 }
 

@@ -9,7 +9,7 @@ use tasuki_cli::args::CommandLine;
 use tasuki_rpc::server::calls;
 
 /// Commands about local processes rather than a cluster.
-const OTHER_WORDS: &[&str] =
+const OTHER_COMMANDS: &[&str] =
     &["lab", "witness", "watch-database", "faces", "guard", "node", "__names", "__stand-in", "__demo-http"];
 /// Between servers, or between a server and a witness.
 const OTHER_SERVICES: &[&str] = &["TieBreak", "Peer", "Mirror"];
@@ -34,11 +34,11 @@ fn every_verb_is_an_operation() {
 
 #[test]
 fn every_gap_in_a_front_end_has_a_reason() {
-    for intention in all() {
+    for operation in all() {
         assert_eq!(
-            intention.rpc.is_none() || intention.verb.is_none(),
-            !intention.why.is_empty(),
-            "{intention:?}"
+            operation.rpc.is_none() || operation.verb.is_none(),
+            !operation.why.is_empty(),
+            "{operation:?}"
         );
     }
 }
@@ -60,7 +60,7 @@ fn rpcs() -> BTreeSet<String> {
 fn verbs() -> BTreeSet<String> {
     let mut verbs = BTreeSet::new();
     for noun in CommandLine::command().get_subcommands() {
-        if OTHER_WORDS.contains(&noun.get_name()) || SHORTCUTS.contains(&noun.get_name()) {
+        if OTHER_COMMANDS.contains(&noun.get_name()) || SHORTCUTS.contains(&noun.get_name()) {
             continue;
         }
         if noun.has_subcommands() {

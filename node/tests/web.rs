@@ -68,9 +68,9 @@ impl Server {
     }
 
     fn with(data: tempfile::TempDir, identity: Identity, node: Arc<FakeNode>) -> Self {
-        let door = Arc::new(LoginLinks::new(HERE.to_owned(), || "ab:cd".to_owned()));
-        let app = app_of(node.clone(), identity.clone()).with_web(door.clone());
-        let web = Web::new(app.clone(), door, &identity, WebSettings::default()).unwrap();
+        let login_links = Arc::new(LoginLinks::new(HERE.to_owned(), || "ab:cd".to_owned()));
+        let app = app_of(node.clone(), identity.clone()).with_web(login_links.clone());
+        let web = Web::new(app.clone(), login_links, &identity, WebSettings::default()).unwrap();
         Self { _data: data, identity, node, app, web }
     }
 
@@ -238,9 +238,9 @@ async fn text_of_others_stays_text() {
 async fn a_plan_precedes_its_action_and_is_shown_again_when_it_has_changed() {
     let server = Server::new();
     let cookie = server.log_in("aoi", Role::Operator, None).await;
-    let form = |said: &str, page: &str| {
+    let form = |fields: &str, page: &str| {
         let (revision, plan) = (hidden(page, "revision"), hidden(page, "plan"));
-        format!("{said}&revision={revision}&plan={plan}&because=a+new+disk")
+        format!("{fields}&revision={revision}&plan={plan}&because=a+new+disk")
     };
     let stop = "do=stop&group=web";
     let (status, plan) = server.get(&format!("/plan?{stop}"), &cookie).await;
@@ -329,8 +329,8 @@ async fn the_configuration_gives_the_web_manager_an_address() {
     let data = tempfile::tempdir().unwrap();
     let identity = create_cluster(data.path(), "demo", &"kiki".into(), &[]).unwrap();
     let node = FakeNode::new(registry(&identity), true);
-    let door = Arc::new(LoginLinks::new(HERE.to_owned(), || "ab:cd".to_owned()).open(false));
-    let app = app_of(node.clone(), identity.clone()).with_web(door);
+    let login_links = Arc::new(LoginLinks::new(HERE.to_owned(), || "ab:cd".to_owned()).open(false));
+    let app = app_of(node.clone(), identity.clone()).with_web(login_links);
     let mei = Caller { name: "mei".into(), role: Role::Viewer };
     assert_eq!(app.web_login(&mei, None).unwrap_err().code(), "TSK-1685", "nobody has asked for it");
     let command = Command::SetConfig { config };
@@ -356,10 +356,10 @@ async fn losses_are_supposed_and_nothing_happens() {
 async fn servers_are_put_on_standby_and_resumed() {
     let server = Server::new();
     let cookie = server.log_in("aoi", Role::Operator, None).await;
-    for (word, is_standby) in [("standby", true), ("resume", false)] {
-        let (status, plan) = server.get(&format!("/plan?do={word}&server=kiki"), &cookie).await;
+    for (action, is_standby) in [("standby", true), ("resume", false)] {
+        let (status, plan) = server.get(&format!("/plan?do={action}&server=kiki"), &cookie).await;
         assert_eq!(status, StatusCode::OK, "{plan}");
-        let form = format!("do={word}&server=kiki&plan={}", hidden(&plan, "plan"));
+        let form = format!("do={action}&server=kiki&plan={}", hidden(&plan, "plan"));
         let (status, _, text) = server.post("/do", &cookie, &form).await;
         assert_eq!(status, StatusCode::SEE_OTHER, "{text}");
         assert_eq!(server.app.applied().standby(&"kiki".into()).is_some(), is_standby);
@@ -440,17 +440,21 @@ async fn a_password_lets_one_person_in_until_it_is_another_one() {
     let kiki = Server::before(registry(&Server::new().identity));
     let lala = kiki.another("lala");
     let root = Caller { name: "root".into(), role: Role::Admin };
-    let (right, form) = ("a sash over both shoulders", |word: &str| {
-        format!("name=mei&password={}&page=%2Fgroup%2Fweb", word.replace(' ', "+"))
+    let (right, form) = ("a sash over both shoulders", |password: &str| {
+        format!("name=mei&password={}&page=%2Fgroup%2Fweb", password.replace(' ', "+"))
     });
     let (_, page) = kiki.get("/", "").await;
     assert!(!page.contains("type=\"password\""), "nobody has one: {page}");
-    let set = |name: &str, role: &str, word: &str| {
-        kiki.app.web_password(&root, name.into(), role.into(), word.to_owned())
+    let set = |name: &str, role: &str, password: &str| {
+        kiki.app.web_password(&root, name.into(), role.into(), password.to_owned())
     };
-    for (name, role, word) in [("mei", "operator", "short"), ("mei", "king", right), ("root", "admin", right)]
+    for (name, role, password) in
+        [("mei", "operator", "short"), ("mei", "king", right), ("root", "admin", right)]
     {
-        assert!(matches!(set(name, role, word).await, Err(AppError::Invalid(_))), "{name} {role} {word}");
+        assert!(
+            matches!(set(name, role, password).await, Err(AppError::Invalid(_))),
+            "{name} {role} {password}"
+        );
     }
     let aoi = Caller { name: "aoi".into(), role: Role::Operator };
     let refused = kiki.app.web_password(&aoi, "mei".into(), "admin".into(), right.into()).await;
@@ -502,12 +506,15 @@ async fn an_open_page_goes_on_at_another_server() {
     let answer = kiki.web.answer(request.body(Body::empty()).unwrap()).await;
     assert_eq!(answer.headers()["content-type"], "text/event-stream");
     let mut events = answer.into_body().into_data_stream();
-    let mut told = String::new();
-    while !told.contains("event: beat") {
-        told.push_str(std::str::from_utf8(&events.next().await.unwrap().unwrap()).unwrap());
+    let mut received = String::new();
+    while !received.contains("event: beat") {
+        received.push_str(std::str::from_utf8(&events.next().await.unwrap().unwrap()).unwrap());
     }
-    assert!(told.contains("event: part\ndata: how ") && told.contains("event: part\ndata: top "), "{told}");
-    let pass = told.split("event: pass\ndata: ").nth(1).unwrap().lines().next().unwrap();
+    assert!(
+        received.contains("event: part\ndata: how ") && received.contains("event: part\ndata: top "),
+        "{received}"
+    );
+    let pass = received.split("event: pass\ndata: ").nth(1).unwrap().lines().next().unwrap();
     // Only changes are sent.
     let root = Caller { name: "root".into(), role: Role::Admin };
     kiki.app.group_stop(&root, "web".into(), false, String::new()).await.unwrap();

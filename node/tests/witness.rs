@@ -57,12 +57,12 @@ impl Pair {
 
     /// Creates the witness's data directory for this cluster, as a join does.
     fn admit(&self, witness: &Path) -> PathBuf {
-        let folder = witness.join(self.kiki.cluster());
-        fs::create_dir_all(&folder).unwrap();
-        member(&self.kiki, "mimi", 3, &folder);
+        let dir = witness.join(self.kiki.cluster());
+        fs::create_dir_all(&dir).unwrap();
+        member(&self.kiki, "mimi", 3, &dir);
         let join = Bootstrap::Join { raft_id: RaftId(3), config: self.config.clone(), members: Vec::new() };
-        join.save(&folder).unwrap();
-        folder
+        join.save(&dir).unwrap();
+        dir
     }
 
     fn record(&self, number: u64, mode: Mode) -> Record {
@@ -110,9 +110,9 @@ fn free_address() -> IpAddr {
 struct Process(Child);
 
 impl Process {
-    fn start(folder: &Path) -> Self {
+    fn start(dir: &Path) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tasuki"));
-        command.args(["witness", "--data"]).arg(folder).stderr(Stdio::null()).stdout(Stdio::null());
+        command.args(["witness", "--data"]).arg(dir).stderr(Stdio::null()).stdout(Stdio::null());
         Self(command.spawn().unwrap())
     }
 }
@@ -124,21 +124,21 @@ impl Drop for Process {
     }
 }
 
-fn tasuki(folder: &Path, words: &[&str]) -> Output {
+fn tasuki(dir: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tasuki"));
-    command.arg("witness").args(words).arg("--data").arg(folder).output().unwrap()
+    command.arg("witness").args(args).arg("--data").arg(dir).output().unwrap()
 }
 
-fn list(folder: &Path) -> serde_json::Value {
-    let listed = tasuki(folder, &["list", "--json"]);
+fn list(dir: &Path) -> serde_json::Value {
+    let listed = tasuki(dir, &["list", "--json"]);
     serde_json::from_slice(&listed.stdout).unwrap()
 }
 
 #[tokio::test]
 async fn r14_of_many_claims_at_once_exactly_one_is_done() {
-    let (pair, folder) = (Pair::new("one"), TempDir::new().unwrap());
-    pair.admit(folder.path());
-    let _process = Process::start(folder.path());
+    let (pair, dir) = (Pair::new("one"), TempDir::new().unwrap());
+    pair.admit(dir.path());
+    let _process = Process::start(dir.path());
     let setup = pair.client(&pair.kiki);
     assert_eq!(pair.answers(&setup).await, Ok(None));
     let before = pair.record(1, PAIR);
@@ -171,11 +171,11 @@ async fn r14_of_many_claims_at_once_exactly_one_is_done() {
 
 #[tokio::test]
 async fn r14_acknowledged_swaps_survive_kills_in_the_middle_of_swaps() {
-    let (pair, folder) = (Pair::new("one"), TempDir::new().unwrap());
-    pair.admit(folder.path());
-    let (mut acknowledged, mut swaps, mut unclear): (Option<Record>, u64, u64) = (None, 0, 0);
+    let (pair, dir) = (Pair::new("one"), TempDir::new().unwrap());
+    pair.admit(dir.path());
+    let (mut acknowledged, mut swaps, mut indeterminate): (Option<Record>, u64, u64) = (None, 0, 0);
     for round in 0..12u64 {
-        let process = Process::start(folder.path());
+        let process = Process::start(dir.path());
         let client = pair.client(&pair.kiki);
         let found = pair.answers(&client).await.unwrap();
         // Either the last acknowledged value, or the one swap whose reply was lost.
@@ -196,23 +196,23 @@ async fn r14_acknowledged_swaps_survive_kills_in_the_middle_of_swaps() {
                 }
                 Ok(Swap::Other(other)) => panic!("round {round}: {other:?} beside {acknowledged:?}"),
                 Err(_) => {
-                    unclear += 1;
+                    indeterminate += 1;
                     break;
                 }
             }
         }
         kill.await.unwrap();
     }
-    println!("{swaps} swaps acknowledged and kept over 12 kills, {unclear} without an answer");
-    assert!(swaps > 0 && unclear == 12);
+    println!("{swaps} swaps acknowledged and kept over 12 kills, {indeterminate} without an answer");
+    assert!(swaps > 0 && indeterminate == 12);
 }
 
 #[tokio::test]
 async fn r24_unauthenticated_peers_are_refused_with_the_reason() {
     let (pair, other) = (Pair::new("one"), Pair::new("two"));
-    let folder = TempDir::new().unwrap();
-    pair.admit(folder.path());
-    let _process = Process::start(folder.path());
+    let dir = TempDir::new().unwrap();
+    pair.admit(dir.path());
+    let _process = Process::start(dir.path());
     assert_eq!(pair.answers(&pair.client(&pair.kiki)).await, Ok(None));
 
     // A server of another cluster: neither side accepts the other's certificate.
@@ -228,20 +228,20 @@ async fn r24_unauthenticated_peers_are_refused_with_the_reason() {
     assert!(status.message().contains("only servers"), "{status}");
 
     // A server of the right cluster with an old cluster ID.
-    let channel = Endpoint::from_shared(format!("https://{}", place(&pair))).unwrap();
+    let channel = Endpoint::from_shared(format!("https://{}", witness_address(&pair))).unwrap();
     let channel = channel.tls_config(pair.kiki.client_tls(&"mimi".into())).unwrap().connect().await.unwrap();
     let request = wire::ReadTieBreakRequest { lineage: "an-older-one".into() };
     let status = TieBreakClient::new(channel).read(request).await.unwrap_err();
     assert!(status.message().contains("TSK-1751"), "{status}");
 }
 
-fn place(pair: &Pair) -> SocketAddr {
+fn witness_address(pair: &Pair) -> SocketAddr {
     SocketAddr::new(pair.witness.addresses[0], pair.witness.port)
 }
 
 async fn call(pair: &Pair, person: &Credentials, lineage: &str) -> tonic::Status {
     let tls = person.client_tls(&pair.kiki.ca_pem(), Some(&server_domain(&"mimi".into())));
-    let channel = Endpoint::from_shared(format!("https://{}", place(pair))).unwrap();
+    let channel = Endpoint::from_shared(format!("https://{}", witness_address(pair))).unwrap();
     let channel = channel.tls_config(tls).unwrap().connect().await.unwrap();
     let request = wire::ReadTieBreakRequest { lineage: lineage.into() };
     TieBreakClient::new(channel).read(request).await.unwrap_err()
@@ -250,20 +250,20 @@ async fn call(pair: &Pair, person: &Credentials, lineage: &str) -> tonic::Status
 #[tokio::test]
 async fn one_process_serves_clusters_as_they_come_and_go() {
     let (one, two) = (Pair::new("one"), Pair::new("two"));
-    let folder = TempDir::new().unwrap();
-    one.admit(folder.path());
-    assert_eq!(list(folder.path())["served"], false);
-    let _process = Process::start(folder.path());
+    let dir = TempDir::new().unwrap();
+    one.admit(dir.path());
+    assert_eq!(list(dir.path())["served"], false);
+    let _process = Process::start(dir.path());
     let (of_one, of_two) = (one.client(&one.kiki), two.client(&two.kiki));
     assert_eq!(one.answers(&of_one).await, Ok(None));
     assert!(matches!(of_two.read(&two.witness).await, Err(RegisterError::Unreachable(_))));
 
     // A second process would answer beside the first.
-    let second = tasuki(folder.path(), &[]);
+    let second = tasuki(dir.path(), &[]);
     assert!(!second.status.success());
     assert!(String::from_utf8_lossy(&second.stderr).contains("TSK-1753"));
 
-    two.admit(folder.path());
+    two.admit(dir.path());
     assert_eq!(two.answers(&of_two).await, Ok(None));
     assert_eq!(one.swap_first(&of_one).await, Swap::Done);
     assert_eq!(
@@ -271,23 +271,23 @@ async fn one_process_serves_clusters_as_they_come_and_go() {
         Ok(None),
         "records of two clusters have nothing to do with each other"
     );
-    let listed = list(folder.path());
+    let listed = list(dir.path());
     assert_eq!(listed["served"], true);
     assert_eq!(listed["clusters"][0]["cluster"], "one");
     assert_eq!(listed["clusters"][0]["kind"], "register");
     assert_eq!(listed["clusters"][0]["record"], "number 1: stores 1 and 2 may claim");
     assert_eq!(listed["clusters"][1]["record"], "no record yet");
 
-    let hasty = tasuki(folder.path(), &["leave", "one"]);
+    let hasty = tasuki(dir.path(), &["leave", "one"]);
     assert_eq!(hasty.status.code(), Some(2), "{hasty:?}");
-    assert!(tasuki(folder.path(), &["leave", "one", "--yes"]).status.success());
+    assert!(tasuki(dir.path(), &["leave", "one", "--yes"]).status.success());
     let began = Instant::now();
     while of_one.read(&one.witness).await.is_ok() {
         assert!(began.elapsed() < Duration::from_secs(30), "it still answers for a cluster that it left");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(two.answers(&of_two).await, Ok(None));
-    let missing = tasuki(folder.path(), &["leave", "one", "--yes"]);
+    let missing = tasuki(dir.path(), &["leave", "one", "--yes"]);
     assert_eq!(missing.status.code(), Some(3));
     assert!(String::from_utf8_lossy(&missing.stderr).contains("TSK-1756"));
 }
@@ -300,10 +300,10 @@ impl Pair {
 
 #[tokio::test]
 async fn r17_a_damaged_record_is_no_blank_one_to_the_servers_either() {
-    let (pair, folder) = (Pair::new("one"), TempDir::new().unwrap());
-    let cluster = pair.admit(folder.path());
+    let (pair, dir) = (Pair::new("one"), TempDir::new().unwrap());
+    let cluster = pair.admit(dir.path());
     fs::write(cluster.join("tie_break.record"), "tasuki tie-break record 1\n{}\n0\n").unwrap();
-    let _process = Process::start(folder.path());
+    let _process = Process::start(dir.path());
     let client = pair.client(&pair.kiki);
     let Err(RegisterError::Unusable(why)) = pair.answers(&client).await else {
         panic!("a damaged record was read")

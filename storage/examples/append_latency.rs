@@ -24,8 +24,8 @@ const WRITES: u64 = 2000;
 
 #[tokio::main]
 async fn main() {
-    let folder = std::env::args_os().nth(1).map_or_else(std::env::temp_dir, PathBuf::from);
-    let dir = folder.join(format!("tasuki-append-latency-{}", std::process::id()));
+    let directory = std::env::args_os().nth(1).map_or_else(std::env::temp_dir, PathBuf::from);
+    let dir = directory.join(format!("tasuki-append-latency-{}", std::process::id()));
     let store = open(&dir, &OpenOptions::default()).unwrap();
     let mut log = store.log.clone();
     let mut plain = File::create(dir.join("plain")).unwrap();

@@ -90,7 +90,7 @@ impl StoreError {
             Ok(ours) => return ours,
             Err(source) => source,
         };
-        if is_full(&source) {
+        if is_disk_full(&source) {
             return Self::DiskFull { dir: path.to_owned() };
         }
         Self::Io { what, path: path.to_owned(), source }
@@ -114,7 +114,7 @@ impl From<StoreError> for io::Error {
     }
 }
 
-pub(crate) fn is_full(error: &io::Error) -> bool {
+pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
@@ -128,6 +128,6 @@ pub(crate) fn from_sled(error: sled::Error) -> io::Error {
 }
 
 /// Copies an error for several waiters: [`io::Error`] is not `Clone`.
-pub(crate) fn copy_of(error: &io::Error) -> io::Error {
+pub(crate) fn clone_io_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }

@@ -26,7 +26,7 @@ use crate::{
     StoreError,
     any_log::{AnyLog, OpenStore},
     raft_types::{Entry, LogId, Registry, Vote},
-    registry::{Flush, SnapshotStore, StateMachine, indexes},
+    registry::{Flush, SnapshotStore, StateMachine, index_range},
 };
 
 /// The behaviour of a simulated disk.
@@ -60,7 +60,7 @@ impl DiskModel for Ideal {}
 #[derive(Clone)]
 pub struct MemoryDisk {
     log: MemoryLog,
-    shelf: SnapshotStore,
+    snapshots: SnapshotStore,
 }
 
 impl Default for MemoryDisk {
@@ -80,13 +80,13 @@ impl MemoryDisk {
     #[must_use]
     pub fn paced(pace: Arc<dyn DiskModel>) -> Self {
         let log = MemoryLog {
-            kept: Arc::default(),
-            opener: 0,
-            openers: Arc::default(),
-            syncing: Arc::default(),
-            pace,
+            state: Arc::default(),
+            generation: 0,
+            latest_generation: Arc::default(),
+            sync_lock: Arc::default(),
+            disk_model: pace,
         };
-        Self { log, shelf: SnapshotStore::in_memory() }
+        Self { log, snapshots: SnapshotStore::in_memory() }
     }
 
     /// Opens the log and state machine for one run of a node. An earlier opener's pending writes have no
@@ -95,12 +95,12 @@ impl MemoryDisk {
     /// # Errors
     /// When the snapshot cannot be read.
     pub fn open(&self) -> Result<(MemoryLog, StateMachine), StoreError> {
-        let snapshot = self.shelf.newest()?;
-        let machine = StateMachine::new(self.shelf.clone(), snapshot, None, Flush::Inline)?;
-        let opener = self.log.openers.fetch_add(1, Ordering::Relaxed) + 1;
+        let snapshot = self.snapshots.newest()?;
+        let machine = StateMachine::new(self.snapshots.clone(), snapshot, None, Flush::Inline)?;
+        let opener = self.log.latest_generation.fetch_add(1, Ordering::Relaxed) + 1;
         // Like the real store, sync what the previous process wrote.
-        self.log.kept().unsynced.clear();
-        Ok((MemoryLog { opener, ..self.log.clone() }, machine))
+        self.log.lock_state().unsynced.clear();
+        Ok((MemoryLog { generation: opener, ..self.log.clone() }, machine))
     }
 
     /// Like [`MemoryDisk::open`], but returns an [`OpenStore`].
@@ -108,7 +108,7 @@ impl MemoryDisk {
     /// # Errors
     /// When `must_exist` is set and the disk is empty (R23), or the snapshot cannot be read.
     pub fn open_store(&self, must_exist: bool) -> Result<OpenStore, StoreError> {
-        if must_exist && self.log.kept().vote.is_none() && self.shelf.newest()?.is_none() {
+        if must_exist && self.log.lock_state().vote.is_none() && self.snapshots.newest()?.is_none() {
             return Err(StoreError::Lost { dir: "memory".into(), server: "this server".into() });
         }
         let (log, machine) = self.open()?;
@@ -122,7 +122,7 @@ impl MemoryDisk {
 
     /// Simulates a power loss: unsynced writes are lost, except the first `survive`.
     pub fn lose_power(&self, survive: usize) {
-        let mut kept = self.log.kept();
+        let mut kept = self.log.lock_state();
         while kept.unsynced.len() > survive {
             if let Some((_, undo)) = kept.unsynced.pop() {
                 kept.undo(undo);
@@ -135,7 +135,7 @@ impl MemoryDisk {
     /// rolled-back store (R23).
     #[must_use]
     pub fn copied(&self) -> Self {
-        let kept = self.log.kept();
+        let kept = self.log.lock_state();
         let copy = MemoryLogState {
             entries: kept.entries.clone(),
             vote: kept.vote,
@@ -145,19 +145,19 @@ impl MemoryDisk {
             unsynced: Vec::new(),
         };
         let log = MemoryLog {
-            kept: Arc::new(Mutex::new(copy)),
-            opener: 0,
-            openers: Arc::default(),
-            syncing: Arc::default(),
-            pace: self.log.pace.clone(),
+            state: Arc::new(Mutex::new(copy)),
+            generation: 0,
+            latest_generation: Arc::default(),
+            sync_lock: Arc::default(),
+            disk_model: self.log.disk_model.clone(),
         };
-        Self { log, shelf: self.shelf.copied() }
+        Self { log, snapshots: self.snapshots.deep_clone() }
     }
 
     /// The term and index of an entry of the log, while it is there.
     #[must_use]
     pub fn log_id(&self, index: u64) -> Option<LogId> {
-        let kept = self.log.kept();
+        let kept = self.log.lock_state();
         let at = kept.entries.get(&index).map(|entry| entry.log_id);
         at.or(kept.purged.filter(|purged| purged.index == index))
     }
@@ -165,20 +165,20 @@ impl MemoryDisk {
     /// The vote, synced or not.
     #[must_use]
     pub fn vote(&self) -> Option<Vote> {
-        self.log.kept().vote
+        self.log.lock_state().vote
     }
 }
 
 /// The log in memory. Clones share it.
 #[derive(Clone)]
 pub struct MemoryLog {
-    kept: Arc<Mutex<MemoryLogState>>,
+    state: Arc<Mutex<MemoryLogState>>,
     /// This handle's generation: an older handle can no longer write.
-    opener: u64,
-    openers: Arc<AtomicU64>,
+    generation: u64,
+    latest_generation: Arc<AtomicU64>,
     /// One sync at a time.
-    syncing: Arc<tokio::sync::Mutex<()>>,
-    pace: Arc<dyn DiskModel>,
+    sync_lock: Arc<tokio::sync::Mutex<()>>,
+    disk_model: Arc<dyn DiskModel>,
 }
 
 #[derive(Default)]
@@ -208,7 +208,7 @@ impl MemoryLogState {
         self.writes
     }
 
-    fn synced(&mut self, upto: u64) {
+    fn mark_synced(&mut self, upto: u64) {
         self.unsynced.retain(|(write, _)| *write > upto);
     }
 
@@ -226,41 +226,41 @@ impl MemoryLogState {
 }
 
 impl MemoryLog {
-    fn kept(&self) -> MutexGuard<'_, MemoryLogState> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, MemoryLogState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the state for a write; fails if the disk has been reopened since.
-    fn mine(&self) -> io::Result<MutexGuard<'_, MemoryLogState>> {
-        if self.openers.load(Ordering::Relaxed) == self.opener || self.opener == 0 {
-            return Ok(self.kept());
+    fn lock_for_write(&self) -> io::Result<MutexGuard<'_, MemoryLogState>> {
+        if self.latest_generation.load(Ordering::Relaxed) == self.generation || self.generation == 0 {
+            return Ok(self.lock_state());
         }
         Err(io::Error::other("the store has been reopened since"))
     }
 
     /// Returns once this write, and all before it, are synced.
     async fn sync(&self, write: u64) -> io::Result<()> {
-        if self.pace.lies() {
-            drop(tokio::spawn(self.clone().really_sync(write)));
+        if self.disk_model.lies() {
+            drop(tokio::spawn(self.clone().sync_now(write)));
             return Ok(());
         }
-        self.clone().really_sync(write).await
+        self.clone().sync_now(write).await
     }
 
-    async fn really_sync(self, write: u64) -> io::Result<()> {
-        let _turn = self.syncing.lock().await;
+    async fn sync_now(self, write: u64) -> io::Result<()> {
+        let _turn = self.sync_lock.lock().await;
         let upto = {
-            let kept = self.kept();
+            let kept = self.lock_state();
             if kept.unsynced.first().is_none_or(|(first, _)| *first > write) {
                 return Ok(()); // the previous sync covered it
             }
             kept.writes
         };
-        let takes = self.pace.sync();
+        let takes = self.disk_model.sync();
         if !takes.is_zero() {
             tokio::time::sleep(takes).await;
         }
-        self.mine()?.synced(upto);
+        self.lock_for_write()?.mark_synced(upto);
         Ok(())
     }
 }
@@ -270,11 +270,11 @@ impl RaftLogReader<Registry> for MemoryLog {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        Ok(self.kept().entries.range(indexes(&range)).map(|(_, entry)| entry.clone()).collect())
+        Ok(self.lock_state().entries.range(index_range(&range)).map(|(_, entry)| entry.clone()).collect())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.kept().vote)
+        Ok(self.lock_state().vote)
     }
 }
 
@@ -282,7 +282,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Registry>, io::Error> {
-        let kept = self.kept();
+        let kept = self.lock_state();
         let last = kept.entries.values().next_back().map(|entry| entry.log_id);
         Ok(LogState { last_purged_log_id: kept.purged, last_log_id: last.or(kept.purged) })
     }
@@ -294,7 +294,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
     // R23: synced before the vote is sent.
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let write = {
-            let mut kept = self.mine()?;
+            let mut kept = self.lock_for_write()?;
             let before = kept.vote.replace(*vote);
             kept.record_undo(Undo::Vote(before))
         };
@@ -302,13 +302,13 @@ impl RaftLogStorage<Registry> for MemoryLog {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        self.mine()?.committed = committed;
+        self.lock_for_write()?.committed = committed;
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         // A power loss may have removed the committed entry; the leader resends the commit index.
-        let kept = self.kept();
+        let kept = self.lock_state();
         let last = kept.entries.keys().next_back().copied().max(kept.purged.map(|purged| purged.index));
         Ok(kept.committed.filter(|committed| last.is_some_and(|last| committed.index <= last)))
     }
@@ -318,9 +318,9 @@ impl RaftLogStorage<Registry> for MemoryLog {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        self.pace.space()?;
+        self.disk_model.space()?;
         let write = {
-            let mut kept = self.mine()?;
+            let mut kept = self.lock_for_write()?;
             let mut added = Vec::new();
             for entry in entries {
                 added.push(entry.index());
@@ -343,7 +343,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let write = {
-            let mut kept = self.mine()?;
+            let mut kept = self.lock_for_write()?;
             let removed = kept.entries.split_off(&last.map_or(0, |last| last.index + 1));
             kept.record_undo(Undo::Truncate(removed))
         };
@@ -351,7 +351,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        let mut kept = self.mine()?;
+        let mut kept = self.lock_for_write()?;
         kept.purged = Some(upto);
         kept.entries = kept.entries.split_off(&(upto.index + 1));
         Ok(())

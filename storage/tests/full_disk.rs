@@ -30,7 +30,7 @@ fn fill_up(file: &Path) {
     while std::io::Write::write_all(&mut filler, &[0; 4096]).is_ok() {}
 }
 
-async fn goes_on(reserve: u64) {
+async fn recovers_from_full_disk(reserve: u64) {
     let Some(disk) = small_disk() else { return };
     let (dir, filler) = (disk.path().join("store"), disk.path().join("filler"));
     let options = OpenOptions { reserve, ..Default::default() };
@@ -72,10 +72,10 @@ async fn goes_on(reserve: u64) {
 
 #[tokio::test]
 async fn a_full_disk_is_refused_before_anything_is_written() {
-    goes_on(OpenOptions::default().reserve).await;
+    recovers_from_full_disk(OpenOptions::default().reserve).await;
 }
 
 #[tokio::test]
 async fn a_disk_that_is_full_to_the_last_byte_loses_nothing_acknowledged() {
-    goes_on(0).await;
+    recovers_from_full_disk(0).await;
 }

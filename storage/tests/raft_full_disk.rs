@@ -20,7 +20,7 @@ use crate::common::{Mount, proposal};
 /// A network without peers.
 struct Alone;
 
-fn nobody() -> Unreachable<Registry> {
+fn no_peer_error() -> Unreachable<Registry> {
     Unreachable::new(&std::io::Error::other("there is no other server"))
 }
 
@@ -40,7 +40,7 @@ impl RaftNetworkV2<Registry> for Alone {
         _: AppendEntriesRequest<Registry>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<Registry>, RPCError<Registry>> {
-        Err(RPCError::Unreachable(nobody()))
+        Err(RPCError::Unreachable(no_peer_error()))
     }
 
     async fn vote(
@@ -48,7 +48,7 @@ impl RaftNetworkV2<Registry> for Alone {
         _: VoteRequest<Registry>,
         _: RPCOption,
     ) -> Result<VoteResponse<Registry>, RPCError<Registry>> {
-        Err(RPCError::Unreachable(nobody()))
+        Err(RPCError::Unreachable(no_peer_error()))
     }
 
     async fn full_snapshot(
@@ -58,7 +58,7 @@ impl RaftNetworkV2<Registry> for Alone {
         _: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Registry>, StreamingError<Registry>> {
-        Err(StreamingError::Unreachable(nobody()))
+        Err(StreamingError::Unreachable(no_peer_error()))
     }
 }
 

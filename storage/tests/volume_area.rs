@@ -182,8 +182,8 @@ fn devices_are_had_alone_and_refused_when_mounted() {
     }
     let mount = Mount::new(&[name]).unwrap();
     let mounted = FileArea::data(&device.0, None).unwrap_err();
-    let says = format!("TSK-1821: {name} is in use: it is mounted at {}", mount.path().display());
-    assert_eq!(mounted.to_string(), says);
+    let expected = format!("TSK-1821: {name} is in use: it is mounted at {}", mount.path().display());
+    assert_eq!(mounted.to_string(), expected);
     drop(mount);
     for kind in ["xfs", "btrfs", "ext3", "ext2"] {
         let force = if kind.starts_with("ext") { "-F" } else { "-f" };

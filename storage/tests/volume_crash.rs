@@ -14,7 +14,7 @@ use tasuki_core::{
 };
 use tasuki_storage::volume::{Area, FileArea, Management, MapPage, Owner};
 
-const FOLDER: &str = "TASUKI_TEST_VOLUME_DIR";
+const DIR: &str = "TASUKI_TEST_VOLUME_DIR";
 const SIZE: u64 = 1 << 30;
 /// One region for each of the most recent steps.
 const REGIONS: u32 = 5;
@@ -23,8 +23,8 @@ fn owner() -> Owner {
     Owner { lineage: "one".into(), volume: "data".into(), server: "kiki".into() }
 }
 
-fn open(folder: &Path) -> Management {
-    let area: Arc<dyn Area> = Arc::new(FileArea::management(&folder.join("meta")).unwrap());
+fn open(dir: &Path) -> Management {
+    let area: Arc<dyn Area> = Arc::new(FileArea::management(&dir.join("meta")).unwrap());
     Management::open(area, &owner()).unwrap()
 }
 
@@ -32,8 +32,8 @@ fn open(folder: &Path) -> Management {
 /// the log, the epoch and two pages of a map.
 #[test]
 fn keeper() {
-    let Some(folder) = std::env::var_os(FOLDER) else { return };
-    let management = open(Path::new(&folder));
+    let Some(dir) = std::env::var_os(DIR) else { return };
+    let management = open(Path::new(&dir));
     let lala = ServerName::from("lala");
     let mut step = u32::try_from(management.copy().epoch.0).unwrap();
     loop {
@@ -68,20 +68,20 @@ fn durable_data_survives_a_kill() {
     drop(management);
     let mut steps = 0;
     for round in 0..ROUNDS {
-        let mut keeper = Command::new(std::env::current_exe().unwrap());
-        keeper
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child
             .args(["--exact", "volume_crash::keeper", "--nocapture"])
-            .env(FOLDER, work.path())
+            .env(DIR, work.path())
             .stdout(Stdio::piped());
-        let mut keeper = Keeper(keeper.spawn().unwrap());
-        let lines = BufReader::new(keeper.0.stdout.take().unwrap()).lines();
-        let said =
+        let mut child = Keeper(child.spawn().unwrap());
+        let lines = BufReader::new(child.0.stdout.take().unwrap()).lines();
+        let reported =
             lines.map_while(Result::ok).filter_map(|line| line.strip_prefix("step ")?.parse::<u64>().ok());
         let wanted = usize::try_from(1 + round * 7 % 31).unwrap();
-        let mut said = said;
-        let mut last = said.by_ref().take(wanted).last().unwrap();
-        drop(keeper);
-        last = said.last().unwrap_or(last);
+        let mut reported = reported;
+        let mut last = reported.by_ref().take(wanted).last().unwrap();
+        drop(child);
+        last = reported.last().unwrap_or(last);
 
         let management = open(work.path());
         let found = management.copy().epoch.0;
@@ -93,8 +93,8 @@ fn durable_data_survives_a_kill() {
         assert_eq!(regions, (first..first + REGIONS).map(|region| region % 256).collect::<Vec<_>>());
         let map = management.read_map(&lala).unwrap();
         for page in [0, 7] {
-            let word = usize::try_from(page * MAP_PAGE_BITS / 64).unwrap();
-            let pair = (map.words[word], map.words[word + 1]);
+            let word_index = usize::try_from(page * MAP_PAGE_BITS / 64).unwrap();
+            let pair = (map.words[word_index], map.words[word_index + 1]);
             assert!(pair.0 == pair.1 && (last..=last + 1).contains(&pair.0), "page {page}: {pair:?}");
         }
         steps = found;

@@ -86,8 +86,11 @@ fn stored_data_survives_reopening() {
     assert_eq!((map.words[0], map.dirty(), map.unsure.len()), (5, 2, 0));
     assert_eq!(map.words.len() as u64, geometry().extents() / 64);
     let map = again.read_map(&momo).unwrap();
-    let word = usize::try_from(8 * MAP_PAGE_BITS / 64 + 1).unwrap();
-    assert_eq!((map.words[word], map.dirty()), (geometry_mask(8), u64::from(geometry_mask(8).count_ones())));
+    let word_index = usize::try_from(8 * MAP_PAGE_BITS / 64 + 1).unwrap();
+    assert_eq!(
+        (map.words[word_index], map.dirty()),
+        (geometry_mask(8), u64::from(geometry_mask(8).count_ones()))
+    );
 }
 
 /// The bits of a page's second word that lie within the volume.
@@ -132,7 +135,7 @@ fn r24_areas_of_another_lineage_volume_or_server_are_refused() {
 
 #[test]
 fn a_foreign_management_area_is_refused_and_left_alone() {
-    for (at, mark, says) in [
+    for (at, mark, expected) in [
         (1080, &b"\x53\xef"[..], "a file system (ext2)"),
         (0, b"XFSB", "a file system (xfs)"),
         (9, b"?", "unrecognised data"),
@@ -145,7 +148,7 @@ fn a_foreign_management_area_is_refused_and_left_alone() {
             Management::create(Arc::new(area.clone()), &owner(), geometry()).unwrap_err(),
         ] {
             assert_eq!(refused.code(), "TSK-1823");
-            assert!(refused.to_string().contains(says), "{refused}");
+            assert!(refused.to_string().contains(expected), "{refused}");
         }
         assert_eq!(area.differs(&before), None);
     }
@@ -281,13 +284,13 @@ fn r29_a_log_that_lost_more_than_the_last_block_names_every_region() {
         management.log(&[step]).unwrap();
     }
     // Slot 6 has the newest block, 7 may have been torn; the others were durable.
-    for (place, all) in [(7, false), (8, true), (5, true), (0, true)] {
+    for (slot, all) in [(7, false), (8, true), (5, true), (0, true)] {
         for over in [&[0; BLOCK as usize][..], &[7; 64][..]] {
             let damaged = area.snapshot();
-            damaged.write_at(over, RING + place * BLOCK).unwrap();
+            damaged.write_at(over, RING + slot * BLOCK).unwrap();
             let management = open(&damaged).unwrap();
             let regions = management.active().regions().count();
-            assert_eq!(regions, if all { 256 } else { 1 }, "place {place}");
+            assert_eq!(regions, if all { 256 } else { 1 }, "place {slot}");
         }
     }
 }
@@ -322,8 +325,8 @@ fn r29_a_torn_map_page_leaves_the_page_before() {
                 torn.write_at(&mixed, at).unwrap();
                 let found = open(&torn).unwrap().read_map(&lala).unwrap();
                 let expected = if mixed == new { step } else { step - 1 };
-                let word = usize::try_from(2 * MAP_PAGE_BITS / 64).unwrap();
-                let seen = (found.words[word], found.words[word + 2]);
+                let word_index = usize::try_from(2 * MAP_PAGE_BITS / 64).unwrap();
+                let seen = (found.words[word_index], found.words[word_index + 2]);
                 assert_eq!((seen, found.unsure.len()), ((expected, expected), 0), "cut at {cut}");
             }
         }

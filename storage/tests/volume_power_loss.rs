@@ -60,7 +60,7 @@ impl Known {
 }
 
 /// Words of a page.
-const WORDS: usize = MAP_PAGE_BITS as usize / 64;
+const WORDS_PER_PAGE: usize = MAP_PAGE_BITS as usize / 64;
 
 fn name(peer: usize) -> ServerName {
     ServerName::from(["lala", "momo", "nana", "pipi"][peer])
@@ -87,8 +87,8 @@ fn perform(management: &Management, known: &Known, step: &Step) -> bool {
         }
         Step::Map { peer, pages } => {
             // Whole pages, so that they can be torn.
-            let words: Vec<(u32, [u64; WORDS])> =
-                pages.iter().map(|(page, word)| (*page, [*word; WORDS])).collect();
+            let words: Vec<(u32, [u64; WORDS_PER_PAGE])> =
+                pages.iter().map(|(page, word)| (*page, [*word; WORDS_PER_PAGE])).collect();
             let pages: Vec<MapPage<'_>> =
                 words.iter().map(|(page, words)| MapPage { page: *page, words }).collect();
             !known.peers.contains(peer) || management.write_map_pages(&name(*peer), &pages).is_ok()
@@ -122,7 +122,7 @@ fn found(management: &Management) -> Known {
             let first = usize::try_from(u64::from(page) * MAP_PAGE_BITS / 64).unwrap();
             let word = map.words[first];
             // The last page has three whole words.
-            let whole = if page == 2 { 3 } else { WORDS };
+            let whole = if page == 2 { 3 } else { WORDS_PER_PAGE };
             assert!(map.words[first..first + whole].iter().all(|other| *other == word), "half a page");
             known.maps.insert((peer, page), word);
         }

@@ -98,8 +98,8 @@ fn wins(child: &mut Child, most: usize) -> Vec<u64> {
 
 #[test]
 fn r14_two_processes_on_one_device_never_win_the_same_number() {
-    let folder = tempfile::tempdir_in("/var/tmp").unwrap();
-    let Some(device) = Loop::over(&folder.path().join("disk")) else {
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    let Some(device) = Loop::over(&dir.path().join("disk")) else {
         eprintln!("skipped, because this machine gives no loop device");
         return;
     };

@@ -163,8 +163,8 @@ fn monitors() -> io::Result<()> {
         let used =
             (0..5).map(|_| cost::processor(&cluster, 1, INTERVAL * 2).map(|used| format!("{used:.2}")));
         let used = used.collect::<io::Result<Vec<_>>>()?.join(", ");
-        let (looked, late) = watched.late(INTERVAL);
-        println!("| {count} | {used} | {looked} | {late} |");
+        let (probed, late) = watched.late(INTERVAL);
+        println!("| {count} | {used} | {probed} | {late} |");
     }
     Ok(())
 }

@@ -9,8 +9,8 @@ use std::{
 };
 
 fn main() -> io::Result<()> {
-    let mut words = env::args().skip(1);
-    let (Some(file), Some(address)) = (words.next(), words.next()) else {
+    let mut args = env::args().skip(1);
+    let (Some(file), Some(address)) = (args.next(), args.next()) else {
         return Err(io::Error::other("ledger FILE ADDRESS"));
     };
     let mut ledger = OpenOptions::new().create(true).append(true).open(file)?;

@@ -48,18 +48,19 @@ impl Browser {
     pub fn look(
         &self,
         script: &str,
-        (link, pictures): (&str, &Path),
+        (link, screenshots): (&str, &Path),
         more: &[String],
         begin: impl FnOnce(&Path) -> io::Result<Command>,
         mut heard: impl FnMut(&str, &mut Child),
     ) -> io::Result<()> {
-        let pictures = env::var_os("TASUKI_SCREENSHOTS").map_or_else(|| pictures.to_owned(), PathBuf::from);
+        let screenshots =
+            env::var_os("TASUKI_SCREENSHOTS").map_or_else(|| screenshots.to_owned(), PathBuf::from);
         let mut command = begin(&self.python)?;
-        command.arg("-B").arg(scripts().join(script)).arg(&self.program).arg(link.trim()).arg(pictures);
+        command.arg("-B").arg(scripts().join(script)).arg(&self.program).arg(link.trim()).arg(screenshots);
         let mut browsing = command.args(more).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let said = browsing.stdout.take().ok_or_else(|| io::Error::other("it cannot be heard"))?;
+        let stdout = browsing.stdout.take().ok_or_else(|| io::Error::other("it cannot be heard"))?;
         let mut last = String::new();
-        for line in BufReader::new(said).lines() {
+        for line in BufReader::new(stdout).lines() {
             last = line?;
             println!("    {last}");
             heard(&last, &mut browsing);
@@ -73,24 +74,25 @@ impl Browser {
 
 fn installed() -> io::Result<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let places = env::split_paths(&path);
-    let mut found = places.flat_map(|place| ["chromium", "chromium-browser"].map(|name| place.join(name)));
+    let dirs = env::split_paths(&path);
+    let mut found =
+        dirs.flat_map(|candidate| ["chromium", "chromium-browser"].map(|name| candidate.join(name)));
     found
-        .find(|place| place.is_file())
+        .find(|candidate| candidate.is_file())
         .ok_or_else(|| io::Error::other("there is no Chromium (package chromium)"))
 }
 
 /// Python with Playwright, and with axe-core if available.
-fn python(place: &Path) -> io::Result<PathBuf> {
+fn python(venv: &Path) -> io::Result<PathBuf> {
     let requirements = scripts().join("requirements.txt");
     let wanted = fs::read_to_string(&requirements)?;
-    let (python, ready) = (place.join("bin/python"), place.join("requirements.txt"));
-    let pip = |words: &[&str]| {
+    let (python, ready) = (venv.join("bin/python"), venv.join("requirements.txt"));
+    let pip = |args: &[&str]| {
         let quietly = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--retries", "1"];
-        succeeded(&Command::new(&python).args(quietly).args(words).output()?)
+        succeeded(&Command::new(&python).args(quietly).args(args).output()?)
     };
     if fs::read_to_string(&ready).ok().as_ref() != Some(&wanted) {
-        succeeded(&Command::new("python3").args(["-m", "venv", "--clear"]).arg(place).output()?)?;
+        succeeded(&Command::new("python3").args(["-m", "venv", "--clear"]).arg(venv).output()?)?;
         pip(&["-r", &requirements.to_string_lossy()])?;
         fs::write(&ready, &wanted)?;
     }

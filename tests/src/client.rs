@@ -105,16 +105,16 @@ impl Client {
     #[must_use]
     pub fn wait_for(&self, limit: Duration, accept: impl Fn(&Answer) -> bool) -> Option<Sample> {
         let start = Instant::now();
-        let mut looked_at = lock(&self.samples).len();
+        let mut checked = lock(&self.samples).len();
         while start.elapsed() < limit {
             {
                 let samples = lock(&self.samples);
                 let fits =
                     |sample: &&Sample| sample.asked >= start && sample.outcome.as_ref().is_ok_and(&accept);
-                if let Some(found) = samples[looked_at..].iter().find(fits) {
+                if let Some(found) = samples[checked..].iter().find(fits) {
                     return Some(found.clone());
                 }
-                looked_at = samples.len();
+                checked = samples.len();
             }
             std::thread::sleep(Duration::from_millis(1));
         }

@@ -51,7 +51,7 @@ pub const GROUP: &str = "demo";
 /// A generous timeout for every wait; not a performance target.
 pub const LIMIT: Duration = Duration::from_secs(180);
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long the cluster took to form.
 #[derive(Clone, Copy, Debug)]
@@ -86,11 +86,11 @@ impl Cluster {
 
     /// Creates the machines and the configuration without starting Tasuki.
     pub fn prepare(make: ClusterOptions) -> io::Result<Self> {
-        let nobody = Duration::ZERO;
+        let zero = Duration::ZERO;
         let cluster = Self {
             guards: Mutex::new((0..make.servers).map(|_| None).collect()),
             versions: Mutex::new(vec![Version::of(&make); make.servers]),
-            formation: Formation { first: nobody, all: nobody },
+            formation: Formation { first: zero, all: zero },
             calls: Calls::new()?,
             lab: Arc::new(Lab::start(&NAMES[..make.servers])?),
             make,
@@ -245,22 +245,22 @@ impl Cluster {
     }
 
     /// Runs a `tasuki` command on a server, with its data directory.
-    pub fn tasuki(&self, server: usize, words: &[&str]) -> io::Result<Output> {
+    pub fn tasuki(&self, server: usize, args: &[&str]) -> io::Result<Output> {
         self.lab
             .command(server, &self.version(server).program)?
             .arg("--data")
             .arg(self.data(server))
-            .args(words)
+            .args(args)
             .output()
     }
 
-    fn must(&self, server: usize, words: &[&str]) -> io::Result<()> {
-        let done = self.tasuki(server, words)?;
+    fn must(&self, server: usize, args: &[&str]) -> io::Result<()> {
+        let done = self.tasuki(server, args)?;
         match done.status.success() {
             true => Ok(()),
             false => Err(io::Error::other(format!(
                 "tasuki {}: {}",
-                words.join(" "),
+                args.join(" "),
                 String::from_utf8_lossy(&done.stderr).trim()
             ))),
         }
@@ -278,11 +278,11 @@ impl Cluster {
         self.process(server, "__demo-http")
     }
 
-    fn process(&self, server: usize, word: &str) -> io::Result<Process> {
-        let mut found = self.lab.processes(server, &["tasuki", word])?;
+    fn process(&self, server: usize, subcommand: &str) -> io::Result<Process> {
+        let mut found = self.lab.processes(server, &["tasuki", subcommand])?;
         // `--data /…/node` would match too; the subcommand may come before or after it.
         found.retain(|process| !process.words.iter().any(|it| it == "__run"));
-        found.pop().ok_or_else(|| io::Error::other(format!("no {word} runs on {}", NAMES[server])))
+        found.pop().ok_or_else(|| io::Error::other(format!("no {subcommand} runs on {}", NAMES[server])))
     }
 
     /// The cluster status from the first node that answers.
@@ -332,7 +332,7 @@ impl Cluster {
                         "the cluster is not whole within {LIMIT:?}: {what}"
                     )));
                 }
-                Some(_) => std::thread::sleep(LOOK),
+                Some(_) => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
@@ -423,16 +423,16 @@ pub fn await_true(what: &str, mut condition: impl FnMut() -> io::Result<bool>) -
 }
 
 /// Polls for a value for up to [`LIMIT`].
-pub fn await_some<T>(what: &str, mut look: impl FnMut() -> io::Result<Option<T>>) -> io::Result<T> {
+pub fn await_some<T>(what: &str, mut poll: impl FnMut() -> io::Result<Option<T>>) -> io::Result<T> {
     let began = Instant::now();
     loop {
-        if let Some(found) = look()? {
+        if let Some(found) = poll()? {
             return Ok(found);
         }
         if began.elapsed() > LIMIT {
             return Err(io::Error::other(format!("no {what} within {LIMIT:?}")));
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

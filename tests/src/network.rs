@@ -79,7 +79,7 @@ pub struct Lab {
     servers: Vec<Server>,
     client: Machine,
     hub: Machine,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 #[derive(Debug)]
@@ -125,7 +125,7 @@ impl Lab {
 
     /// Creates the networks and powers all servers on, without starting Tasuki.
     pub fn start(names: &[&str]) -> io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("tasuki-lab-").tempdir()?;
+        let dir = tempfile::Builder::new().prefix("tasuki-lab-").tempdir()?;
         let hub = Machine::switch_on(None)?;
         for network in Network::ALL {
             let name = network.interface();
@@ -143,7 +143,7 @@ impl Lab {
             init: AtomicI32::new(0),
             state: Mutex::new(Power { machine: None, boots: 0 }),
         };
-        let lab = Self { servers: names.iter().map(server).collect(), client, hub, folder };
+        let lab = Self { servers: names.iter().map(server).collect(), client, hub, dir };
         for server in 0..names.len() {
             fs::create_dir_all(lab.data_dir(server))?;
             lab.power_on(server)?;
@@ -172,19 +172,19 @@ impl Lab {
     /// The lab's directory, which is removed with it.
     #[must_use]
     pub fn folder(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     /// A server's persistent data directory.
     #[must_use]
     pub fn data_dir(&self, server: usize) -> PathBuf {
-        self.folder.path().join(self.name(server)).join("data")
+        self.dir.path().join(self.name(server)).join("data")
     }
 
     /// A server's runtime directory, which is emptied at each boot.
     #[must_use]
     pub fn run_dir(&self, server: usize) -> PathBuf {
-        self.folder.path().join(self.name(server)).join("run")
+        self.dir.path().join(self.name(server)).join("run")
     }
 
     #[must_use]
@@ -266,18 +266,18 @@ impl Lab {
     }
 
     /// Runs a command on a server until it has exited and its output is closed.
-    pub fn run(&self, server: usize, words: &[&str]) -> io::Result<Output> {
-        let (program, arguments) = words.split_first().ok_or_else(|| io::Error::other("no program given"))?;
+    pub fn run(&self, server: usize, argv: &[&str]) -> io::Result<Output> {
+        let (program, arguments) = argv.split_first().ok_or_else(|| io::Error::other("no program given"))?;
         self.command(server, program)?.args(arguments).output()
     }
 
-    /// The processes on a server whose command line contains all `words`, each as a whole argument or as the
+    /// The processes on a server whose command line contains all `args`, each as a whole argument or as the
     /// last component of a path.
-    pub fn processes(&self, server: usize, words: &[&str]) -> io::Result<Vec<Process>> {
+    pub fn processes(&self, server: usize, args: &[&str]) -> io::Result<Vec<Process>> {
         let mut all = self.with_machine(server, Machine::processes)??;
         let is = |had: &String, wanted: &str| had == wanted || had.ends_with(&format!("/{wanted}"));
         all.retain(|process| {
-            !process.ended && words.iter().all(|wanted| process.words.iter().any(|had| is(had, wanted)))
+            !process.ended && args.iter().all(|wanted| process.words.iter().any(|had| is(had, wanted)))
         });
         Ok(all)
     }
@@ -320,8 +320,8 @@ impl Lab {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => fs::create_dir_all(self.run_dir(server))?,
         }
-        let path = self.folder.path().join(self.name(server)).join("boot_id");
-        let machine = fs::metadata(self.folder.path())?.ino();
+        let path = self.dir.path().join(self.name(server)).join("boot_id");
+        let machine = fs::metadata(self.dir.path())?.ino();
         fs::write(&path, format!("{machine:08x}-0000-4000-8000-{server:04x}{boot:08x}\n"))?;
         Ok(path)
     }
@@ -339,8 +339,8 @@ impl Drop for Lab {
 /// Removes the cgroups of the guard with this data directory, which outlive its processes. First kills
 /// whatever a killed guard left in them.
 pub(crate) fn remove_groups_of(data: &Path) {
-    if let Ok(folder) = fs::metadata(data) {
-        let name = format!("tasuki/{:x}-{:x}", folder.dev(), folder.ino());
+    if let Ok(dir) = fs::metadata(data) {
+        let name = format!("tasuki/{:x}-{:x}", dir.dev(), dir.ino());
         for root in ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"] {
             let group = Path::new(root).join(&name);
             let _there_may_be_none = fs::write(group.join("cgroup.kill"), "1");

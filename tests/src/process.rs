@@ -155,8 +155,8 @@ impl Server {
     }
 
     /// Runs a `tasuki` command with the server's data directory.
-    pub fn tasuki(&self, words: &[&str]) -> io::Result<Output> {
-        tasuki(&self.data, words)
+    pub fn tasuki(&self, args: &[&str]) -> io::Result<Output> {
+        tasuki(&self.data, args)
     }
 
     pub fn start(&mut self) -> io::Result<()> {
@@ -185,10 +185,7 @@ impl Server {
     #[must_use]
     pub fn node(&self) -> Option<Pid> {
         let guard = self.guard()?;
-        children(guard)
-            .into_iter()
-            .find(|(_, words)| words.iter().any(|word| word == "node"))
-            .map(|(pid, _)| pid)
+        children(guard).into_iter().find(|(_, args)| args.iter().any(|arg| arg == "node")).map(|(pid, _)| pid)
     }
 
     /// Stops everything immediately and waits for the guard to exit.
@@ -229,26 +226,26 @@ pub struct Trio {
     pub subnet: Subnet,
     /// The gRPC client for the nodes.
     pub calls: Calls,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Trio {
     /// Allocates three servers without initialising them.
     pub fn new() -> io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("tasuki-processes-").tempdir()?;
-        let servers = SERVERS.iter().map(|name| Server::new(name, folder.path().join(name))).collect();
-        Ok(Self { servers, subnet: Subnet::free()?, calls: Calls::new()?, folder })
+        let dir = tempfile::Builder::new().prefix("tasuki-processes-").tempdir()?;
+        let servers = SERVERS.iter().map(|name| Server::new(name, dir.path().join(name))).collect();
+        Ok(Self { servers, subnet: Subnet::free()?, calls: Calls::new()?, dir })
     }
 
     /// The parent of the data directories.
     #[must_use]
     pub fn folder(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     /// Writes a file next to the data directories.
     pub fn file(&self, name: &str, text: &str) -> io::Result<String> {
-        let path = self.folder.path().join(name);
+        let path = self.dir.path().join(name);
         fs::write(&path, text)?;
         Ok(path.to_string_lossy().into_owned())
     }
@@ -272,8 +269,8 @@ impl Trio {
         for (at, name) in SERVERS.iter().enumerate().skip(1) {
             let token = self.token(name)?;
             let member = self.subnet.address(0).to_string();
-            let words = ["cluster", "join", &member, "--token", &token, "--server", name];
-            succeeded(&self.servers[at].tasuki(&words)?)?;
+            let args = ["cluster", "join", &member, "--token", &token, "--server", name];
+            succeeded(&self.servers[at].tasuki(&args)?)?;
             self.servers[at].start()?;
         }
         self.await_whole()
@@ -297,8 +294,8 @@ impl Trio {
 }
 
 /// Runs a `tasuki` command to completion.
-pub fn tasuki(data: &Path, words: &[&str]) -> io::Result<Output> {
-    Command::new(program()?).arg("--data").arg(data).args(words).stdin(Stdio::null()).output()
+pub fn tasuki(data: &Path, args: &[&str]) -> io::Result<Output> {
+    Command::new(program()?).arg("--data").arg(data).args(args).stdin(Stdio::null()).output()
 }
 
 /// The output of a command, as an error if it failed.
@@ -310,15 +307,15 @@ pub fn succeeded(output: &Output) -> io::Result<String> {
 }
 
 /// The content of every file under a directory, except those that a running node changes constantly.
-pub fn content(folder: &Path) -> io::Result<BTreeMap<PathBuf, Vec<u8>>> {
+pub fn content(dir: &Path) -> io::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut found = BTreeMap::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(next) = folders.pop() {
+    let mut dirs = vec![dir.to_owned()];
+    while let Some(next) = dirs.pop() {
         for entry in fs::read_dir(&next)? {
             let entry = entry?;
             let kind = entry.file_type()?;
             if kind.is_dir() {
-                folders.push(entry.path());
+                dirs.push(entry.path());
             } else if kind.is_file() {
                 found.insert(entry.path(), fs::read(entry.path())?);
             }
@@ -335,10 +332,10 @@ pub fn children(parent: Pid) -> Vec<(Pid, Vec<String>)> {
     let pids: Vec<i32> = lists
         .flat_map(|list| list.split_whitespace().filter_map(|pid| pid.parse().ok()).collect::<Vec<_>>())
         .collect();
-    let words = |pid: i32| {
+    let args = |pid: i32| {
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let words = line.split(|byte| *byte == 0).filter(|word| !word.is_empty());
-        words.map(|word| String::from_utf8_lossy(word).into_owned()).collect()
+        let args = line.split(|byte| *byte == 0).filter(|arg| !arg.is_empty());
+        args.map(|arg| String::from_utf8_lossy(arg).into_owned()).collect()
     };
-    pids.into_iter().map(|pid| (Pid::from_raw(pid), words(pid))).collect()
+    pids.into_iter().map(|pid| (Pid::from_raw(pid), args(pid))).collect()
 }

@@ -19,18 +19,18 @@ const SUITE: &str = "bookworm";
 
 /// Builds a Debian with systemd, dbus and `packages` once, as `folder/name`. `TASUKI_SYSTEMD_ROOT` names an
 /// existing one that has those packages. The error says why this host cannot build one.
-pub fn debian(folder: &Path, name: &str, packages: &[&str]) -> Result<PathBuf, String> {
+pub fn debian(dir: &Path, name: &str, packages: &[&str]) -> Result<PathBuf, String> {
     if let Some(given) = std::env::var_os("TASUKI_SYSTEMD_ROOT") {
         return Ok(given.into());
     }
-    let root = folder.join(name);
+    let root = dir.join(name);
     // Concurrent tests share the same root.
     let lock = fs::File::create(root.with_extension("lock")).map_err(|error| error.to_string())?;
     let _lock = Flock::lock(lock, FlockArg::LockExclusive).map_err(|(_, error)| error.to_string())?;
     if root.exists() {
         return Ok(root);
     }
-    let unfinished = tempfile::tempdir_in(folder).map_err(|error| error.to_string())?;
+    let unfinished = tempfile::tempdir_in(dir).map_err(|error| error.to_string())?;
     let made = Command::new("debootstrap")
         .arg("--variant=minbase")
         .arg(format!("--include={}", [&["systemd", "dbus"], packages].concat().join(",")))
@@ -39,8 +39,8 @@ pub fn debian(folder: &Path, name: &str, packages: &[&str]) -> Result<PathBuf, S
         .output()
         .map_err(|error| format!("debootstrap cannot be run: {error}"))?;
     if !made.status.success() {
-        let said = String::from_utf8_lossy(&made.stdout).into_owned();
-        return Err(format!("debootstrap failed: {}", said.lines().last().unwrap_or_default()));
+        let stdout = String::from_utf8_lossy(&made.stdout).into_owned();
+        return Err(format!("debootstrap failed: {}", stdout.lines().last().unwrap_or_default()));
     }
     fs::rename(unfinished.keep(), &root).map_err(|error| error.to_string())?;
     Ok(root)
@@ -116,9 +116,9 @@ impl SystemdContainer {
         // Keep prompts away from the host's terminal.
         command.args(["setsid", "--wait", "sh", "-c", lines]);
         let done = run(command, answers);
-        let said = String::from_utf8_lossy(&done.stdout).into_owned();
+        let stdout = String::from_utf8_lossy(&done.stdout).into_owned();
         let errors = String::from_utf8_lossy(&done.stderr);
-        if done.status.success() { Ok(said.trim().to_owned()) } else { Err(format!("{said}{errors}")) }
+        if done.status.success() { Ok(stdout.trim().to_owned()) } else { Err(format!("{stdout}{errors}")) }
     }
 
     /// Whether a shell command succeeds in the container.
@@ -151,8 +151,8 @@ impl SystemdContainer {
 
     /// Signals systemd, to stop or continue it.
     pub fn signal_systemd(&self, signal: Signal) {
-        let told = kill(Pid::from_raw(self.first), signal);
-        assert!(told.is_ok(), "{}: {told:?}", self.name);
+        let sent = kill(Pid::from_raw(self.first), signal);
+        assert!(sent.is_ok(), "{}: {sent:?}", self.name);
     }
 }
 

@@ -52,20 +52,20 @@ pub struct Machine {
 }
 
 impl Kit {
-    /// Finds or builds the kit, in `TASUKI_VM_DIR` or else in `place`. The error says why this host cannot
+    /// Finds or builds the kit, in `TASUKI_VM_DIR` or else in `base_dir`. The error says why this host cannot
     /// run virtual machines.
-    pub fn new(place: &Path) -> Result<Self, String> {
-        Self::with(place, "vm", &[])
+    pub fn new(base_dir: &Path) -> Result<Self, String> {
+        Self::with(base_dir, "vm", &[])
     }
 
     /// Like [`Kit::new`], in a separate directory and with extra kernel modules.
-    pub fn with(place: &Path, name: &str, modules: &[&str]) -> Result<Self, String> {
+    pub fn with(base_dir: &Path, name: &str, modules: &[&str]) -> Result<Self, String> {
         let missing: Vec<&str> = NEEDED.into_iter().filter(|name| !is_there(name)).collect();
         if !missing.is_empty() {
             return Err(format!("{} missing", missing.join(", ")));
         }
         let dir =
-            std::env::var_os("TASUKI_VM_DIR").map_or_else(|| place.to_owned(), PathBuf::from).join(name);
+            std::env::var_os("TASUKI_VM_DIR").map_or_else(|| base_dir.to_owned(), PathBuf::from).join(name);
         fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
         let kit = Self { dir };
         kit.build(modules)?;
@@ -96,8 +96,8 @@ impl Kit {
         if built.status.success() {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&built.stderr);
-        Err(format!("the kernel cannot be had: {}", said.lines().last().unwrap_or_default()))
+        let stderr = String::from_utf8_lossy(&built.stderr);
+        Err(format!("the kernel cannot be had: {}", stderr.lines().last().unwrap_or_default()))
     }
 
     /// Boots a machine with Tasuki and a scenario, and records it until it ends. Fails if it neither resets
@@ -122,20 +122,20 @@ impl Kit {
     pub fn run_and_tell(
         &self,
         machine: &Machine,
-        tell: &mut dyn FnMut(Duration, &str),
+        on_line: &mut dyn FnMut(Duration, &str),
     ) -> Result<VmRecording, String> {
-        let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
-        let first = self.pack(machine, folder.path())?;
+        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+        let first = self.pack(machine, dir.path())?;
         let began = Instant::now();
         let child = self.boot(&first, &machine.disks, &[]).map_err(|error| error.to_string())?;
-        watch::watch(child, began, LIMIT, machine.cut.as_ref(), &AtomicBool::new(false), tell)
+        watch::watch(child, began, LIMIT, machine.cut.as_ref(), &AtomicBool::new(false), on_line)
     }
 
     /// Like [`Kit::run_machine`], but the guest clock skips idle time, so long waits are quick. The machine
     /// has no network, because its clock is not the host's.
     pub fn run_ahead(&self, machine: &Machine) -> Result<VmRecording, String> {
-        let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
-        let first = self.pack(machine, folder.path())?;
+        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+        let first = self.pack(machine, dir.path())?;
         let ahead = ["-icount", "shift=1,sleep=off", "-rtc", "clock=vm"].map(ToOwned::to_owned);
         let began = Instant::now();
         let child = self.boot(&first, &machine.disks, &ahead).map_err(|error| error.to_string())?;
@@ -143,10 +143,10 @@ impl Kit {
     }
 
     /// Packs a machine's initramfs into this directory.
-    fn pack(&self, machine: &Machine, folder: &Path) -> Result<PathBuf, String> {
+    fn pack(&self, machine: &Machine, dir: &Path) -> Result<PathBuf, String> {
         let error = |error: io::Error| error.to_string();
         let scenario = &machine.scenario;
-        let inside = folder.join("scenario");
+        let inside = dir.join("scenario");
         fs::create_dir(&inside).map_err(error)?;
         for file in fs::read_dir(scripts().join("scenarios")).map_err(error)? {
             let file = file.map_err(error)?;
@@ -157,7 +157,7 @@ impl Kit {
         for (name, text) in &machine.files {
             fs::write(inside.join(name), text).map_err(error)?;
         }
-        let first = folder.join("initrd");
+        let first = dir.join("initrd");
         let packed = Command::new("sh")
             .arg(scripts().join("pack.sh"))
             .args([&self.dir, &inside, &first])
@@ -208,7 +208,7 @@ fn scripts() -> PathBuf {
 fn is_there(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let more = ["/usr/sbin", "/sbin"].map(PathBuf::from);
-    std::env::split_paths(&path).chain(more).any(|folder| folder.join(program).exists())
+    std::env::split_paths(&path).chain(more).any(|dir| dir.join(program).exists())
 }
 
 // Former names.

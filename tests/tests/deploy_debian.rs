@@ -16,12 +16,12 @@ fn here() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/debian")
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-fn docker(words: &[&str]) -> Option<Output> {
-    Command::new("docker").args(words).output().ok()
+fn docker(args: &[&str]) -> Option<Output> {
+    Command::new("docker").args(args).output().ok()
 }
 
 /// Why no clean Debian is available, if none is.
@@ -41,7 +41,7 @@ fn impossible() -> Option<String> {
     // The first test to run pulls the image, or builds it with debootstrap.
     let base = Command::new(here().join("../base-image.sh")).args(["--unless-there", BASE]).output().ok()?;
     if !base.status.success() {
-        let why = said(&base);
+        let why = output_text(&base);
         return Some(format!("there is no image {BASE}: {}", why.trim().lines().last().unwrap_or_default()));
     }
     let file = here().join("Containerfile.test");
@@ -50,7 +50,7 @@ fn impossible() -> Option<String> {
         .args([&file, &here()])
         .output()
         .ok()?;
-    (!built.status.success()).then(|| format!("no image could be made: {}", said(&built)))
+    (!built.status.success()).then(|| format!("no image could be made: {}", output_text(&built)))
 }
 
 /// Builds a package of the binary under test.
@@ -62,7 +62,7 @@ fn package(version: &str, to: &Path) -> PathBuf {
         .arg(to)
         .output()
         .unwrap();
-    assert!(built.status.success(), "{}", said(&built));
+    assert!(built.status.success(), "{}", output_text(&built));
     PathBuf::from(String::from_utf8(built.stdout).unwrap().trim())
 }
 
@@ -73,21 +73,21 @@ fn the_package_starts_nothing_unasked_and_a_purge_leaves_data() {
         println!("skipped, because {why}");
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let (older, newer) = thread::scope(|both| {
-        let older = both.spawn(|| package("0.0.9", folder.path()));
-        let newer = package("0.0.10", folder.path());
+        let older = both.spawn(|| package("0.0.9", dir.path()));
+        let newer = package("0.0.10", dir.path());
         (older.join().unwrap(), newer)
     });
     let name = |package: &Path| format!("/packages/{}", package.file_name().unwrap().to_str().unwrap());
     let tried = Command::new("docker")
         .args(["run", "--rm", "--network", "none", "--volume"])
-        .arg(format!("{}:/packages:ro", folder.path().display()))
+        .arg(format!("{}:/packages:ro", dir.path().display()))
         .arg("--volume")
         .arg(format!("{}:/test.sh:ro", here().join("test.sh").display()))
         .args([IMAGE, "bash", "/test.sh", &name(&older), &name(&newer)])
         .output()
         .unwrap();
-    println!("{}", said(&tried));
+    println!("{}", output_text(&tried));
     assert!(tried.status.success(), "{tried:?}");
 }

@@ -77,9 +77,9 @@ fn firewall(of: &str) -> String {
         let from: Vec<String> = MACHINES
             .iter()
             .filter(|(name, ..)| from.split(", ").any(|from| from == *name))
-            .flat_map(|(_, public, cable)| {
-                let cable = cable.map(|last| format!("192.168.0.{last}"));
-                [Some(format!("10.1.0.{public}")), cable].into_iter().flatten()
+            .flat_map(|(_, public, interconnect)| {
+                let interconnect = interconnect.map(|last| format!("192.168.0.{last}"));
+                [Some(format!("10.1.0.{public}")), interconnect].into_iter().flatten()
             })
             .collect();
         let from =
@@ -123,12 +123,12 @@ impl Drop for Partition {
 }
 
 /// The package that the page installs.
-fn package(folder: &Path) -> PathBuf {
+fn package(dir: &Path) -> PathBuf {
     let made = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/debian/build.sh"))
         .arg("--program")
         .arg(program().unwrap())
         .args(["--fast", "--to"])
-        .arg(folder)
+        .arg(dir)
         .output()
         .unwrap();
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
@@ -141,7 +141,7 @@ struct Stage {
     router: Machine,
     root: PathBuf,
     _disks: Vec<Partition>,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 impl Stage {
@@ -154,20 +154,20 @@ impl Stage {
         }
         let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
         let root = debian(target, "example-root", &PACKAGES)?;
-        let folder = tempfile::tempdir_in(target).unwrap();
+        let dir = tempfile::tempdir_in(target).unwrap();
         let router = Machine::switch_on(None).map_err(|error| error.to_string())?;
         let switches = "link add public type bridge mcast_snooping 0\nlink add cable type bridge mcast_snooping 0\n\
                         link set public up\nlink set cable up\naddress add 10.1.0.1/24 dev public\n";
         router.ip(switches).map_err(|error| error.to_string())?;
-        let package = package(folder.path());
-        let place = format!("root/{}", package.file_name().unwrap().display());
+        let package = package(dir.path());
+        let package_path = format!("root/{}", package.file_name().unwrap().display());
         let mut disks = Vec::new();
         let mut machines = Vec::new();
-        for (name, public, cable) in MACHINES {
-            let own = folder.path().join(name);
+        for (name, public, interconnect) in MACHINES {
+            let own = dir.path().join(name);
             fs::create_dir(&own).unwrap();
-            let mut files = vec![(place.as_str(), package.clone())];
-            if cable.is_some() {
+            let mut files = vec![(package_path.as_str(), package.clone())];
+            if interconnect.is_some() {
                 files.push(("dev/fuse", PathBuf::from("/dev/fuse")));
                 files.push(("dev/loop-control", "/dev/loop-control".into()));
                 for (partition, mebibytes) in [("dev/sdb1", 20), ("dev/sdb2", 500)] {
@@ -179,7 +179,7 @@ impl Stage {
             let files: Vec<_> = files.iter().map(|(inside, here)| (*inside, here.as_path())).collect();
             let machine = SystemdContainer::boot(&root, &own, name, &files)?;
             let mut plugged = vec![("public", format!("10.1.0.{public}"))];
-            plugged.extend(cable.map(|last| ("cable", format!("192.168.0.{last}"))));
+            plugged.extend(interconnect.map(|last| ("cable", format!("192.168.0.{last}"))));
             for (network, address) in plugged {
                 let port = format!("{name}-{network}");
                 machine.cable(network, &address, &port, router.init());
@@ -188,7 +188,7 @@ impl Stage {
             machine.on_network("nft -f -", &firewall(name));
             machines.push(Some(machine));
         }
-        Ok(Self { machines, router, root, _disks: disks, _folder: folder })
+        Ok(Self { machines, router, root, _disks: disks, _dir: dir })
     }
 
     fn on(&self, name: &str) -> &SystemdContainer {
@@ -201,10 +201,10 @@ impl Stage {
         let mut printed = String::new();
         for name in &typed.on {
             let lines = format!("set -ex; cd /root\n{}", typed.lines);
-            let said = self.on(name).typed(&lines, answers);
-            let said = said.unwrap_or_else(|error| panic!("{name}: {}\n{error}", typed.lines));
-            println!("{name}: {}\n{said}", typed.lines);
-            printed.push_str(&said);
+            let output = self.on(name).typed(&lines, answers);
+            let output = output.unwrap_or_else(|error| panic!("{name}: {}\n{error}", typed.lines));
+            println!("{name}: {}\n{output}", typed.lines);
+            printed.push_str(&output);
             printed.push('\n');
         }
         printed
@@ -222,15 +222,16 @@ impl Stage {
     /// Runs the operations chapter of the guide that the example comes from, and ends in the initial state.
     fn operated_as_ever(&self) {
         let typed = |line: &str| {
-            let said = self.on("kiki").sh(&format!("PATH=$PATH:/usr/lib/tasuki/faces\n{line}"));
-            said.unwrap_or_else(|error| panic!("{line}: {error}"))
+            let output = self.on("kiki").sh(&format!("PATH=$PATH:/usr/lib/tasuki/faces\n{line}"));
+            output.unwrap_or_else(|error| panic!("{line}: {error}"))
         };
         // Ignore column widths and trailing comments.
-        let says = |line: &str, wanted: &str| {
-            let words = |line: &str| line.replace('.', "").split_whitespace().collect::<Vec<_>>().join(" ");
-            typed(line).lines().any(|line| words(line).starts_with(wanted))
+        let prints = |line: &str, wanted: &str| {
+            let normalize =
+                |line: &str| line.replace('.', "").split_whitespace().collect::<Vec<_>>().join(" ");
+            typed(line).lines().any(|line| normalize(line).starts_with(wanted))
         };
-        let here = || says("clpstat", "current : kiki") && says("clpstat", "oracle-failover : Online");
+        let here = || prints("clpstat", "current : kiki") && prints("clpstat", "oracle-failover : Online");
         let until = |what: &str, is: &dyn Fn() -> bool| self.on("kiki").within(LIMIT, what, is);
         for wanted in [
             "Cluster : oracle-clp",
@@ -247,21 +248,21 @@ impl Stage {
             "oracle-watch : Normal",
             "ping_to_gw : Normal",
         ] {
-            until(wanted, &|| says("clpstat", wanted));
+            until(wanted, &|| prints("clpstat", wanted));
         }
         println!("{}", ["-s", "-g", "-m", "-n", "-i"].map(|what| typed(&format!("clpstat {what}"))).concat());
         typed("clpgrp -m oracle-failover");
         assert_eq!(typed("clpgrp -n oracle-failover").trim(), "lala");
         typed("clpgrp -m oracle-failover -a kiki");
         typed("clpgrp -t oracle-failover");
-        assert!(says("clpstat", "oracle-failover : Offline"));
+        assert!(prints("clpstat", "oracle-failover : Offline"));
         typed("clpgrp -s oracle-failover");
         until("the group is where it was", &here);
         typed("clpcl --suspend");
-        assert!(says("clpstat", "*kiki : Suspend"));
+        assert!(prints("clpstat", "*kiki : Suspend"));
         typed("clpcl --resume");
         typed("clpcl -t -a");
-        assert!(says("clpstat", "oracle-failover : Offline") && says("clpstat", "lala : Offline"));
+        assert!(prints("clpstat", "oracle-failover : Offline") && prints("clpstat", "lala : Offline"));
         typed("clpcl -s -a");
         until("all is where it was", &here);
         self.on("kiki").within(LIMIT, "either could have it", || self.is_whole("kiki"));

@@ -17,31 +17,31 @@ fn text(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
 /// Checks a file with its scripts next to it, as the manual describes.
 fn check(config: &Path) {
-    let folder = tempfile::tempdir().unwrap();
-    let place = folder.path().join("cluster.toml");
-    fs::copy(config, &place).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let config_path = dir.path().join("cluster.toml");
+    fs::copy(config, &config_path).unwrap();
     for pair in fs::read_dir(deploy().join("scripts")).unwrap() {
         let pair = pair.unwrap();
-        copy_folder(&pair.path(), &folder.path().join("scripts").join(pair.file_name()));
+        copy_dir(&pair.path(), &dir.path().join("scripts").join(pair.file_name()));
     }
     // Install the binary in a directory of its own, for the search path.
     let program = program().unwrap();
-    let installed = folder.path().join("bin");
+    let installed = dir.path().join("bin");
     fs::create_dir(&installed).unwrap();
     std::os::unix::fs::symlink(program.canonicalize().unwrap(), installed.join("tasuki")).unwrap();
     let path = format!("{}:/usr/bin:/bin", installed.display());
     let checked =
-        Command::new(program).args(["config", "check"]).arg(&place).env("PATH", path).output().unwrap();
-    assert!(checked.status.success(), "{}: {}", config.display(), said(&checked));
+        Command::new(program).args(["config", "check"]).arg(&config_path).env("PATH", path).output().unwrap();
+    assert!(checked.status.success(), "{}: {}", config.display(), output_text(&checked));
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(from).unwrap() {
         let file = file.unwrap();
@@ -57,15 +57,15 @@ fn in_the_lab() -> String {
         .arg(deploy().join("samples/postgres-mirror.toml"))
         .output()
         .unwrap();
-    assert!(made.status.success(), "{}", said(&made));
+    assert!(made.status.success(), "{}", output_text(&made));
     String::from_utf8(made.stdout).unwrap()
 }
 
 #[test]
 fn the_worked_example_and_the_lab_pass_the_check() {
     check(&deploy().join("samples/postgres-mirror.toml"));
-    let folder = tempfile::tempdir().unwrap();
-    let lab = folder.path().join("lab.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let lab = dir.path().join("lab.toml");
     fs::write(&lab, in_the_lab()).unwrap();
     check(&lab);
 }
@@ -95,18 +95,18 @@ fn the_lab_runs_the_worked_example_with_other_addresses_and_paths_and_nothing_el
 #[test]
 fn the_worked_example_uses_the_shipped_file() {
     let document = text(&deploy().join("../docs/example-postgres.md"));
-    let (_, told) = document.split_once("```toml\n").unwrap();
-    let (told, _) = told.split_once("```").unwrap();
+    let (_, documented) = document.split_once("```toml\n").unwrap();
+    let (documented, _) = documented.split_once("```").unwrap();
     let sample = text(&deploy().join("samples/postgres-mirror.toml"));
     // Skip the header that says where the file belongs.
     let (_, sample) = sample.split_once("\n\n").unwrap();
-    assert_eq!(told, sample);
+    assert_eq!(documented, sample);
 }
 
 /// Runs the tour with an incomplete `docker`; returns its success and output.
 fn tour_without(what: &str) -> (bool, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let docker = folder.path().join("docker");
+    let dir = tempfile::tempdir().unwrap();
+    let docker = dir.path().join("docker");
     let body = format!(
         "#!/bin/sh\nlacks={what}\ncase $1 in\ninfo) [ $lacks != engine ] ;;\ncompose) [ $lacks != compose ] ;;\n\
          ps) [ $lacks != nothing ] || echo 0123abcd ;;\nimage | pull) [ $lacks != image ] ;;\n\
@@ -116,17 +116,17 @@ fn tour_without(what: &str) -> (bool, String) {
     fs::set_permissions(&docker, fs::Permissions::from_mode(0o755)).unwrap();
     // Only the tools that the tour calls, and none that could build an image or start a container.
     for tool in ["bash", "dirname", "id", "cat"] {
-        let from = ["/usr/bin", "/bin"].map(|folder| Path::new(folder).join(tool));
-        std::os::unix::fs::symlink(from.iter().find(|file| file.exists()).unwrap(), folder.path().join(tool))
+        let from = ["/usr/bin", "/bin"].map(|dir| Path::new(dir).join(tool));
+        std::os::unix::fs::symlink(from.iter().find(|file| file.exists()).unwrap(), dir.path().join(tool))
             .unwrap();
     }
     // Run the shell directly, because `env` is not among them.
-    let toured = Command::new(folder.path().join("bash"))
+    let toured = Command::new(dir.path().join("bash"))
         .arg(deploy().join("tour.sh"))
-        .env("PATH", folder.path())
+        .env("PATH", dir.path())
         .output()
         .unwrap();
-    (toured.status.success(), said(&toured))
+    (toured.status.success(), output_text(&toured))
 }
 
 #[test]
@@ -137,11 +137,14 @@ fn the_tour_reports_why_it_is_skipped_and_fails_if_a_lab_is_in_its_way() {
         ("image", "skipped, because there is no image debian:bookworm-slim: debootstrap is missing"),
         ("devices", "skipped, because containers get no /dev/fuse and loop devices here: no such device"),
     ] {
-        let (well, said) = tour_without(lacking);
-        assert!(well && said.contains(why), "without {lacking}: {said}");
+        let (well, output) = tour_without(lacking);
+        assert!(well && output.contains(why), "without {lacking}: {output}");
     }
-    let (well, said) = tour_without("nothing");
-    assert!(!well && said.contains("the lab is there already; 'deploy/lab.sh down' takes it away"), "{said}");
+    let (well, output) = tour_without("nothing");
+    assert!(
+        !well && output.contains("the lab is there already; 'deploy/lab.sh down' takes it away"),
+        "{output}"
+    );
 }
 
 /// Reports a skip if no Docker engine answers, or containers get no FUSE and loop devices.

@@ -85,13 +85,13 @@ fn node_of(machine: &SystemdContainer) -> String {
 
 /// A running single-server cluster, or `None` after reporting a skip.
 fn cluster_of_one(changes: &Path) -> Option<SystemdContainer> {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let programs = programs().unwrap();
     let inside: Vec<String> =
         programs.iter().map(|file| format!("usr/bin/{}", file.file_name().unwrap().display())).collect();
     let files: Vec<(&str, &Path)> =
         inside.iter().map(String::as_str).zip(programs.iter().map(PathBuf::as_path)).collect();
-    let booted = debian(folder, "systemd-root", &[])
+    let booted = debian(dir, "systemd-root", &[])
         .and_then(|root| SystemdContainer::boot(&root, changes, "kiki", &files));
     let machine = match booted {
         Ok(machine) => machine,
@@ -120,8 +120,8 @@ fn resources_run_in_the_service_cgroup_and_outlive_their_guard() {
     machine.sh("tasuki config push /etc/tasuki/group.toml").unwrap();
     machine.until("it runs", || machine.is("pidof sleepy"));
     let program = machine.sh("pidof sleepy").unwrap();
-    let place = || machine.sh(&format!("cat /proc/{program}/cgroup")).unwrap();
-    let before = place();
+    let cgroup = || machine.sh(&format!("cat /proc/{program}/cgroup")).unwrap();
+    let before = cgroup();
     assert!(before.contains("/tasuki.service/tasuki/"), "{before}");
     let shown = machine.sh("systemctl status tasuki").unwrap();
     assert!(shown.contains("sleepy 100000"), "{shown}");
@@ -132,7 +132,7 @@ fn resources_run_in_the_service_cgroup_and_outlive_their_guard() {
     machine.until("another guard", || !["0", &killed].contains(&guard().as_str()));
     machine.until("it knows the group", || machine.is("tasuki group status app | grep -qi online"));
     assert_eq!(machine.sh("pidof sleepy").unwrap(), program, "it ran on");
-    assert_eq!(place(), before);
+    assert_eq!(cgroup(), before);
 
     machine.sh("timeout 60 systemctl stop tasuki").unwrap();
     assert!(!machine.is("pidof sleepy"));

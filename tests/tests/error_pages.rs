@@ -23,8 +23,8 @@ fn codes(text: &str) -> BTreeSet<String> {
     found
 }
 
-fn sources(folder: &Path, found: &mut BTreeMap<String, PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn sources(dir: &Path, found: &mut BTreeMap<String, PathBuf>) {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy();
         if path.is_dir() {
@@ -51,19 +51,19 @@ fn in_the_program() -> BTreeMap<String, PathBuf> {
 }
 
 fn pages() -> BTreeMap<String, String> {
-    let folder = root().join("docs/errors");
+    let dir = root().join("docs/errors");
     let page = |path: PathBuf| {
         let code = path.file_stem()?.to_str()?.to_owned();
         code.starts_with("TSK-").then(|| (code, fs::read_to_string(&path).unwrap()))
     };
-    fs::read_dir(folder).unwrap().filter_map(|entry| page(entry.unwrap().path())).collect()
+    fs::read_dir(dir).unwrap().filter_map(|entry| page(entry.unwrap().path())).collect()
 }
 
 #[test]
 fn every_code_has_a_page_and_every_page_a_code() {
     let (program, pages) = (in_the_program(), pages());
-    for (code, place) in &program {
-        assert!(pages.contains_key(code), "{code}, in {}, has no page in docs/errors", place.display());
+    for (code, path) in &program {
+        assert!(pages.contains_key(code), "{code}, in {}, has no page in docs/errors", path.display());
     }
     for code in pages.keys() {
         assert!(program.contains_key(code), "docs/errors/{code}.md: nothing says {code}");

@@ -128,8 +128,8 @@ fn an_address_that_a_server_had_before_is_neither_used_nor_removed() {
 }
 
 /// Each server's own address, and a listener whose stop records whether the address was still present.
-fn own_addresses(folder: &std::path::Path) -> String {
-    let (script, notes) = (folder.join("listener"), folder.join("notes"));
+fn own_addresses(dir: &std::path::Path) -> String {
+    let (script, notes) = (dir.join("listener"), dir.join("notes"));
     let text = format!(
         "#!/bin/sh\nhere=gone\nip -o addr show dev public | grep -q \" $2/\" && here=there\n\
          echo \"$1 $TASUKI_SERVER $TASUKI_END_POINTS $here\" >> {}\n",
@@ -156,13 +156,13 @@ fn own_addresses(folder: &std::path::Path) -> String {
 
 /// Waits until `resource status` shows this state for a server's own address.
 fn await_state(cluster: &Cluster, resource: &str, wanted: &str) {
-    let mut said = String::new();
+    let mut stdout = String::new();
     let found = await_true(wanted, || {
         let shown = cluster.tasuki(2, &["resource", "status", resource, "--format", "list"])?;
-        said = String::from_utf8_lossy(&shown.stdout).into_owned();
-        Ok(said.lines().any(|line| line.trim() == wanted))
+        stdout = String::from_utf8_lossy(&shown.stdout).into_owned();
+        Ok(stdout.lines().any(|line| line.trim() == wanted))
     });
-    found.unwrap_or_else(|error| panic!("{error}: {said}\n{}", cluster.last_words(20)));
+    found.unwrap_or_else(|error| panic!("{error}: {stdout}\n{}", cluster.last_words(20)));
 }
 
 #[test]
@@ -172,12 +172,12 @@ fn a_servers_own_address_goes_where_its_network_is_and_comes_home_with_it() {
         return;
     }
     let cluster = Cluster::prepare(default()).unwrap();
-    let folder = cluster.lab().folder().to_owned();
-    let mut config = OpenOptions::new().append(true).open(folder.join("cluster.toml")).unwrap();
-    config.write_all(own_addresses(&folder).as_bytes()).unwrap();
+    let dir = cluster.lab().folder().to_owned();
+    let mut config = OpenOptions::new().append(true).open(dir.join("cluster.toml")).unwrap();
+    config.write_all(own_addresses(&dir).as_bytes()).unwrap();
     let cluster = cluster.form().unwrap();
     cluster.await_whole().unwrap();
-    let notes = || fs::read_to_string(folder.join("notes")).unwrap_or_default();
+    let notes = || fs::read_to_string(dir.join("notes")).unwrap_or_default();
     let own = floating_v4(50);
     let await_note = |note: &str| {
         let noted = await_true(note, || Ok(notes().lines().any(|line| line == note)));
@@ -214,8 +214,8 @@ fn a_listener_that_runs_learns_of_another_port() {
         return;
     }
     let cluster = Cluster::prepare(default()).unwrap();
-    let folder = cluster.lab().folder().to_owned();
-    let path = |name: &str| folder.join(name).display().to_string();
+    let dir = cluster.lab().folder().to_owned();
+    let path = |name: &str| dir.join(name).display().to_string();
     let (script, seen) = (path("door"), path("seen"));
     let text = format!(
         "#!/bin/sh\ntrap 'cat {conf} >> {seen}' HUP\necho $$ > {pid}\necho start >> {seen}\ncat {conf} >> {seen}\n\
@@ -238,7 +238,7 @@ fn a_listener_that_runs_learns_of_another_port() {
             path("door.conf"),
         )
     };
-    let file = folder.join("cluster.toml");
+    let file = dir.join("cluster.toml");
     let rest = fs::read_to_string(&file).unwrap();
     let reload = format!("end_points_reload = \"kill -HUP $(cat {})\"\n", path("pid"));
     fs::write(&file, format!("{rest}\n{}", listener(1521, &reload))).unwrap();
@@ -249,8 +249,8 @@ fn a_listener_that_runs_learns_of_another_port() {
         let file = path("next.toml");
         fs::write(&file, text).unwrap();
         let pushed = cluster.tasuki(0, &["config", "push", &file]).unwrap();
-        let said = String::from_utf8_lossy(&[pushed.stdout, pushed.stderr].concat()).into_owned();
-        (pushed.status.success(), said)
+        let output = String::from_utf8_lossy(&[pushed.stdout, pushed.stderr].concat()).into_owned();
+        (pushed.status.success(), output)
     };
     let await_seen = |wanted: &str| {
         let read = || fs::read_to_string(&seen).unwrap_or_default();
@@ -261,14 +261,14 @@ fn a_listener_that_runs_learns_of_another_port() {
         |port: u16| format!("listen {address}:{port}\nlisten {}:{port}\n", Network::Public.address(0));
     let first = format!("start\n{}", end_point(1521));
     await_seen(&first);
-    let (pushed, said) = push(format!("{rest}\n{}", listener(1522, &reload)));
-    assert!(pushed, "{said}");
+    let (pushed, output) = push(format!("{rest}\n{}", listener(1522, &reload)));
+    assert!(pushed, "{output}");
     await_seen(&format!("{first}{}", end_point(1522)));
-    let (pushed, said) = push(format!("{rest}\n{}", listener(1523, "")));
-    assert!(pushed, "{said}");
+    let (pushed, output) = push(format!("{rest}\n{}", listener(1523, "")));
+    assert!(pushed, "{output}");
     await_seen(&format!("{first}{}start\n{}", end_point(1522), end_point(1523)));
 
     fs::write(path("door.in"), "listen {{host}}\n").unwrap();
-    let (pushed, said) = push(format!("{rest}\n{}", listener(1524, "")));
-    assert!(!pushed && said.contains("TSK-1345") && said.contains("`{{host}}`"), "{said}");
+    let (pushed, output) = push(format!("{rest}\n{}", listener(1524, "")));
+    assert!(!pushed && output.contains("TSK-1345") && output.contains("`{{host}}`"), "{output}");
 }

@@ -30,9 +30,9 @@ fn holders(cluster: &Cluster) -> Vec<usize> {
 
 fn add(cluster: &Cluster, address: &str) -> Output {
     let given = [address, "parameters.cidr_netmask=24", "parameters.nic=public", "check_interval=1s"];
-    let mut words = vec!["resource", "add", "vip", "--type", TYPE];
-    words.extend(given.iter().flat_map(|given| ["--attr", given]));
-    cluster.tasuki(0, &words).unwrap()
+    let mut args = vec!["resource", "add", "vip", "--type", TYPE];
+    args.extend(given.iter().flat_map(|given| ["--attr", given]));
+    cluster.tasuki(0, &args).unwrap()
 }
 
 #[test]
@@ -51,14 +51,17 @@ fn r36_an_agents_address_is_taken_over_once_the_guard_has_had_it_dropped() {
     cluster.await_whole().unwrap();
 
     let refused = add(&cluster, &format!("parameters.ipp={ADDRESS}"));
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    println!("{said}");
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+    println!("{stderr}");
     assert!(!refused.status.success());
-    assert!(said.contains("did you mean `ip`?") && said.contains("parameter `ip` is missing"), "{said}");
+    assert!(
+        stderr.contains("did you mean `ip`?") && stderr.contains("parameter `ip` is missing"),
+        "{stderr}"
+    );
     let refused = add(&cluster, "parameters.ip=10.77.0.888");
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    println!("{said}");
-    assert!(!refused.status.success() && said.contains("IP address [10.77.0.888] not valid"), "{said}");
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+    println!("{stderr}");
+    assert!(!refused.status.success() && stderr.contains("IP address [10.77.0.888] not valid"), "{stderr}");
     let shown = cluster.tasuki(0, &["type", "show", TYPE]).unwrap();
     let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
     assert!(shown.contains("parameters.cidr_netmask") && shown.contains("check_interval"), "{shown}");
@@ -85,9 +88,9 @@ fn r36_an_agents_address_is_taken_over_once_the_guard_has_had_it_dropped() {
 }
 
 /// A disk with a web page and a database directory.
-fn disk(folder: &Path) -> io::Result<SharedDisk> {
+fn disk(dir: &Path) -> io::Result<SharedDisk> {
     let disk = SharedDisk::new(256 << 20)?;
-    let content = folder.join("content");
+    let content = dir.join("content");
     fs::create_dir_all(content.join("db"))?;
     fs::write(content.join("index.html"), "from the disk")?;
     let made = Command::new("mkfs.ext4").args(["-q", "-F", "-d"]).arg(content).arg(disk.path()).output()?;
@@ -96,14 +99,14 @@ fn disk(folder: &Path) -> io::Result<SharedDisk> {
 }
 
 /// `Filesystem`, `mysql` and `nginx`; the latter two keep all their files on the disk.
-fn stack(folder: &Path, device: &Path) -> String {
-    let (folder, device) = (folder.display(), device.display());
+fn stack(dir: &Path, device: &Path) -> String {
+    let (dir, device) = (dir.display(), device.display());
     format!(
         r#"
 [[group.resource]]
 name = "files"
 type = "ocf:heartbeat:Filesystem"
-parameters = {{ device = "{device}", directory = "{folder}/mnt", fstype = "ext4" }}
+parameters = {{ device = "{device}", directory = "{dir}/mnt", fstype = "ext4" }}
 
 [[group.resource]]
 name = "db"
@@ -111,17 +114,17 @@ type = "ocf:heartbeat:mysql"
 check_interval = "1s"
 
 [group.resource.parameters]
-config = "{folder}/my.cnf"
-datadir = "{folder}/mnt/db"
-pid = "{folder}/mnt/run/pid"
-socket = "{folder}/mnt/run/socket"
-log = "{folder}/mnt/db/error.err"
+config = "{dir}/my.cnf"
+datadir = "{dir}/mnt/db"
+pid = "{dir}/mnt/run/pid"
+socket = "{dir}/mnt/run/socket"
+log = "{dir}/mnt/db/error.err"
 enable_creation = true
 
 [[group.resource]]
 name = "pages"
 type = "ocf:heartbeat:nginx"
-parameters = {{ configfile = "{folder}/nginx.conf" }}
+parameters = {{ configfile = "{dir}/nginx.conf" }}
 check_interval = "1s"
 "#
     )
@@ -138,16 +141,16 @@ fn a_database_and_a_page_that_agents_run_move_with_the_disk_that_an_agent_mounts
         println!("skipped, because {why}");
         return;
     }
-    let folder = tempfile::Builder::new().prefix("tasuki-agents-").tempdir().unwrap();
-    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    let disk = match disk(folder.path()) {
+    let dir = tempfile::Builder::new().prefix("tasuki-agents-").tempdir().unwrap();
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let disk = match disk(dir.path()) {
         Ok(disk) => disk,
         Err(why) => {
             println!("skipped, because there is no loop device: {why}");
             return;
         }
     };
-    let path = |name: &str| folder.path().join(name).display().to_string();
+    let path = |name: &str| dir.path().join(name).display().to_string();
     let (outlet, mount, socket) = (path("outlet"), path("mnt"), path("mnt/run/socket"));
     // No server fails here, so none is fenced.
     fs::write(&outlet, "#!/bin/sh\n[ \"$1\" = status ]\n").unwrap();
@@ -163,14 +166,14 @@ fn a_database_and_a_page_that_agents_run_move_with_the_disk_that_an_agent_mounts
     make.cluster = format!(
         "fence = \"outlet\"\n\n[[fence]]\nname = \"outlet\"\nkind = \"script\"\nprogram = \"{outlet}\"\n"
     );
-    make.group = stack(folder.path(), disk.path());
+    make.group = stack(dir.path(), disk.path());
     let cluster = Cluster::start(make).unwrap_or_else(|error| panic!("{error}"));
-    let says = |server: usize, words: &[&str]| {
-        let done = cluster.lab().run(server, words).unwrap();
+    let stdout_of = |server: usize, args: &[&str]| {
+        let done = cluster.lab().run(server, args).unwrap();
         done.status.success().then(|| String::from_utf8(done.stdout).unwrap().trim().to_owned())
     };
-    let sql = |server: usize, text: &str| says(server, &["mysql", "-S", &socket, "-N", "-e", text]);
-    let page = |server: usize| says(server, &["curl", "-s", "http://127.0.0.1:8088/"]);
+    let sql = |server: usize, text: &str| stdout_of(server, &["mysql", "-S", &socket, "-N", "-e", text]);
+    let page = |server: usize| stdout_of(server, &["curl", "-s", "http://127.0.0.1:8088/"]);
     let first = cluster.active_and_leader().unwrap().0;
     assert_eq!(page(first).as_deref(), Some("from the disk"));
     assert!(sql(first, "create database d; create table d.t (n int); insert into d.t values (7)").is_some());
@@ -189,5 +192,5 @@ fn a_database_and_a_page_that_agents_run_move_with_the_disk_that_an_agent_mounts
     cluster.move_to(next).unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(40)));
     assert_eq!(sql(next, "select n from d.t").as_deref(), Some("7"));
     assert_eq!(page(next).as_deref(), Some("from the disk"));
-    assert_eq!((running(first, "mariadbd"), says(first, &["mountpoint", &mount])), (Vec::new(), None));
+    assert_eq!((running(first, "mariadbd"), stdout_of(first, &["mountpoint", &mount])), (Vec::new(), None));
 }

@@ -16,14 +16,14 @@ fn is_skipped(agent: &str) -> bool {
 }
 
 /// Standard output and standard error of a command.
-fn output(cluster: &Cluster, server: usize, words: &[&str]) -> String {
-    let done = cluster.tasuki(server, words).unwrap();
+fn output(cluster: &Cluster, server: usize, args: &[&str]) -> String {
+    let done = cluster.tasuki(server, args).unwrap();
     String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned()
 }
 
-fn await_output(cluster: &Cluster, server: usize, words: &[&str], wanted: &str) {
-    await_true(wanted, || Ok(output(cluster, server, words).contains(wanted))).unwrap_or_else(|error| {
-        panic!("{error}\n{}\n{}", output(cluster, server, words), cluster.last_words(30))
+fn await_output(cluster: &Cluster, server: usize, args: &[&str], wanted: &str) {
+    await_true(wanted, || Ok(output(cluster, server, args).contains(wanted))).unwrap_or_else(|error| {
+        panic!("{error}\n{}\n{}", output(cluster, server, args), cluster.last_words(30))
     });
 }
 
@@ -89,9 +89,9 @@ fn r42_a_server_keeps_its_routes_when_a_group_with_ipsrcaddr_leaves_it() {
         floating(0)
     );
     let cluster = Cluster::prepare(make).unwrap();
-    let ip = |server: usize, words: &str| {
-        let words: Vec<&str> = ["ip"].into_iter().chain(words.split(' ')).collect();
-        String::from_utf8(cluster.lab().run(server, &words).unwrap().stdout).unwrap()
+    let ip = |server: usize, args: &str| {
+        let args: Vec<&str> = ["ip"].into_iter().chain(args.split(' ')).collect();
+        String::from_utf8(cluster.lab().run(server, &args).unwrap().stdout).unwrap()
     };
     (0..SERVERS.len()).for_each(|server| drop(ip(server, "route replace default via 10.77.0.1")));
     let cluster = cluster.form().unwrap();

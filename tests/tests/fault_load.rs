@@ -34,19 +34,19 @@ impl Load {
     fn start(cluster: &Cluster, config: &Path) -> Self {
         let cores = available_parallelism().unwrap().get();
         let mut busy: Vec<Command> = (0..cores).map(|_| script("while :; do :; done")).collect();
-        let folder = config.parent().unwrap().display().to_string();
+        let dir = config.parent().unwrap().display().to_string();
         busy.push(script(&format!(
-            "while :; do dd if=/dev/zero of={folder}/written bs=1M count=16 conv=fsync; done"
+            "while :; do dd if=/dev/zero of={dir}/written bs=1M count=16 conv=fsync; done"
         )));
         for server in 0..cluster.size() {
-            let words = format!(
+            let shell_loop = format!(
                 "while :; do '{}' --data '{}' plan --apply '{}'; done",
                 cluster.make().program.display(),
                 cluster.data(server).display(),
                 config.display(),
             );
             let mut asking = cluster.lab().command(server, "sh").unwrap();
-            asking.args(["-c", &words]);
+            asking.args(["-c", &shell_loop]);
             busy.push(asking);
         }
         let quiet = |mut command: Command| {
@@ -56,9 +56,9 @@ impl Load {
     }
 }
 
-fn script(words: &str) -> Command {
+fn script(source: &str) -> Command {
     let mut command = Command::new("sh");
-    command.args(["-c", words]);
+    command.args(["-c", source]);
     command
 }
 
@@ -112,10 +112,10 @@ impl Running {
 
     /// A node whose lease expires is killed and gets a new incarnation.
     fn was_left_alone(&self) {
-        let words = || self.cluster.last_words(40);
-        assert_eq!(lives(&self.cluster), self.lives, "a lease ended\n{}", words());
+        let log_tail = || self.cluster.last_words(40);
+        assert_eq!(lives(&self.cluster), self.lives, "a lease ended\n{}", log_tail());
         let now = self.cluster.service(self.active).unwrap().pid;
-        assert_eq!(now, self.service, "the service that ran was touched\n{}", words());
+        assert_eq!(now, self.service, "the service that ran was touched\n{}", log_tail());
     }
 }
 
@@ -139,8 +139,8 @@ fn no_lease_ends_while_processors_disk_and_operators_threads_are_busy() {
         return;
     }
     let running = Running::start();
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("cluster.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let config = dir.path().join("cluster.toml");
     fs::write(&config, with_groups(&running.cluster, 300)).unwrap();
     let load = Load::start(&running.cluster, &config);
     // An observation period, not a wait for a condition.
@@ -157,8 +157,8 @@ fn hundreds_of_groups_that_start_at_once_end_no_lease() {
     }
     let (running, count) = (Running::start(), number("TASUKI_GROUPS", 150));
     let cluster = &running.cluster;
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("cluster.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let config = dir.path().join("cluster.toml");
     fs::write(&config, with_groups(cluster, count)).unwrap();
     let began = Instant::now();
     let pushed = cluster.tasuki(0, &["config", "push", &config.display().to_string()]).unwrap();
@@ -184,14 +184,14 @@ fn thousands_of_groups_that_are_pushed_at_once_end_no_lease() {
     }
     let (running, count) = (Running::start(), number("TASUKI_PUSHED", 1500));
     let cluster = &running.cluster;
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("cluster.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let config = dir.path().join("cluster.toml");
     let by_hand = "[[group]]\nstartup = \"manual\"\nname = \"g";
     let groups = with_groups(cluster, count).replace("[[group]]\nname = \"g", by_hand);
     fs::write(&config, groups).unwrap();
     let pushed = cluster.tasuki(0, &["config", "push", &config.display().to_string()]).unwrap();
-    let said = String::from_utf8_lossy(&pushed.stderr);
-    assert!(pushed.status.success(), "{said}\n{}", cluster.last_words(40));
+    let stderr = String::from_utf8_lossy(&pushed.stderr);
+    assert!(pushed.status.success(), "{stderr}\n{}", cluster.last_words(40));
     assert_eq!(cluster.status().unwrap().groups.len() as u64, count + 1);
     running.was_left_alone();
 }

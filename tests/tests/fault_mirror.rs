@@ -54,7 +54,7 @@ fn done<T>(outcome: std::io::Result<T>) -> T {
     outcome.unwrap_or_else(|error| panic!("{error}"))
 }
 
-fn say(what: &str, writer: &Writer, since: Instant) {
+fn print_longest_gap(what: &str, writer: &Writer, since: Instant) {
     println!("{what}: {:.0} ms without an acknowledgement", writer.longest_gap(since).as_secs_f64() * 1e3);
 }
 
@@ -74,15 +74,15 @@ fn lose_power(stage: &MirroredCluster, writer: &Writer) {
     let struck = Instant::now();
     stage.cluster.power_off(lost).unwrap();
     done(stage.await_lines(writer, SOME));
-    say("power lost", writer, struck);
+    print_longest_gap("power lost", writer, struck);
     assert_ne!(done(stage.active()), lost);
     check(stage, writer, "power lost");
-    let lacks = stage.disk().unwrap()["copies"][lost]["dirty"].clone();
+    let dirty = stage.disk().unwrap()["copies"][lost]["dirty"].clone();
     let back = Instant::now();
     stage.cluster.power_on(lost).unwrap();
     done(stage.await_good(2));
     let took = back.elapsed().as_secs_f64();
-    println!("power back: {took:.1} s until both copies were good; {lacks} bytes were known to be lacking");
+    println!("power back: {took:.1} s until both copies were good; {dirty} bytes were known to be lacking");
     done(stage.await_whole());
     check(stage, writer, "power back");
 }
@@ -92,7 +92,7 @@ fn lose_the_node(stage: &MirroredCluster, writer: &Writer) {
     let struck = Instant::now();
     stage.cluster.node(done(stage.active())).unwrap().signal(Signal::SIGKILL).unwrap();
     done(stage.await_lines(writer, SOME));
-    say("node killed", writer, struck);
+    print_longest_gap("node killed", writer, struck);
     check(stage, writer, "node killed");
     done(stage.await_whole());
 }
@@ -104,7 +104,7 @@ fn cut_the_mirror(stage: &MirroredCluster, writer: &Writer) {
     stage.cluster.lab().cut(active, &[Network::Interconnect]).unwrap();
     done(stage.await_good(1));
     done(stage.await_lines(writer, SOME));
-    say("mirror cut", writer, struck);
+    print_longest_gap("mirror cut", writer, struck);
     assert_eq!(done(stage.active()), active, "the group had no reason to move");
     let back = Instant::now();
     stage.cluster.lab().heal(active, &[Network::Interconnect]).unwrap();

@@ -26,7 +26,7 @@ use tasuki_tests::{
 const DETECT: Duration = Duration::from_secs(4);
 const MEBIBYTES: u32 = 48;
 /// Near the end of the disk, where its small file system has no data.
-const PLANTED: u64 = 46 << 20;
+const CORRUPTION_OFFSET: u64 = 46 << 20;
 
 /// Unwraps, printing multi-line errors verbatim.
 fn done<T>(outcome: io::Result<T>) -> T {
@@ -72,16 +72,16 @@ fn checks_find_and_repair_and_rebuilds_pause_and_end() {
 
 /// One verification is stopped, one finds the injected difference, and one repairs it.
 fn verify(stage: &MirroredCluster, active: usize, other: usize) {
-    let say = |words: &[&str]| done(stage.said(active, &[&["mirror"], words].concat()));
-    let (ok, text) = say(&["stop", DISK]);
+    let mirror = |args: &[&str]| done(stage.said(active, &[&["mirror"], args].concat()));
+    let (ok, text) = mirror(&["stop", DISK]);
     assert!(!ok && text.contains("TSK-1863"), "nothing is under way: {text}");
-    assert!(say(&["verify", DISK, "--no-wait"]).0);
+    assert!(mirror(&["verify", DISK, "--no-wait"]).0);
     let far = |disk: &Value| {
         let done = &disk["copies"][other]["progress"]["done"];
         done.as_u64().is_some_and(|done| done > 0)
     };
     done(stage.await_disk("progress of the check", far));
-    let (ok, text) = say(&["stop", DISK]);
+    let (ok, text) = mirror(&["stop", DISK]);
     assert!(ok, "{text}");
     let stopped = |disk: &Value| {
         let verified = &disk["copies"][active]["here"]["verified"];
@@ -90,29 +90,29 @@ fn verify(stage: &MirroredCluster, active: usize, other: usize) {
     done(stage.await_disk("the end of the check", stopped));
 
     let area = File::options().read(true).write(true).open(stage.place(other, "data")).unwrap();
-    area.write_all_at(&[0x5a; 8192], PLANTED).unwrap();
-    let (ok, text) = say(&["verify", DISK]);
+    area.write_all_at(&[0x5a; 8192], CORRUPTION_OFFSET).unwrap();
+    let (ok, text) = mirror(&["verify", DISK]);
     assert!(!ok && text.contains("8.0 KiB differ, in 1 ranges"), "{text}");
-    let (_, text) = say(&["verify", DISK, "--repair"]);
+    let (_, text) = mirror(&["verify", DISK, "--repair"]);
     assert!(text.contains("8.0 KiB differ"), "{text}");
     println!("verify --repair: {text}");
     let mut there = [1; 8192];
     done(stage.told(await_true("what was mended", || {
-        area.read_exact_at(&mut there, PLANTED)?;
+        area.read_exact_at(&mut there, CORRUPTION_OFFSET)?;
         Ok(there == [0; 8192])
     })));
     done(stage.await_good(2));
-    let (ok, text) = say(&["verify", DISK]);
+    let (ok, text) = mirror(&["verify", DISK]);
     assert!(ok && text.contains("no difference"), "what was planted is gone: {text}");
 }
 
 /// Pauses, resumes and stops a resync.
 fn rest_and_stop(stage: &MirroredCluster, active: usize, other: usize) {
-    let say = |words: &[&str]| done(stage.said(active, &[&["mirror"], words].concat()));
+    let mirror = |args: &[&str]| done(stage.said(active, &[&["mirror"], args].concat()));
     let link = |wanted: &'static str| move |disk: &Value| disk["copies"][other]["link"] == wanted;
-    assert!(say(&["rebuild", DISK, "--full", "--no-wait"]).0);
+    assert!(mirror(&["rebuild", DISK, "--full", "--no-wait"]).0);
     done(stage.await_disk("a rebuild", link("sync_target")));
-    assert!(say(&["pause", DISK]).0);
+    assert!(mirror(&["pause", DISK]).0);
     done(stage.await_disk("a rebuild that rests", link("paused")));
     let progress = || done(stage.disk())["copies"][other]["progress"]["done"].clone();
     let rests_at = done(await_some("a progress that stays", || {
@@ -121,13 +121,13 @@ fn rest_and_stop(stage: &MirroredCluster, active: usize, other: usize) {
         Ok((before == progress()).then_some(before))
     }));
     println!("it rests at {rests_at} bytes");
-    assert!(say(&["resume", DISK]).0);
+    assert!(mirror(&["resume", DISK]).0);
     done(stage.await_disk("a rebuild that goes on", link("sync_target")));
-    assert!(say(&["stop", DISK]).0);
+    assert!(mirror(&["stop", DISK]).0);
     done(stage.await_disk("the end of the rebuild", |disk| disk["copies"][other]["progress"].is_null()));
-    let lacks = done(stage.disk())["copies"][other]["dirty"].as_u64();
-    assert!(lacks.is_some_and(|lacks| lacks > 0), "what it did not copy is remembered: {lacks:?}");
-    let (ok, text) = say(&["rebuild", DISK]);
+    let dirty = done(stage.disk())["copies"][other]["dirty"].as_u64();
+    assert!(dirty.is_some_and(|dirty| dirty > 0), "what it did not copy is remembered: {dirty:?}");
+    let (ok, text) = mirror(&["rebuild", DISK]);
     assert!(ok, "{text}");
     done(stage.await_whole());
 }
@@ -142,8 +142,8 @@ fn go_apart(stage: &MirroredCluster) {
     done(stage.cluster.power_on(lala));
     done(stage.told(stage.cluster.await_servers()));
     done(stage.cluster.power_off(kiki));
-    let force = |words: &[&str]| {
-        let all = [&["mirror", "force", DISK, "--server", winner], words].concat();
+    let force = |args: &[&str]| {
+        let all = [&["mirror", "force", DISK, "--server", winner], args].concat();
         done(stage.said(lala, &all))
     };
     done(stage.told(await_true("a quorum", || Ok(force(&[]).1.contains("TSK-1816")))));
@@ -189,8 +189,8 @@ fn go_apart(stage: &MirroredCluster) {
 /// The history and the disk's status record who forced it, and which replicas were in sync then.
 fn is_recorded(stage: &MirroredCluster, on: usize, winner: &str, loser: &str) {
     let (ok, history) = done(stage.said(on, &["history", DISK]));
-    let words = format!("the copy on {winner} is the good one by an operator's word");
-    assert!(ok && history.contains(&words), "{history}");
+    let expected = format!("the copy on {winner} is the good one by an operator's word");
+    assert!(ok && history.contains(&expected), "{history}");
     let (ok, detail) = done(stage.said(on, &["mirror", "detail", DISK]));
     let forced = detail.lines().find(|line| line.starts_with("forced"));
     let forced = forced.unwrap_or_else(|| panic!("{detail}"));
@@ -201,8 +201,8 @@ fn is_recorded(stage: &MirroredCluster, on: usize, winner: &str, loser: &str) {
 
 /// A copy of the image that the loser saved.
 fn saved(stage: &MirroredCluster, server: usize) -> std::path::PathBuf {
-    let folder = stage.cluster.data(server).join("saved");
-    let names: Vec<_> = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let dir = stage.cluster.data(server).join("saved");
+    let names: Vec<_> = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     let images: Vec<_> = names.iter().filter(|path| path.extension().is_some_and(|it| it == "img")).collect();
     assert_eq!((images.len(), names.len()), (1, 2), "an image and its page: {names:?}");
     let copy = stage.areas.path().join("restored.img");

@@ -79,8 +79,8 @@ fn an_unusable_area_is_named_and_left_alone_and_the_service_continues() {
 
     // The mirror port is taken before the node starts.
     stage.cluster.lab().power_on(back).unwrap();
-    let place = SocketAddr::new(Network::Interconnect.address(back), 29051);
-    let listen = |machine: &tasuki_tests::network::Machine| machine.on_network(|| TcpListener::bind(place));
+    let address = SocketAddr::new(Network::Interconnect.address(back), 29051);
+    let listen = |machine: &tasuki_tests::network::Machine| machine.on_network(|| TcpListener::bind(address));
     let listener = stage.cluster.lab().with_machine(back, listen).unwrap().unwrap().unwrap();
     done(stage.cluster.start_guard(back));
     refused("TSK-1861", "`port`");
@@ -141,8 +141,8 @@ fn counts(stage: &MirroredCluster, active: usize) {
     let at_device = || {
         let all = fs::read_to_string("/proc/diskstats")?;
         let mut lines = all.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        let line = lines.find(|words| words.get(2) == Some(&device.as_str()));
-        let sectors = line.and_then(|words| words.get(9)?.parse::<u64>().ok());
+        let line = lines.find(|fields| fields.get(2) == Some(&device.as_str()));
+        let sectors = line.and_then(|fields| fields.get(9)?.parse::<u64>().ok());
         sectors.map(|sectors| sectors * 512).ok_or_else(|| io::Error::other("there is no such device"))
     };
     let counted = || {
@@ -192,8 +192,8 @@ fn grows(stage: &MirroredCluster, active: usize) {
     let before = done(stage.disk())["generation"].as_u64();
     let standby = done(stage.cluster.node(1 - active));
     done(standby.signal(Signal::SIGKILL));
-    let anew = || Ok(stage.cluster.node(1 - active).is_ok_and(|node| node.pid != standby.pid));
-    done(stage.told(await_true("a node that started anew", anew)));
+    let restarted = || Ok(stage.cluster.node(1 - active).is_ok_and(|node| node.pid != standby.pid));
+    done(stage.told(await_true("a node that started anew", restarted)));
     // The replica may be back in sync before the test sees it outdated.
     let was_out = |disk: &Value| disk["generation"].as_u64() > before;
     done(stage.await_disk("a lineage without the standby's copy", was_out));
@@ -207,16 +207,15 @@ fn grows(stage: &MirroredCluster, active: usize) {
 struct Small(std::path::PathBuf);
 
 impl Small {
-    fn under(folder: &Path, mebibytes: u32) -> io::Result<()> {
-        fs::create_dir_all(folder)?;
+    fn under(dir: &Path, mebibytes: u32) -> io::Result<()> {
+        fs::create_dir_all(dir)?;
         let size = format!("size={mebibytes}m,mode=755");
-        let mounted =
-            Command::new("mount").args(["-t", "tmpfs", "-o", &size, "none"]).arg(folder).status()?;
+        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "none"]).arg(dir).status()?;
         if !mounted.success() {
             return Err(io::Error::other("a small file system cannot be mounted"));
         }
         // A sparse file, so that no space is reserved.
-        File::create(folder.join("data"))?.set_len(u64::from(DISK_MEBIBYTES) << 20)
+        File::create(dir.join("data"))?.set_len(u64::from(DISK_MEBIBYTES) << 20)
     }
 }
 
@@ -239,9 +238,9 @@ fn r27_a_full_replica_disk_fails_and_the_service_continues_through_the_peer() {
     let service = |mount: &Path| Ok(format!("{ledger} {}", mount.join("ledger").display()));
     let small = std::cell::RefCell::new(None);
     let prepare = |areas: &Path| {
-        let folder = areas.join(NAMES[0]);
-        Small::under(&folder, 40)?;
-        *small.borrow_mut() = Some(Small(folder));
+        let dir = areas.join(NAMES[0]);
+        Small::under(&dir, 40)?;
+        *small.borrow_mut() = Some(Small(dir));
         Ok(())
     };
     let stage = done(MirroredCluster::form_with(DETECT, DISK_MEBIBYTES, "", prepare, service));
@@ -267,7 +266,7 @@ fn r27_a_full_replica_disk_fails_and_the_service_continues_through_the_peer() {
     assert_eq!(done(stage.on_disk(1, "sha256sum fill")), written, "all of it is on the other copy");
     done(stage.await_lines(&writer, SOME));
     check(&stage, &writer);
-    comes_back(&stage);
+    disk_failure_survives_restart(&stage);
     assert_eq!(done(stage.on_disk(0, "sha256sum fill")), written, "all of it is on the copy that had failed");
     done(stage.await_lines(&writer, SOME));
     check(&stage, &writer);
@@ -275,7 +274,7 @@ fn r27_a_full_replica_disk_fails_and_the_service_continues_through_the_peer() {
 }
 
 /// A disk failure survives a node restart, until an operator re-enables the disk.
-fn comes_back(stage: &MirroredCluster) {
+fn disk_failure_survives_restart(stage: &MirroredCluster) {
     let failed = |disk: &Value| {
         let here = &disk["copies"][0]["here"];
         let problem = here["problem"].as_str().unwrap_or_default();
@@ -283,8 +282,8 @@ fn comes_back(stage: &MirroredCluster) {
     };
     let killed = done(stage.cluster.node(0));
     done(killed.signal(Signal::SIGKILL));
-    let anew = || Ok(stage.cluster.node(0).is_ok_and(|node| node.pid != killed.pid));
-    done(stage.told(await_true("a node that started anew", anew)));
+    let restarted = || Ok(stage.cluster.node(0).is_ok_and(|node| node.pid != killed.pid));
+    done(stage.told(await_true("a node that started anew", restarted)));
     done(
         stage.told(await_true("what the new node says", || Ok(stage.disk_on(0).is_ok_and(|it| failed(&it))))),
     );
@@ -306,34 +305,34 @@ fn comes_back(stage: &MirroredCluster) {
 
 /// A file-backed file system whose writes can be frozen.
 struct Held {
-    folder: std::path::PathBuf,
+    dir: std::path::PathBuf,
     image: std::path::PathBuf,
 }
 
 impl Held {
-    fn under(folder: &Path, image: std::path::PathBuf) -> io::Result<Self> {
-        fs::create_dir_all(folder)?;
+    fn under(dir: &Path, image: std::path::PathBuf) -> io::Result<Self> {
+        fs::create_dir_all(dir)?;
         File::create(&image)?.set_len(128 << 20)?;
         let run = |command: &mut Command| match command.status()?.success() {
             true => Ok(()),
             false => Err(io::Error::other(format!("{command:?} failed"))),
         };
         run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
-        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(folder))?;
-        Ok(Self { folder: folder.to_owned(), image })
+        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(dir))?;
+        Ok(Self { dir: dir.to_owned(), image })
     }
 
     fn hold(&self, hold: bool) {
-        let word = if hold { "-f" } else { "-u" };
-        assert!(Command::new("fsfreeze").arg(word).arg(&self.folder).status().unwrap().success());
+        let flag = if hold { "-f" } else { "-u" };
+        assert!(Command::new("fsfreeze").arg(flag).arg(&self.dir).status().unwrap().success());
     }
 }
 
 impl Drop for Held {
     fn drop(&mut self) {
         // Processes blocked on it could not be killed otherwise.
-        let _it_may_go_on_already = Command::new("fsfreeze").arg("-u").arg(&self.folder).output();
-        let _it_ends_with_its_users = Command::new("umount").arg("-l").arg(&self.folder).status();
+        let _it_may_go_on_already = Command::new("fsfreeze").arg("-u").arg(&self.dir).output();
+        let _it_ends_with_its_users = Command::new("umount").arg("-l").arg(&self.dir).status();
         let _it_is_gone_with_its_folder = fs::remove_file(&self.image);
     }
 }

@@ -70,17 +70,17 @@ fn operator_commands_on_mirrored_disks_work_as_described() {
 
 /// A resync of equal replicas needs confirmation, and is refused without it.
 fn nothing_differs(stage: &MirroredCluster, active: usize) {
-    let (ok, said) = done(stage.said(active, &["mirror", "rebuild", DISK]));
-    assert!(!ok && said.contains("TSK-1817") && said.contains("--full"), "{said}");
+    let (ok, printed) = done(stage.said(active, &["mirror", "rebuild", DISK]));
+    assert!(!ok && printed.contains("TSK-1817") && printed.contains("--full"), "{printed}");
     if !is_there("script") {
         return;
     }
     let program = &stage.cluster.make().program;
     let data = stage.cluster.data(active);
-    let words = format!("{} --data {} mirror rebuild {DISK}", program.display(), data.display());
+    let command_line = format!("{} --data {} mirror rebuild {DISK}", program.display(), data.display());
     let answered = |answer: &str| {
         let mut command = stage.cluster.lab().command(active, "script").unwrap();
-        command.args(["-qec", &words, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.args(["-qec", &command_line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
         // Keep stdin open: end of file would count as an answer.
         let mut input = child.stdin.take().unwrap();
@@ -90,19 +90,19 @@ fn nothing_differs(stage: &MirroredCluster, active: usize) {
         drop(input);
         (ended.success(), text(&child.wait_with_output().unwrap()))
     };
-    let (ok, said) = answered("n\n");
-    assert!(!ok && said.contains("do not differ. Copy everything anyway?"), "{said}");
-    assert!(said.contains("TSK-1817"), "{said}");
-    let (ok, said) = answered("y\n");
-    assert!(ok && said.contains("do not differ. Copy everything anyway?"), "{said}");
+    let (ok, printed) = answered("n\n");
+    assert!(!ok && printed.contains("do not differ. Copy everything anyway?"), "{printed}");
+    assert!(printed.contains("TSK-1817"), "{printed}");
+    let (ok, printed) = answered("y\n");
+    assert!(ok && printed.contains("do not differ. Copy everything anyway?"), "{printed}");
     done(stage.await_whole());
 }
 
 /// The same through the CLUSTERPRO commands, called and parsed as its users' scripts do.
 fn by_other_names(stage: &MirroredCluster, active: usize) {
     let commands = stage.areas.path().join("commands").display().to_string();
-    let (ok, said) = done(stage.said(active, &["faces", "install", &commands]));
-    assert!(ok && said.contains("clpmdctrl"), "{said}");
+    let (ok, printed) = done(stage.said(active, &["faces", "install", &commands]));
+    assert!(ok && printed.contains("clpmdctrl"), "{printed}");
     let path = format!("PATH={commands}:/usr/bin:/bin");
     let data = format!("TASUKI_DATA={}", stage.cluster.data(active).display());
     let typed = |line: &str| {
@@ -122,21 +122,21 @@ fn by_other_names(stage: &MirroredCluster, active: usize) {
     let good = format!("every replica of {DISK} is up to date\n");
     let wait = format!("clpmdctrl --rwait {DISK} -timeout 120 -rcancel");
     assert_eq!(typed(&format!("clpmdctrl --rwait {DISK}")), (Some(0), good), "nothing is begun");
-    let (code, said) = typed(&format!("clpmdctrl --recovery {DISK}"));
-    assert!(code != Some(0) && said.contains("TSK-1817"), "{said}");
+    let (code, printed) = typed(&format!("clpmdctrl --recovery {DISK}"));
+    assert!(code != Some(0) && printed.contains("TSK-1817"), "{printed}");
     let (own, other) = (NAMES[active], NAMES[1 - active]);
     for all in [format!("clpmdctrl --force {DISK}"), format!("yes | clpmdctrl -f {own} {DISK}")] {
         assert_eq!(typed(&all), (Some(0), format!("{DISK} is resyncing from {own} to {other}\n")));
         assert_eq!(typed(&wait).0, Some(0));
     }
-    let (code, said) = typed(&format!("clpmdctrl -f nobody {DISK}"));
-    assert!(code != Some(0) && said.contains("is not up to date"), "{said}");
-    let (code, said) = typed(&format!("clpmdctrl --break {DISK}"));
-    assert!(code != Some(0) && said.contains("no resync or verification is running"), "{said}");
+    let (code, printed) = typed(&format!("clpmdctrl -f nobody {DISK}"));
+    assert!(code != Some(0) && printed.contains("is not up to date"), "{printed}");
+    let (code, printed) = typed(&format!("clpmdctrl --break {DISK}"));
+    assert!(code != Some(0) && printed.contains("no resync or verification is running"), "{printed}");
     let size = (Some(0), format!("{DISK} has 32.0 MiB now\n"));
     assert_eq!(typed(&format!("clpmdctrl --resize 32M {DISK}")), size);
-    let (code, said) = typed("clpmdctrl -r none");
-    assert!(code != Some(0) && said.contains("none"), "{said}");
+    let (code, printed) = typed("clpmdctrl -r none");
+    assert!(code != Some(0) && printed.contains("none"), "{printed}");
 
     // Without the peer its replica is unknown, and the command does not hang.
     done(stage.told(stage.cluster.power_off(1 - active)));
@@ -151,58 +151,58 @@ fn by_other_names(stage: &MirroredCluster, active: usize) {
 
 /// A certificate directory in the layout that GnuTLS expects.
 fn certificate(stage: &MirroredCluster, active: usize, role: &str) -> PathBuf {
-    let folder = stage.areas.path().join(role);
-    let out = folder.display().to_string();
-    let words = ["cluster", "certificate", "probe", "--role", role, "--out", &out];
-    let (ok, said) = done(stage.said(active, &words));
-    assert!(ok, "{said}");
+    let dir = stage.areas.path().join(role);
+    let out = dir.display().to_string();
+    let args = ["cluster", "certificate", "probe", "--role", role, "--out", &out];
+    let (ok, printed) = done(stage.said(active, &args));
+    assert!(ok, "{printed}");
     for (from, to) in
         [("ca.pem", "ca-cert.pem"), ("probe.pem", "client-cert.pem"), ("probe.key", "client-key.pem")]
     {
-        fs::copy(folder.join(from), folder.join(to)).unwrap();
+        fs::copy(dir.join(from), dir.join(to)).unwrap();
     }
-    folder
+    dir
 }
 
 /// NBD over TLS, from the other server: libnbd's programs, and QEMU's.
 fn others_use_it(stage: &MirroredCluster, active: usize) {
-    let folder = certificate(stage, active, "admin");
-    let keys = folder.display().to_string();
+    let dir = certificate(stage, active, "admin");
+    let keys = dir.display().to_string();
     let other = 1 - active;
-    let place = |server: usize| Network::Interconnect.address(server);
+    let address_of = |server: usize| Network::Interconnect.address(server);
     let uri = |server: usize, scheme: &str| {
-        format!("{scheme}://{}:{PORT}/{DISK}?tls-certificates={keys}", place(server))
+        format!("{scheme}://{}:{PORT}/{DISK}?tls-certificates={keys}", address_of(server))
     };
-    let run = |words: &[&str]| {
-        let output = stage.cluster.lab().run(other, words).unwrap();
+    let run = |args: &[&str]| {
+        let output = stage.cluster.lab().run(other, args).unwrap();
         (output.status.success(), text(&output))
     };
     if is_there("nbdinfo") {
-        let (ok, said) = run(&["nbdinfo", &uri(active, "nbds")]);
-        assert!(ok && said.contains("export-size: 33554432") && said.contains("with TLS"), "{said}");
+        let (ok, printed) = run(&["nbdinfo", &uri(active, "nbds")]);
+        assert!(ok && printed.contains("export-size: 33554432") && printed.contains("with TLS"), "{printed}");
         assert!(!run(&["nbdinfo", &uri(active, "nbd")]).0, "nothing is told without TLS");
         assert!(!run(&["nbdinfo", &uri(other, "nbds")]).0, "it is where the disk is open, and nowhere else");
-        fs::rename(folder.join("client-cert.pem"), folder.join("hidden")).unwrap();
+        fs::rename(dir.join("client-cert.pem"), dir.join("hidden")).unwrap();
         assert!(!run(&["nbdinfo", &uri(active, "nbds")]).0, "without a certificate nobody comes in");
-        fs::rename(folder.join("hidden"), folder.join("client-cert.pem")).unwrap();
+        fs::rename(dir.join("hidden"), dir.join("client-cert.pem")).unwrap();
         let reads_only = certificate(stage, active, "viewer").display().to_string();
-        let uri = format!("nbds://{}:{PORT}/{DISK}?tls-certificates={reads_only}", place(active));
+        let uri = format!("nbds://{}:{PORT}/{DISK}?tls-certificates={reads_only}", address_of(active));
         assert!(!run(&["nbdinfo", &uri]).0, "who may only read may not write past the file system");
     }
     if is_there("qemu-io") {
         let creds = format!("tls-creds-x509,id=tls,endpoint=client,sanity-check=no,dir={keys}");
-        let image = format!("driver=nbd,host={},port={PORT},export={DISK},tls-creds=tls", place(active));
-        let of_qemu = |program: &str, words: &[&str]| {
-            let (ok, said) =
-                run(&[&[program], words, &["--object", &creds, "--image-opts", &image]].concat());
-            assert!(ok, "{program}: {said}");
-            said
+        let image = format!("driver=nbd,host={},port={PORT},export={DISK},tls-creds=tls", address_of(active));
+        let of_qemu = |program: &str, args: &[&str]| {
+            let (ok, printed) =
+                run(&[&[program], args, &["--object", &creds, "--image-opts", &image]].concat());
+            assert!(ok, "{program}: {printed}");
+            printed
         };
         assert!(of_qemu("qemu-img", &["info"]).contains("33554432 bytes"));
         let (write, read) = (format!("write -f -P 0x5a {FREE} 64k"), format!("read -P 0x5a {FREE} 64k"));
-        let said = of_qemu("qemu-io", &["-c", &write, "-c", &read]);
-        assert!(said.contains("wrote 65536") && said.contains("read 65536"), "{said}");
-        assert!(!said.contains("verification failed"), "{said}");
+        let printed = of_qemu("qemu-io", &["-c", &write, "-c", &read]);
+        assert!(printed.contains("wrote 65536") && printed.contains("read 65536"), "{printed}");
+        assert!(!printed.contains("verification failed"), "{printed}");
         for (server, name) in NAMES.iter().enumerate().take(2) {
             let mut there = [0; 65536];
             let area = fs::File::open(stage.place(server, "data")).unwrap();
@@ -210,8 +210,8 @@ fn others_use_it(stage: &MirroredCluster, active: usize) {
             assert!(there == [0x5a; 65536], "it is on the copy of {name}");
         }
         if is_there("nbddump") {
-            let (ok, said) = run(&["nbddump", &uri(active, "nbds")]);
-            assert!(ok && said.contains("5a 5a 5a 5a"), "{said}");
+            let (ok, printed) = run(&["nbddump", &uri(active, "nbds")]);
+            assert!(ok && printed.contains("5a 5a 5a 5a"), "{printed}");
         }
         of_qemu("qemu-io", &["-c", &format!("write -f -z {FREE} 64k")]);
     }
@@ -222,8 +222,8 @@ fn others_use_it(stage: &MirroredCluster, active: usize) {
                  print(h.get_size(), h.get_tls_negotiated(), h.can_multi_conn())",
                 uri(active, "nbds")
             );
-            let (ok, said) = run(&[python, "-c", &script]);
-            assert!(ok && said.contains("33554432 True True"), "{said}");
+            let (ok, printed) = run(&[python, "-c", &script]);
+            assert!(ok && printed.contains("33554432 True True"), "{printed}");
         }
         None => println!("skipped in part, because libnbd's Python module is missing"),
     }
@@ -254,8 +254,8 @@ fn presses(stage: &MirroredCluster) {
     };
     let plain = write("plain");
     let active = done(stage.active());
-    let (ok, said) = done(stage.said(active, &["resource", "modify", DISK, "--attr", "compression=lz4"]));
-    assert!(ok, "{said}");
+    let (ok, printed) = done(stage.said(active, &["resource", "modify", DISK, "--attr", "compression=lz4"]));
+    assert!(ok, "{printed}");
     done(stage.await_whole());
     done(stage.told(stage.cluster.move_to(1 - active)));
     done(stage.await_whole());
@@ -279,32 +279,36 @@ fn create(stage: &MirroredCluster) {
         let made = Command::new("mkfs.ext4").args(["-q", "-F", "-d"]).arg(&kept).arg(&data).status().unwrap();
         assert!(made.success());
     }
-    let place = |server: usize, what: &str| stage.place(server, what).display().to_string();
+    let area_path = |server: usize, what: &str| stage.place(server, what).display().to_string();
     let own = |server: usize| {
-        let (data, meta) = (place(server, "data2"), place(server, "meta2"));
+        let (data, meta) = (area_path(server, "data2"), area_path(server, "meta2"));
         format!("{} = {{ data = \"{data}\", metadata = \"{meta}\" }}", NAMES[server])
     };
-    let (data, meta) = (place(0, "data2"), place(0, "meta2"));
+    let (data, meta) = (area_path(0, "data2"), area_path(0, "meta2"));
     let per_server = format!("per_server={{ {}, {} }}", own(0), own(1));
-    let folder = stage.areas.path().join("mnt2");
-    let mount = format!("mount={}", folder.display());
+    let dir = stage.areas.path().join("mnt2");
+    let mount = format!("mount={}", dir.display());
     let once = "on_start_failure={ retries = 0, failovers = 0, final = \"none\" }";
     let areas = ["--data-area", &data, "--metadata-area", &meta];
-    let words =
+    let args =
         [&["mirror", "create", NEW, "--group", GROUP][..], &areas, &[&per_server, &mount, once]].concat();
     let disk = || {
-        let (ok, said) = stage.said(active, &["mirror", "status", NEW, "--json"])?;
-        Ok::<Value, io::Error>(if ok { serde_json::from_str(&said).unwrap_or_default() } else { Value::Null })
+        let (ok, printed) = stage.said(active, &["mirror", "status", NEW, "--json"])?;
+        Ok::<Value, io::Error>(if ok {
+            serde_json::from_str(&printed).unwrap_or_default()
+        } else {
+            Value::Null
+        })
     };
-    let (ok, said) = done(stage.said(active, &[&words[..], &["--dry-run"]].concat()));
-    assert!(ok && done(disk())[0].is_null(), "it was only tried: {said}");
-    let (ok, said) = done(stage.said(active, &words));
-    assert!(ok, "{said}");
+    let (ok, printed) = done(stage.said(active, &[&args[..], &["--dry-run"]].concat()));
+    assert!(ok && done(disk())[0].is_null(), "it was only tried: {printed}");
+    let (ok, printed) = done(stage.said(active, &args));
+    assert!(ok, "{printed}");
     // A resource added to a running group starts when the group is started.
-    let (ok, said) = done(stage.said(active, &["group", "stop", GROUP]));
-    assert!(ok, "{said}");
-    let (ok, said) = done(stage.said(active, &["group", "start", GROUP, "--no-wait"]));
-    assert!(ok, "{said}");
+    let (ok, printed) = done(stage.said(active, &["group", "stop", GROUP]));
+    assert!(ok, "{printed}");
+    let (ok, printed) = done(stage.said(active, &["group", "start", GROUP, "--no-wait"]));
+    assert!(ok, "{printed}");
     let refused = || {
         let (_, shown) = stage.said(active, &["group", "status", GROUP])?;
         let (_, explained) = stage.said(active, &["explain", GROUP])?;
@@ -317,24 +321,24 @@ fn create(stage: &MirroredCluster) {
         let there = Command::new("debugfs").args(show).arg(stage.place(server, "data2")).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&there.stdout), "somebody needs it\n", "it is as it was");
     }
-    let (ok, said) = done(stage.said(active, &["group", "stop", GROUP, "--no-wait"]));
-    assert!(ok, "{said}");
+    let (ok, printed) = done(stage.said(active, &["group", "stop", GROUP, "--no-wait"]));
+    assert!(ok, "{printed}");
     // Its replicas take a moment to reopen, so allow retries.
     let again = "on_start_failure={ retries = 1000, failovers = 1, final = \"none\" }";
-    let words = ["resource", "modify", NEW, "--attr", "initial_mkfs=force", "--attr", again];
-    let (ok, said) = done(stage.said(active, &words));
-    assert!(ok, "{said}");
+    let args = ["resource", "modify", NEW, "--attr", "initial_mkfs=force", "--attr", again];
+    let (ok, printed) = done(stage.said(active, &args));
+    assert!(ok, "{printed}");
     let starts = || Ok(stage.said(active, &["group", "start", GROUP])?.0);
     done(stage.told(await_true("the group with its new disk", starts)));
     let good = || Ok(disk()?[0]["good"].as_array().is_some_and(|good| good.len() == 2));
     done(stage.told(await_true("both copies of the new disk", good)));
     done(stage.await_whole());
     let active = done(stage.active());
-    let there = stage.cluster.lab().run(active, &["ls", &folder.display().to_string()]).unwrap();
+    let there = stage.cluster.lab().run(active, &["ls", &dir.display().to_string()]).unwrap();
     assert_eq!(text(&there), "lost+found\n", "it is a new file system");
-    let (ok, said) = done(stage.said(active, &["mirror", "detail", NEW]));
-    assert!(ok && said.contains("up to date   kiki, lala"), "{said}");
-    println!("{said}");
+    let (ok, printed) = done(stage.said(active, &["mirror", "detail", NEW]));
+    assert!(ok && printed.contains("up to date   kiki, lala"), "{printed}");
+    println!("{printed}");
 }
 
 /// Many large concurrent writes, to measure memory use.

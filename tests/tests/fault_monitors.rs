@@ -17,7 +17,7 @@ use tasuki_tests::{
 /// Waits until each server reports its expected monitor state; returns the last server's detail.
 fn await_states(cluster: &Cluster, monitor: &str, wanted: [MonitorState; 3]) -> String {
     let mut seen = String::new();
-    let said = await_some(monitor, || {
+    let detail = await_some(monitor, || {
         let status = cluster.status().ok();
         let found = status.and_then(|status| status.monitors.into_iter().find(|one| one.name == monitor));
         let servers = found.map(|monitor| monitor.servers).unwrap_or_default();
@@ -25,7 +25,7 @@ fn await_states(cluster: &Cluster, monitor: &str, wanted: [MonitorState; 3]) -> 
         let states: Vec<MonitorState> = servers.iter().map(|server| server.state()).collect();
         Ok(servers.into_iter().next_back().filter(|_| states == wanted).map(|server| server.detail))
     });
-    said.unwrap_or_else(|error| panic!("{error}: {seen}\n{}", cluster.last_words(20)))
+    detail.unwrap_or_else(|error| panic!("{error}: {seen}\n{}", cluster.last_words(20)))
 }
 
 #[test]
@@ -36,11 +36,11 @@ fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
         return println!("skipped, because {why}");
     }
     let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
-    let folder = cluster.lab().folder();
-    let file = folder.join("file");
+    let dir = cluster.lab().folder();
+    let file = dir.join("file");
     fs::write(&file, vec![7; 1 << 16]).unwrap();
     let file = file.to_str().unwrap();
-    let mut config = OpenOptions::new().append(true).open(folder.join("cluster.toml")).unwrap();
+    let mut config = OpenOptions::new().append(true).open(dir.join("cluster.toml")).unwrap();
     for (name, settings) in [
         ("link", "type = \"nic\"\ndevice = \"public\"".to_owned()),
         ("files", format!("type = \"disk\"\ndevice = \"{file}\"")),
@@ -64,14 +64,14 @@ fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
     await_states(&cluster, "home", home);
 
     cluster.lab().cut(2, &[Network::Public]).unwrap();
-    let said = await_states(&cluster, "link", [Normal, Normal, Error]);
-    assert!(said.starts_with("interface public has no carrier"), "{said}");
+    let detail = await_states(&cluster, "link", [Normal, Normal, Error]);
+    assert!(detail.starts_with("interface public has no carrier"), "{detail}");
     await_states(&cluster, "both", [Normal; 3]);
     fs::remove_file(file).unwrap();
-    let said = await_states(&cluster, "files", [Error; 3]);
-    assert!(said.starts_with(&format!("reading {file}: No such file")), "{said}");
-    let said = await_states(&cluster, "both", [Normal, Normal, Error]);
-    assert!(said.starts_with("2 of 2 have failed: link: interface public"), "{said}");
+    let detail = await_states(&cluster, "files", [Error; 3]);
+    assert!(detail.starts_with(&format!("reading {file}: No such file")), "{detail}");
+    let detail = await_states(&cluster, "both", [Normal, Normal, Error]);
+    assert!(detail.starts_with("2 of 2 have failed: link: interface public"), "{detail}");
 
     cluster.lab().heal(2, &[Network::Public]).unwrap();
     await_states(&cluster, "link", [Normal; 3]);
@@ -91,10 +91,10 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
     }
     let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
     // A link that carries nothing else.
-    let cable = |line: &str| cluster.lab().with_machine(0, |machine| machine.ip(line)).unwrap().unwrap();
-    cable("link add cable type veth peer name socket\nlink set cable up\nlink set socket up\n");
-    let folder = cluster.lab().folder().to_owned();
-    let (script, notes, hold) = (folder.join("note"), folder.join("notes"), folder.join("hold"));
+    let ip = |line: &str| cluster.lab().with_machine(0, |machine| machine.ip(line)).unwrap().unwrap();
+    ip("link add cable type veth peer name socket\nlink set cable up\nlink set socket up\n");
+    let dir = cluster.lab().folder().to_owned();
+    let (script, notes, hold) = (dir.join("note"), dir.join("notes"), dir.join("hold"));
     let text = format!(
         "#!/bin/sh\necho $1 >> {}\nwhile [ $1 = start ] && [ -e {} ]; do sleep 0.02; done\n",
         notes.display(),
@@ -102,7 +102,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
     );
     fs::write(&script, text).unwrap();
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-    let mut config = OpenOptions::new().append(true).open(folder.join("cluster.toml")).unwrap();
+    let mut config = OpenOptions::new().append(true).open(dir.join("cluster.toml")).unwrap();
     let script = script.display();
     writeln!(
         config,
@@ -115,11 +115,11 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
     let cluster = cluster.form().unwrap();
     // One group can run on one server only, so the cluster never reports full redundancy.
     cluster.await_servers().unwrap();
-    let noted = |word: &str| {
+    let noted = |wanted: &str| {
         let notes = fs::read_to_string(&notes).unwrap_or_default();
-        notes.lines().filter(|line| *line == word).count()
+        notes.lines().filter(|line| *line == wanted).count()
     };
-    let said = |state: MonitorState| {
+    let await_monitor = |state: MonitorState| {
         await_some("the monitor", || {
             let monitors = cluster.status().map(|status| status.monitors).unwrap_or_default();
             let found = monitors.into_iter().find(|one| one.name == "cable");
@@ -134,7 +134,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
             .unwrap()
             .unwrap();
     };
-    let events = folder.join("events");
+    let events = dir.join("events");
     let mut watching = cluster.lab().command(0, program().unwrap()).unwrap();
     watching.arg("--data").arg(cluster.data(0)).args(["event", "watch", "--json"]);
     let mut watching = watching.stdout(fs::File::create(&events).unwrap()).spawn().unwrap();
@@ -149,7 +149,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
     // Repeat until a round's events are received.
     let mut took = Vec::new();
     for round in 1.. {
-        said(MonitorState::Normal);
+        await_monitor(MonitorState::Normal);
         await_true("its start", || Ok(noted("start") == round)).unwrap();
         let heard = events.metadata().unwrap().len() > 0;
         let began = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
@@ -159,7 +159,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
             let at = await_some("its stop", || Ok(acted(began)));
             took.push(at.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(20))) - began);
         }
-        said(MonitorState::Error);
+        await_monitor(MonitorState::Error);
         link("up");
         if took.len() == ROUNDS {
             break;
@@ -169,16 +169,16 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_reports_it() {
     watching.wait().unwrap();
 
     // A loss during the program's start is handled once it has started.
-    said(MonitorState::Normal);
+    await_monitor(MonitorState::Normal);
     let stops = noted("stop");
     await_true("its start", || Ok(noted("start") == stops + 1)).unwrap();
     fs::write(&hold, "").unwrap();
     link("down");
     await_true("its next start", || Ok(noted("start") == stops + 2)).unwrap();
     link("up");
-    said(MonitorState::Normal);
+    await_monitor(MonitorState::Normal);
     link("down");
-    said(MonitorState::Error);
+    await_monitor(MonitorState::Error);
     assert_eq!(noted("stop"), stops + 1, "a start is not interrupted");
     fs::remove_file(&hold).unwrap();
     await_true("its end", || Ok(noted("stop") == stops + 2)).unwrap();

@@ -14,10 +14,10 @@ const ADDRESS: &str = "10.77.0.241";
 const POSTGRES: &str = "/usr/lib/postgresql/15/bin";
 
 /// A database on every server, and a group that promotes one of them.
-fn config(folder: &Path) -> String {
+fn config(dir: &Path) -> String {
     let own = |server: &str| {
-        let place = folder.join(server).display().to_string();
-        format!("pgdata = \"{place}/data\", pghost = \"{place}\"")
+        let server_dir = dir.join(server).display().to_string();
+        format!("pgdata = \"{server_dir}/data\", pghost = \"{server_dir}\"")
     };
     let others =
         SERVERS[1..].iter().map(|server| format!("{server} = {{ parameters = {{ {} }} }}", own(server)));
@@ -54,18 +54,18 @@ on_start_failure = {{ retries = 0, failovers = 2 }}
 }
 
 struct Databases {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     cluster: Cluster,
 }
 
 impl Databases {
     /// Gives the first server a cleanly stopped database, and the others a copy.
     fn new() -> Self {
-        let folder = tempfile::Builder::new().prefix("tasuki-paf-").tempdir().unwrap();
-        fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        let place = folder.path().display().to_string();
+        let dir = tempfile::Builder::new().prefix("tasuki-paf-").tempdir().unwrap();
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        let root = dir.path().display().to_string();
         let made = shell(
-            folder.path(),
+            dir.path(),
             &format!(
                 "install -d -o postgres kiki lala mimi
                  su postgres -c '{POSTGRES}/initdb -D kiki/data -A trust -N'
@@ -85,13 +85,13 @@ host all all 10.77.0.0/24 trust
 host replication all 10.77.0.0/24 trust
 END
                  for server in kiki lala mimi; do cat > $server/own.conf <<END
-unix_socket_directories = '{place}/$server'
+unix_socket_directories = '{root}/$server'
 primary_conninfo = 'host={ADDRESS} user=postgres application_name=$server'
 END
                  done
                  su postgres -c '{POSTGRES}/pg_ctl -D kiki/data -w -l kiki/log -o \"-c listen_addresses=\" start'
                  for server in lala mimi; do
-                     su postgres -c \"{POSTGRES}/pg_basebackup -h {place}/kiki -c fast -D $server/data\"
+                     su postgres -c \"{POSTGRES}/pg_basebackup -h {root}/kiki -c fast -D $server/data\"
                  done
                  su postgres -c '{POSTGRES}/pg_ctl -D kiki/data -w stop'"
             ),
@@ -102,18 +102,18 @@ END
             .form()
             .unwrap();
         cluster.await_whole().unwrap();
-        let file = folder.path().join("cluster.toml");
-        fs::write(&file, cluster.config() + &config(folder.path())).unwrap();
+        let file = dir.path().join("cluster.toml");
+        fs::write(&file, cluster.config() + &config(dir.path())).unwrap();
         let pushed = cluster.tasuki(0, &["config", "push", &file.display().to_string()]).unwrap();
         assert!(pushed.status.success(), "{}", String::from_utf8_lossy(&pushed.stderr));
-        Self { folder, cluster }
+        Self { dir, cluster }
     }
 
     fn sql(&self, server: usize, text: &str) -> Option<String> {
-        let place = self.folder.path().join(SERVERS[server]).display().to_string();
+        let server_dir = self.dir.path().join(SERVERS[server]).display().to_string();
         let psql = format!("{POSTGRES}/psql");
-        let words = [&psql, "-h", &place, "-U", "postgres", "-Atqc", text];
-        let done = self.cluster.lab().run(server, &words).ok()?;
+        let args = [&psql, "-h", &server_dir, "-U", "postgres", "-Atqc", text];
+        let done = self.cluster.lab().run(server, &args).ok()?;
         done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
     }
 
@@ -174,7 +174,7 @@ END
 
     /// Kills a database's main process.
     fn crash(&self, server: usize) {
-        let file = self.folder.path().join(SERVERS[server]).join("data/postmaster.pid");
+        let file = self.dir.path().join(SERVERS[server]).join("data/postmaster.pid");
         let first = fs::read_to_string(file).unwrap().lines().next().unwrap().to_owned();
         self.signal(server, "-KILL", &first);
     }
@@ -184,8 +184,8 @@ END
     }
 }
 
-fn shell(folder: &Path, lines: &str) -> Result<(), String> {
-    let done = Command::new("sh").args(["-ec", lines]).current_dir(folder).output().unwrap();
+fn shell(dir: &Path, lines: &str) -> Result<(), String> {
+    let done = Command::new("sh").args(["-ec", lines]).current_dir(dir).output().unwrap();
     done.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&done.stderr).into_owned())
 }
 
@@ -254,12 +254,12 @@ fn a_database_under_paf_is_recovered_in_place_moves_and_survives_its_server() {
     });
     refused.unwrap_or_else(|error| panic!("{error}\n{}", all.cluster.last_words(60)));
     all.cluster.await_servers().unwrap();
-    let (place, lost, whole) = (all.folder.path().display(), SERVERS[second], SERVERS[third]);
+    let (root, lost, whole) = (all.dir.path().display(), SERVERS[second], SERVERS[third]);
     let copied = shell(
-        all.folder.path(),
+        all.dir.path(),
         &format!(
             "rm -rf {lost}/data
-             su postgres -c '{POSTGRES}/pg_basebackup -h {place}/{whole} -c fast -D {lost}/data'"
+             su postgres -c '{POSTGRES}/pg_basebackup -h {root}/{whole} -c fast -D {lost}/data'"
         ),
     );
     copied.unwrap();

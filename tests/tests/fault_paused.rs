@@ -107,10 +107,10 @@ impl Shared {
 
 /// A client that sends each number only after the previous one was answered.
 fn count(target: SocketAddr, stop: &AtomicBool) -> u64 {
-    let patience = Duration::from_millis(250);
+    let timeout = Duration::from_millis(250);
     let ask = |number: u64| {
-        let mut stream = TcpStream::connect_timeout(&target, patience)?;
-        stream.set_read_timeout(Some(patience))?;
+        let mut stream = TcpStream::connect_timeout(&target, timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
         writeln!(stream, "{number}")?;
         let mut line = String::new();
         BufReader::new(stream).read_line(&mut line)?;
@@ -139,8 +139,8 @@ fn interleaved(lines: &[(u64, u64)]) -> usize {
 /// With `silent`, the frozen server's kernel is silent too, as in a paused virtual machine. Otherwise it
 /// still answers for the address and accepts connections that are never served.
 fn frozen_and_thawed(checks: bool, silent: bool) -> Vec<(u64, u64)> {
-    let folder = tempfile::tempdir().unwrap();
-    let (script, socket) = (folder.path().join("service.py"), folder.path().join("shared"));
+    let dir = tempfile::tempdir().unwrap();
+    let (script, socket) = (dir.path().join("service.py"), dir.path().join("shared"));
     fs::write(&script, SERVICE).unwrap();
     let shared = Shared::start(&socket, checks);
     let service = format!("python3 {} {}", script.display(), socket.display());

@@ -36,22 +36,22 @@ fn make(servers: usize) -> ClusterOptions {
 }
 
 /// One cluster takes all patterns in turn, which also tests that it recovers fully each time.
-fn suffer(make: ClusterOptions, pictures: Vec<PartitionPattern>) {
+fn suffer(make: ClusterOptions, patterns: Vec<PartitionPattern>) {
     let cluster = Cluster::start(make).unwrap();
     println!("{} servers formed in {:?}", cluster.size(), cluster.formation().all);
-    suffer_on(&cluster, pictures);
+    suffer_on(&cluster, patterns);
 }
 
-fn suffer_on(cluster: &Cluster, pictures: Vec<PartitionPattern>) {
+fn suffer_on(cluster: &Cluster, patterns: Vec<PartitionPattern>) {
     let began = Instant::now();
     println!("{}", PartitionResult::head());
     let mut failed = Vec::new();
-    for picture in pictures {
-        match cluster.fall_apart(&picture) {
+    for pattern in patterns {
+        match cluster.fall_apart(&pattern) {
             Ok(parted) => println!("{parted}"),
             Err(error) => {
                 println!("FAILED: {error}");
-                failed.push(picture.name);
+                failed.push(pattern.name);
             }
         }
     }
@@ -174,8 +174,8 @@ fn frozen_groups_resume_unless_another_server_owned_them() {
     })
     .unwrap();
     cluster.lab().part(&[]).unwrap();
-    let anew = |after: &[Option<i32>]| after[2].is_some() && after[2] != before[2];
-    await_true("that it was started anew at home", || Ok(anew(&all(false)))).unwrap();
+    let restarted = |after: &[Option<i32>]| after[2].is_some() && after[2] != before[2];
+    await_true("that it was started anew at home", || Ok(restarted(&all(false)))).unwrap();
     assert_eq!(all(false)[..2], before[..2], "nobody else noticed");
 }
 

@@ -29,15 +29,15 @@ fn done<T>(outcome: io::Result<T>) -> T {
     outcome.unwrap_or_else(|error| panic!("{error}"))
 }
 
-fn said(cluster: &Cluster, server: usize, words: &[&str]) -> String {
-    done(succeeded(&done(cluster.tasuki(server, words))))
+fn stdout_of(cluster: &Cluster, server: usize, args: &[&str]) -> String {
+    done(succeeded(&done(cluster.tasuki(server, args))))
 }
 
 #[track_caller]
-fn refused(cluster: &Cluster, server: usize, words: &[&str], parts: &[&str]) {
-    let output = done(cluster.tasuki(server, words));
+fn refused(cluster: &Cluster, server: usize, args: &[&str], parts: &[&str]) {
+    let output = done(cluster.tasuki(server, args));
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success(), "{words:?} was not refused");
+    assert!(!output.status.success(), "{args:?} was not refused");
     for part in parts {
         assert!(text.contains(part), "{part:?} is not in:\n{text}");
     }
@@ -59,16 +59,17 @@ fn recover(cluster: &Cluster, left: usize) {
         Ok(cluster.calls().status(&cluster.data(left)).is_ok_and(|status| !status.confirmed))
     })
     .unwrap();
-    let words = ["cluster", "recover", "--lost-are-off", &names];
-    refused(cluster, left, &words, &["TSK-1208", "systemctl stop tasuki"]);
+    let args = ["cluster", "recover", "--lost-are-off", &names];
+    refused(cluster, left, &args, &["TSK-1208", "systemctl stop tasuki"]);
     stop(cluster, left);
     let plan: Value =
-        serde_json::from_str(&said(cluster, left, &["--json", "cluster", "recover", "--dry-run"])).unwrap();
+        serde_json::from_str(&stdout_of(cluster, left, &["--json", "cluster", "recover", "--dry-run"]))
+            .unwrap();
     assert_eq!(plan["given_up"], serde_json::json!(lost));
     assert_eq!(plan["groups"][0]["outcome"], "starts", "{plan}");
     refused(cluster, left, &["cluster", "recover"], &["TSK-1210", &names]);
     refused(cluster, left, &["cluster", "recover", "--lost-are-off", NAMES[left]], &["TSK-1210", &names]);
-    println!("{}", said(cluster, left, &words));
+    println!("{}", stdout_of(cluster, left, &args));
     done(cluster.start_guard(left));
     let online = await_true("the group on the server that is left", || {
         Ok(cluster.active_and_leader().is_ok_and(|(active, _)| active == left))
@@ -79,22 +80,22 @@ fn recover(cluster: &Cluster, left: usize) {
 /// An abandoned server boots again and reports what the operator must do.
 fn wakes_up(cluster: &Cluster, server: usize) {
     done(cluster.power_on(server));
-    let told = await_true("word that it was given up", || {
+    let logged = await_true("word that it was given up", || {
         Ok(fs::read_to_string(cluster.log(server))?.contains("TSK-1121"))
     });
-    told.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(60)));
+    logged.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(60)));
     done(cluster.power_off(server));
 }
 
 /// Rejoins a server after erasing its data directory.
-fn joins_anew(cluster: &Cluster, left: usize, server: usize) {
+fn erase_and_rejoin(cluster: &Cluster, left: usize, server: usize) {
     fs::remove_dir_all(cluster.data(server)).unwrap();
     done(cluster.lab().power_on(server));
     let token =
         done(await_some("a token", || Ok(cluster.calls().token(&cluster.data(left), NAMES[server]).ok())));
     let member = Network::Interconnect.address(left).to_string();
     let join = ["cluster", "join", &member, "--token", &token, "--server", NAMES[server]];
-    println!("{}", said(cluster, server, &join));
+    println!("{}", stdout_of(cluster, server, &join));
     done(cluster.start_guard(server));
 }
 
@@ -110,20 +111,20 @@ fn one_of_three_and_one_of_five_go_on_and_become_a_full_cluster_again() {
             done(Cluster::start(ClusterOptions { servers, ..ClusterOptions::with_detect(DETECT).unwrap() }));
         let left = servers - 1;
         let config = |text: String| text.lines().skip(1).map(str::to_owned).collect::<Vec<_>>();
-        let before = config(said(&cluster, left, &["config", "show"]));
+        let before = config(stdout_of(&cluster, left, &["config", "show"]));
         for lost in 0..left {
             done(cluster.power_off(lost));
         }
         recover(&cluster, left);
-        assert_eq!(config(said(&cluster, left, &["config", "show"])), before);
-        assert!(said(&cluster, left, &["history"]).contains("recovered on"));
+        assert_eq!(config(stdout_of(&cluster, left, &["config", "show"])), before);
+        assert!(stdout_of(&cluster, left, &["history"]).contains("recovered on"));
         wakes_up(&cluster, 0);
         for lost in 0..left {
-            joins_anew(&cluster, left, lost);
+            erase_and_rejoin(&cluster, left, lost);
         }
         let whole = cluster.await_whole();
         whole.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(60)));
-        said(&cluster, left, &["group", "move", GROUP, "--to", NAMES[0]]);
+        stdout_of(&cluster, left, &["group", "move", GROUP, "--to", NAMES[0]]);
         println!("one of {servers} has become a full cluster");
     }
 }
@@ -163,7 +164,7 @@ fn one_of_two_goes_on_with_everything_that_was_acknowledged() {
     // As in docs/recovery.md: its replica belongs to the old cluster ID.
     let area = fs::OpenOptions::new().write(true).open(stage.place(lost, "meta")).unwrap();
     io::copy(&mut io::Read::take(io::repeat(0), 10_000_000), &mut &area).unwrap();
-    joins_anew(&stage.cluster, left, lost);
+    erase_and_rejoin(&stage.cluster, left, lost);
     done(stage.await_good(2));
     done(stage.told(stage.cluster.move_to(lost)));
     nothing_is_missing("moved to the one that joined anew");

@@ -18,10 +18,10 @@ use tasuki_tests::{
 const ADDRESS: &str = "10.77.0.240";
 
 /// A hosts file with the servers' names.
-fn names(folder: &Path) -> PathBuf {
+fn names(dir: &Path) -> PathBuf {
     let address = |(number, server)| format!("{} {server}\n", Network::Interconnect.address(number));
     let servers: String = SERVERS.iter().enumerate().map(address).collect();
-    let names = folder.join("hosts");
+    let names = dir.join("hosts");
     fs::write(&names, format!("127.0.0.1 localhost\n{servers}")).unwrap();
     names
 }
@@ -37,10 +37,10 @@ fn know(cluster: &Cluster, server: usize, names: &Path) {
 }
 
 /// Redis on every server, and a group that promotes one instance.
-fn replicated(folder: &Path) -> String {
+fn replicated(dir: &Path) -> String {
     let own = |server: &str| {
-        let place = folder.join(server).display().to_string();
-        format!("parameters = {{ config = \"{place}/redis.conf\", rundir = \"{place}\" }}")
+        let server_dir = dir.join(server).display().to_string();
+        format!("parameters = {{ config = \"{server_dir}/redis.conf\", rundir = \"{server_dir}\" }}")
     };
     let others = SERVERS[1..].iter().map(|server| format!("{server} = {{ {} }}", own(server)));
     format!(
@@ -78,33 +78,33 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
         println!("skipped, because {why}");
         return;
     }
-    let folder = tempfile::Builder::new().prefix("tasuki-redis-").tempdir().unwrap();
-    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let directory = tempfile::Builder::new().prefix("tasuki-redis-").tempdir().unwrap();
+    fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
     for server in SERVERS {
-        let own = folder.path().join(server);
+        let own = directory.path().join(server);
         fs::create_dir(&own).unwrap();
         let dir = own.display();
         let config = format!("bind 0.0.0.0\nprotected-mode no\nsave \"\"\ndir {dir}\nlogfile {dir}/log\n");
         fs::write(own.join("redis.conf"), config).unwrap();
     }
     // A replica finds the promoted one by the name of its server.
-    let names = names(folder.path());
+    let names = names(directory.path());
     let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
         .unwrap()
         .form()
         .unwrap();
     (0..SERVERS.len()).for_each(|server| know(&cluster, server, &names));
     cluster.await_whole().unwrap();
-    let config = folder.path().join("cluster.toml");
-    fs::write(&config, cluster.config() + &replicated(folder.path())).unwrap();
-    let must = |server: usize, words: &[&str]| {
-        let done = cluster.tasuki(server, words).unwrap();
-        assert!(done.status.success(), "{words:?}: {}", String::from_utf8_lossy(&done.stderr));
+    let config = directory.path().join("cluster.toml");
+    fs::write(&config, cluster.config() + &replicated(directory.path())).unwrap();
+    let must = |server: usize, args: &[&str]| {
+        let done = cluster.tasuki(server, args).unwrap();
+        assert!(done.status.success(), "{args:?}: {}", String::from_utf8_lossy(&done.stderr));
     };
     must(0, &["config", "push", &config.display().to_string()]);
 
-    let redis = |server: usize, words: &[&str]| {
-        let done = cluster.lab().run(server, &[&["redis-cli"][..], words].concat()).ok()?;
+    let redis = |server: usize, args: &[&str]| {
+        let done = cluster.lab().run(server, &[&["redis-cli"][..], args].concat()).ok()?;
         done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
     };
     let promoted = |not: Option<usize>| {
@@ -142,8 +142,8 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
     await_value(&[first], "two");
     let moved = await_some("a move", || {
         let done = cluster.tasuki(second, &["group", "move", "cache-main", "--to", SERVERS[first]])?;
-        let said = String::from_utf8_lossy(&done.stderr).into_owned();
-        assert!(done.status.success() || said.contains("TSK-1638"), "{said}");
+        let stderr = String::from_utf8_lossy(&done.stderr).into_owned();
+        assert!(done.status.success() || stderr.contains("TSK-1638"), "{stderr}");
         Ok(done.status.success().then_some(()))
     });
     moved.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(40)));
@@ -155,12 +155,12 @@ fn a_redis_is_promoted_on_the_chosen_server_and_the_others_follow_it() {
 const POSTGRES: &str = "/usr/lib/postgresql/15/bin";
 
 /// PostgreSQL on two servers with the same initial data, and a group that promotes one instance.
-fn databases(folder: &Path) -> String {
+fn databases(dir: &Path) -> String {
     let own = |server: &str| {
-        let place = folder.join(server).display().to_string();
+        let server_dir = dir.join(server).display().to_string();
         format!(
-            "pgdata = \"{place}/data\", config = \"{place}/data/postgresql.conf\", tmpdir = \"{place}/tmp\", \
-             socketdir = \"{place}\", logfile = \"{place}/tmp/log\""
+            "pgdata = \"{server_dir}/data\", config = \"{server_dir}/data/postgresql.conf\", tmpdir = \"{server_dir}/tmp\", \
+             socketdir = \"{server_dir}\", logfile = \"{server_dir}/tmp/log\""
         )
     };
     format!(
@@ -206,22 +206,22 @@ address = "{ADDRESS}"
 }
 
 /// The same empty database for both.
-fn new_databases(folder: &Path) {
+fn new_databases(dir: &Path) {
     let run = |line: &str| {
-        let done = Command::new("sh").args(["-c", line]).current_dir(folder).output().unwrap();
+        let done = Command::new("sh").args(["-c", line]).current_dir(dir).output().unwrap();
         assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
     };
     run("mkdir -p kiki/tmp lala/tmp && chown -R postgres kiki lala");
     run(&format!("su postgres -c '{POSTGRES}/initdb -D kiki/data -A trust -N'"));
     let settings = "listen_addresses = '*'\nwal_level = replica\nhot_standby = on\nfsync = off\n";
-    let text = fs::read_to_string(folder.join("kiki/data/postgresql.conf")).unwrap() + settings;
+    let text = fs::read_to_string(dir.join("kiki/data/postgresql.conf")).unwrap() + settings;
     let access = "host all all 10.77.0.0/24 trust\nhost replication all 10.77.0.0/24 trust\n";
-    let known = fs::read_to_string(folder.join("kiki/data/pg_hba.conf")).unwrap();
-    fs::write(folder.join("kiki/data/pg_hba.conf"), known + access).unwrap();
+    let known = fs::read_to_string(dir.join("kiki/data/pg_hba.conf")).unwrap();
+    fs::write(dir.join("kiki/data/pg_hba.conf"), known + access).unwrap();
     run("cp -a kiki/data lala/");
     for server in ["kiki", "lala"] {
-        let socket = format!("unix_socket_directories = '{}'\n", folder.join(server).display());
-        fs::write(folder.join(server).join("data/postgresql.conf"), text.clone() + &socket).unwrap();
+        let socket = format!("unix_socket_directories = '{}'\n", dir.join(server).display());
+        fs::write(dir.join(server).join("data/postgresql.conf"), text.clone() + &socket).unwrap();
     }
 }
 
@@ -234,23 +234,24 @@ fn a_replica_of_a_database_is_promoted_when_the_server_with_the_first_is_lost() 
         println!("skipped, because {why}");
         return;
     }
-    let folder = tempfile::Builder::new().prefix("tasuki-pg-").tempdir().unwrap();
-    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    new_databases(folder.path());
+    let dir = tempfile::Builder::new().prefix("tasuki-pg-").tempdir().unwrap();
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    new_databases(dir.path());
     let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
         .unwrap()
         .form()
         .unwrap();
     cluster.await_whole().unwrap();
-    let config = folder.path().join("cluster.toml");
-    fs::write(&config, cluster.config() + &databases(folder.path())).unwrap();
+    let config = dir.path().join("cluster.toml");
+    fs::write(&config, cluster.config() + &databases(dir.path())).unwrap();
     let pushed = cluster.tasuki(0, &["config", "push", &config.display().to_string()]).unwrap();
     assert!(pushed.status.success(), "{}", String::from_utf8_lossy(&pushed.stderr));
 
     let sql = |server: usize, text: &str| {
-        let place = folder.path().join(SERVERS[server]).display().to_string();
+        let server_dir = dir.path().join(SERVERS[server]).display().to_string();
         let psql = format!("{POSTGRES}/psql");
-        let done = cluster.lab().run(server, &[&psql, "-h", &place, "-U", "postgres", "-Atqc", text]).ok()?;
+        let done =
+            cluster.lab().run(server, &[&psql, "-h", &server_dir, "-U", "postgres", "-Atqc", text]).ok()?;
         done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
     };
     let await_answer = |server: usize, text: &str, expected: &str| {
@@ -283,11 +284,11 @@ fn a_replica_of_a_database_is_promoted_when_the_server_with_the_first_is_lost() 
 const GALERA: &str = "/usr/lib/galera/libgalera_smm.so";
 
 /// A writable MariaDB on every server, with all instances promoted.
-fn galera(folder: &Path) -> String {
+fn galera(dir: &Path) -> String {
     let own = |server: &str| {
-        let place = folder.join(server).display().to_string();
+        let server_dir = dir.join(server).display().to_string();
         format!(
-            "config = \"{place}/my.cnf\", datadir = \"{place}/data\", pid = \"{place}/pid\", log = \"{place}/log\""
+            "config = \"{server_dir}/my.cnf\", datadir = \"{server_dir}/data\", pid = \"{server_dir}/pid\", log = \"{server_dir}/log\""
         )
     };
     let others =
@@ -328,10 +329,10 @@ fn every_instance_of_a_galera_is_promoted_and_a_lost_one_comes_back_with_what_th
         println!("skipped, because {why}");
         return;
     }
-    let folder = tempfile::Builder::new().prefix("tasuki-galera-").tempdir().unwrap();
-    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let dir = tempfile::Builder::new().prefix("tasuki-galera-").tempdir().unwrap();
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
     for (number, server) in SERVERS.iter().enumerate() {
-        let own = folder.path().join(server);
+        let own = dir.path().join(server);
         fs::create_dir(&own).unwrap();
         let address = Network::Interconnect.address(number);
         let config = format!(
@@ -344,13 +345,13 @@ fn every_instance_of_a_galera_is_promoted_and_a_lost_one_comes_back_with_what_th
         fs::write(own.join("my.cnf"), config).unwrap();
     }
     let run = |line: &str| {
-        let done = Command::new("sh").args(["-c", line]).current_dir(folder.path()).output().unwrap();
+        let done = Command::new("sh").args(["-c", line]).current_dir(dir.path()).output().unwrap();
         assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
     };
     run("mysql_install_db --no-defaults --user=mysql --skip-test-db --datadir=$PWD/kiki/data");
     run("cp -a kiki/data lala/ && cp -a kiki/data mimi/ && chown mysql kiki lala mimi");
     run("install -d -o mysql /run/mysqld kiki/run lala/run mimi/run");
-    let names = names(folder.path());
+    let names = names(dir.path());
     let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(2)).unwrap())
         .unwrap()
         .form()
@@ -358,12 +359,12 @@ fn every_instance_of_a_galera_is_promoted_and_a_lost_one_comes_back_with_what_th
     // The agent looks for the database where its client program does.
     let prepare = |server: usize| {
         know(&cluster, server, &names);
-        show(&cluster, server, &folder.path().join(SERVERS[server]).join("run"), "/run/mysqld");
+        show(&cluster, server, &dir.path().join(SERVERS[server]).join("run"), "/run/mysqld");
     };
     (0..SERVERS.len()).for_each(&prepare);
     cluster.await_whole().unwrap();
-    let config = folder.path().join("cluster.toml");
-    fs::write(&config, cluster.config() + &galera(folder.path())).unwrap();
+    let config = dir.path().join("cluster.toml");
+    fs::write(&config, cluster.config() + &galera(dir.path())).unwrap();
     let pushed = cluster.tasuki(0, &["config", "push", &config.display().to_string()]).unwrap();
     assert!(pushed.status.success(), "{}", String::from_utf8_lossy(&pushed.stderr));
 

@@ -44,9 +44,9 @@ struct Outside {
 }
 
 impl Outside {
-    fn watch(lab: Arc<Lab>, folder: &Path, mount: &str) -> Self {
+    fn watch(lab: Arc<Lab>, dir: &Path, mount: &str) -> Self {
         let end = Arc::new(AtomicBool::new(false));
-        let (ended, folder, mount) = (end.clone(), folder.to_owned(), mount.to_owned());
+        let (ended, dir, mount) = (end.clone(), dir.to_owned(), mount.to_owned());
         let holder = Arc::new(Mutex::new(None));
         let latest = holder.clone();
         let thread = thread::spawn(move || {
@@ -55,9 +55,9 @@ impl Outside {
                 for server in 0..lab.size() {
                     let (asked, off) =
                         (format!("{}.asked", lab.name(server)), format!("{}.off", lab.name(server)));
-                    if folder.join(&asked).exists() && !folder.join(&off).exists() {
+                    if dir.join(&asked).exists() && !dir.join(&off).exists() {
                         lab.power_off(server).unwrap();
-                        fs::write(folder.join(&off), "").unwrap();
+                        fs::write(dir.join(&off), "").unwrap();
                     }
                 }
                 let has = |server: &usize| is_mounted(&lab, *server, &mount);
@@ -110,9 +110,9 @@ fn r37_a_shared_disk_follows_its_group_and_is_never_mounted_twice() {
     };
     let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(disk.path()).output().unwrap();
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-    let folder = tempfile::Builder::new().prefix("tasuki-outlet-").tempdir().unwrap();
-    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    let (outlet, mount) = (folder.path().join("outlet"), folder.path().join("mnt"));
+    let dir = tempfile::Builder::new().prefix("tasuki-outlet-").tempdir().unwrap();
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let (outlet, mount) = (dir.path().join("outlet"), dir.path().join("mnt"));
     fs::write(&outlet, OUTLET).unwrap();
     fs::set_permissions(&outlet, fs::Permissions::from_mode(0o755)).unwrap();
 
@@ -133,10 +133,10 @@ mount = "{mounted}"
     );
     make.service = Some(format!("{} {mounted}/ledger", tasuki_tests::ledger::program()));
     let cluster = Cluster::start(make).unwrap_or_else(|error| panic!("{error}"));
-    let outside = Outside::watch(cluster.lab().clone(), folder.path(), &mounted);
+    let outside = Outside::watch(cluster.lab().clone(), dir.path(), &mounted);
     let writer = Writer::start(cluster.lab().clone(), cluster.target());
     let active = || await_some("an active server", || Ok(cluster.active_and_leader().ok())).unwrap().0;
-    let goes_on = |what: &str, since: Instant| {
+    let assert_recovered = |what: &str, since: Instant| {
         writer
             .wait_for(SOME, LIMIT)
             .unwrap_or_else(|error| panic!("{what}: {error}\n{}", cluster.last_words(60)));
@@ -152,8 +152,7 @@ mount = "{mounted}"
     };
     let returns = |server: usize| {
         for end in ["asked", "off"] {
-            let _is_there =
-                fs::remove_file(folder.path().join(format!("{}.{end}", cluster.lab().name(server))));
+            let _is_there = fs::remove_file(dir.path().join(format!("{}.{end}", cluster.lab().name(server))));
         }
         cluster.power_on(server).unwrap();
         cluster.await_whole().unwrap_or_else(|error| panic!("{error}"));
@@ -164,19 +163,19 @@ mount = "{mounted}"
     outside.await_holder(first);
     let began = Instant::now();
     cluster.move_to((first + 1) % 3).unwrap();
-    assert_eq!(goes_on("moved", began), (first + 1) % 3);
+    assert_eq!(assert_recovered("moved", began), (first + 1) % 3);
 
     let lost = active();
     let began = Instant::now();
     cluster.power_off(lost).unwrap();
-    assert_ne!(goes_on("power lost", began), lost);
+    assert_ne!(assert_recovered("power lost", began), lost);
     returns(lost);
 
     // It keeps running, but is isolated.
     let lost = active();
     let began = Instant::now();
     cluster.lab().cut(lost, &Network::ALL).unwrap();
-    assert_ne!(goes_on("cables pulled", began), lost);
+    assert_ne!(assert_recovered("cables pulled", began), lost);
     assert!(!cluster.lab().is_on(lost), "the outlet was asked before the disk was taken");
     returns(lost);
 

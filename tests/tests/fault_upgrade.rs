@@ -26,7 +26,7 @@ use tasuki_tests::{
 };
 
 /// An operator's reason, which only the newer version can store.
-const WORDS: &str = "the disks are replaced on Monday";
+const REASON: &str = "the disks are replaced on Monday";
 
 struct Versions {
     older: Version,
@@ -65,23 +65,23 @@ fn start(cluster: &Cluster, at: usize, version: &Version) {
 }
 
 /// A reason is refused, with a code and the members that are not upgraded.
-fn words_are_refused(cluster: &Cluster, missing: &[&str]) {
+fn reason_is_refused(cluster: &Cluster, missing: &[&str]) {
     for (at, server) in NAMES.iter().enumerate().take(cluster.size()) {
-        let said = cluster.tasuki(at, &["group", "stop", GROUP, "--because", WORDS]).unwrap();
-        let text = String::from_utf8_lossy(&said.stderr);
-        assert_eq!(said.status.code(), Some(4), "{server}: {text}");
+        let output = cluster.tasuki(at, &["group", "stop", GROUP, "--because", REASON]).unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(4), "{server}: {text}");
         assert!(text.contains("TSK-1840"), "{server}: {text}");
         for name in missing {
             assert!(text.contains(name), "{name} is not named: {text}");
         }
     }
-    assert!(!said_anywhere(cluster), "the words are in the registry");
+    assert!(!reason_in_any_history(cluster), "the words are in the registry");
 }
 
-fn said_anywhere(cluster: &Cluster) -> bool {
+fn reason_in_any_history(cluster: &Cluster) -> bool {
     let history = |at: usize| cluster.calls().history(&cluster.data(at), 2000).unwrap();
-    let said = |change: &wire::Change| change.reason.as_deref().is_some_and(|why| why.contains(WORDS));
-    (0..cluster.size()).any(|at| history(at).iter().any(said))
+    let has_reason = |change: &wire::Change| change.reason.as_deref().is_some_and(|why| why.contains(REASON));
+    (0..cluster.size()).any(|at| history(at).iter().any(has_reason))
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     let mut witness = Witness::join(&cluster).unwrap();
     cluster.await_whole().unwrap();
     assert_eq!(levels(&cluster), BTreeSet::from([1]));
-    words_are_refused(&cluster, &[]);
+    reason_is_refused(&cluster, &[]);
 
     let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();
     let (active, _) = await_some("an active server", || Ok(cluster.active_and_leader().ok())).unwrap();
@@ -121,7 +121,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
         Ok((0..2).all(warned))
     })
     .unwrap();
-    words_are_refused(&cluster, &[NAMES[active]]);
+    reason_is_refused(&cluster, &[NAMES[active]]);
 
     // Then the one that runs the service: its groups move, once.
     let began = Instant::now();
@@ -132,7 +132,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     start(&cluster, active, &newer);
     println!("{} runs the newer version, after {:.1} s", NAMES[active], began.elapsed().as_secs_f64());
     assert_eq!(levels(&cluster), BTreeSet::from([1]), "the witness reads no more yet");
-    words_are_refused(&cluster, &[tasuki_tests::hosts::witness::WITNESS]);
+    reason_is_refused(&cluster, &[tasuki_tests::hosts::witness::WITNESS]);
 
     // Then the witness; nothing else has to be done.
     witness.kill().unwrap();
@@ -168,16 +168,16 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     );
 
     // Now the reason is stored, and every member reads it.
-    let said = cluster.tasuki(active, &["group", "move", GROUP, "--because", WORDS]).unwrap();
-    assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
-    await_true("the words on both servers", || Ok(said_anywhere(&cluster))).unwrap();
+    let output = cluster.tasuki(active, &["group", "move", GROUP, "--because", REASON]).unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    await_true("the words on both servers", || Ok(reason_in_any_history(&cluster))).unwrap();
     cluster.await_whole().unwrap();
 
-    goes_not_back(&cluster, standby, &older, &newer);
+    downgrade_is_refused(&cluster, standby, &older, &newer);
 }
 
 /// The older version refuses the newer one's data and reports why; the service keeps running.
-fn goes_not_back(cluster: &Cluster, at: usize, older: &Version, newer: &Version) {
+fn downgrade_is_refused(cluster: &Cluster, at: usize, older: &Version, newer: &Version) {
     let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();
     let before = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();
     assert_ne!(before.server, NAMES[at], "the service has moved back");

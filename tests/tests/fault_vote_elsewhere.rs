@@ -12,9 +12,9 @@ fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-fn run(cluster: &Cluster, server: usize, words: &[&str]) {
-    let output = cluster.lab().run(server, words).unwrap();
-    assert!(output.status.success(), "{words:?}: {}", text(&output));
+fn run(cluster: &Cluster, server: usize, args: &[&str]) {
+    let output = cluster.lab().run(server, args).unwrap();
+    assert!(output.status.success(), "{args:?}: {}", text(&output));
 }
 
 /// How many voting files the cluster has.
@@ -31,26 +31,29 @@ fn a_voting_file_that_not_every_server_finds_is_refused_and_taken_out_of_use_aga
         return println!("skipped, because {why}");
     }
     let cluster = Cluster::start(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
-    let folder = cluster.lab().folder().join("votes");
-    fs::create_dir(&folder).unwrap();
-    let (folder, file) = (folder.to_str().unwrap().to_owned(), folder.join("a").to_str().unwrap().to_owned());
+    let dir = cluster.lab().folder().join("votes");
+    fs::create_dir(&dir).unwrap();
+    let (dir, file) = (dir.to_str().unwrap().to_owned(), dir.join("a").to_str().unwrap().to_owned());
     let add = || cluster.tasuki(0, &["vote", "add", &file]).unwrap();
 
     // On lala something else is mounted there, and the file is missing.
-    run(&cluster, 1, &["mount", "-t", "tmpfs", "none", &folder]);
+    run(&cluster, 1, &["mount", "-t", "tmpfs", "none", &dir]);
     let refused = add();
-    let said = text(&refused);
-    assert_eq!(refused.status.code(), Some(4), "{said}");
-    assert!(said.contains("TSK-1747") && said.contains("lala") && !said.contains("mimi"), "{said}");
+    let message = text(&refused);
+    assert_eq!(refused.status.code(), Some(4), "{message}");
+    assert!(
+        message.contains("TSK-1747") && message.contains("lala") && !message.contains("mimi"),
+        "{message}"
+    );
     assert_eq!(configured(&cluster), 0);
 
     // Now the path leads to a different voting file.
     run(&cluster, 1, &["truncate", "-s", "2M", &file]);
-    let said = text(&add());
-    assert!(said.contains("TSK-1747") && said.contains("lala"), "{said}");
+    let message = text(&add());
+    assert!(message.contains("TSK-1747") && message.contains("lala"), "{message}");
     assert_eq!(configured(&cluster), 0);
 
-    run(&cluster, 1, &["umount", &folder]);
+    run(&cluster, 1, &["umount", &dir]);
     let added = add();
     assert!(added.status.success(), "what was made before is blank again: {}", text(&added));
     assert_eq!(configured(&cluster), 1);

@@ -108,27 +108,27 @@ fn relative_links_and_anchors_resolve() {
 /// The first argument that is an unknown subcommand or long flag. A placeholder for a subcommand ends the check.
 fn unknown_argument<'a>(program: &Command, arguments: &'a str) -> Option<&'a str> {
     let mut command = program;
-    let mut words = arguments.split_whitespace().map(|word| word.trim_matches(['[', ']']));
-    while let Some(word) = words.next() {
-        if ["--", "help", "--help"].contains(&word) {
+    let mut tokens = arguments.split_whitespace().map(|token| token.trim_matches(['[', ']']));
+    while let Some(token) = tokens.next() {
+        if ["--", "help", "--help"].contains(&token) {
             break;
         }
-        if let Some(flag) = word.strip_prefix("--") {
+        if let Some(flag) = token.strip_prefix("--") {
             let name = flag.split('=').next().unwrap();
             let named = |arg: &&Arg| {
                 arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|all| all.contains(&name))
             };
-            let Some(arg) = command.get_arguments().find(named) else { return Some(word) };
+            let Some(arg) = command.get_arguments().find(named) else { return Some(token) };
             if command.has_subcommands() && arg.get_action().takes_values() && !flag.contains('=') {
-                words.next();
+                tokens.next();
             }
-        } else if let Some(subcommand) = command.find_subcommand(word) {
+        } else if let Some(subcommand) = command.find_subcommand(token) {
             command = subcommand;
             if command.get_arguments().any(Arg::is_trailing_var_arg_set) {
                 break;
             }
         } else if command.has_subcommands() && command.get_positionals().next().is_none() {
-            return word.starts_with(|c: char| c.is_ascii_lowercase()).then_some(word);
+            return token.starts_with(|c: char| c.is_ascii_lowercase()).then_some(token);
         }
     }
     None
@@ -147,8 +147,8 @@ fn commands_name_existing_subcommands_and_flags() {
             for command in code.split(['|', ';', '&', '(', ')']) {
                 let command = command.trim_start().trim_start_matches("$ ").trim_start_matches("sudo ");
                 let arguments = command.strip_prefix("tasuki ").unwrap_or_default();
-                if let Some(word) = unknown_argument(&program, arguments) {
-                    unknown.push(format!("{}: {word} in `{command}`", path.display()));
+                if let Some(arg) = unknown_argument(&program, arguments) {
+                    unknown.push(format!("{}: {arg} in `{command}`", path.display()));
                 }
             }
         }

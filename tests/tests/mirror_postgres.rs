@@ -42,19 +42,19 @@ fn programs() -> Option<PathBuf> {
 
 fn impossible() -> Option<String> {
     let no_postgres = || programs().is_none().then(|| "PostgreSQL is not installed".to_owned());
-    let lacks = |program: &&str| {
+    let missing = |program: &&str| {
         let found = Command::new(program).arg("-V").output().is_ok();
         (!found).then(|| format!("{program} is missing"))
     };
-    let all = || ["psql", "pgbench"].iter().find_map(lacks);
+    let all = || ["psql", "pgbench"].iter().find_map(missing);
     MirroredCluster::impossible().or_else(no_postgres).or_else(all)
 }
 
 /// Creates the database on the first start, and runs it in the foreground. Each start writes its own log,
 /// outside the machines.
-fn script(folder: &Path, bin: &Path) -> io::Result<PathBuf> {
-    let path = folder.join("postgres.sh");
-    fs::create_dir(folder.join("starts"))?;
+fn script(dir: &Path, bin: &Path) -> io::Result<PathBuf> {
+    let path = dir.join("postgres.sh");
+    fs::create_dir(dir.join("starts"))?;
     let text = format!(
         r#"#!/bin/sh
 set -e
@@ -82,10 +82,10 @@ fi
 # It is of a process on another machine, or of another boot: the cluster sees to it that this is the only one.
 rm -f "$data/postmaster.pid"
 cd /
-exec $as "$bin/postgres" -D "$data" 2>"{folder}/starts/$(date +%s.%N)"
+exec $as "$bin/postgres" -D "$data" 2>"{dir}/starts/$(date +%s.%N)"
 "#,
         bin = bin.display(),
-        folder = folder.display(),
+        dir = dir.display(),
     );
     fs::write(&path, text)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?;
@@ -93,8 +93,8 @@ exec $as "$bin/postgres" -D "$data" 2>"{folder}/starts/$(date +%s.%N)"
 }
 
 /// The database's log of each start, oldest first.
-fn starts(folder: &Path) -> Vec<String> {
-    let all = fs::read_dir(folder.join("starts")).unwrap().map(|entry| entry.unwrap().path());
+fn starts(dir: &Path) -> Vec<String> {
+    let all = fs::read_dir(dir.join("starts")).unwrap().map(|entry| entry.unwrap().path());
     let mut all: Vec<PathBuf> = all.collect();
     all.sort();
     all.iter().map(|path| fs::read_to_string(path).unwrap()).collect()
@@ -102,8 +102,8 @@ fn starts(folder: &Path) -> Vec<String> {
 
 /// Asserts that crash recovery completed without errors.
 fn is_clean(start: &str) {
-    let said = |words: &str| start.contains(words);
-    assert!(said("automatic recovery in progress") && said("is ready to accept connections"), "{start}");
+    let logged = |phrase: &str| start.contains(phrase);
+    assert!(logged("automatic recovery in progress") && logged("is ready to accept connections"), "{start}");
     for line in start.lines() {
         // Messages about clients that connect too early or disconnect.
         let refuses = line.contains("FATAL:")
@@ -128,12 +128,12 @@ fn file_system(stage: &MirroredCluster, server: usize, before: usize) -> String 
     let log = String::from_utf8_lossy(&log[before.min(log.len())..]).into_owned();
     let line = log.lines().rev().find(|line| line.contains("fsck.ext4")).map(str::to_owned);
     let line = line.unwrap_or_else(|| panic!("no check of the file system:\n{log}"));
-    let (_, said) = line.split_once("said=").unwrap_or_else(|| panic!("{line}"));
+    let (_, report) = line.split_once("said=").unwrap_or_else(|| panic!("{line}"));
     let usual = ["recovering journal", "clean", "orphaned inode", "Setting free"];
-    for part in said.trim_matches('"').split("; ") {
+    for part in report.trim_matches('"').split("; ") {
         assert!(usual.iter().any(|words| part.contains(words)), "{part:?} of {line}");
     }
-    said.to_owned()
+    report.to_owned()
 }
 
 /// Draws the same numbers for the same seed.
@@ -226,16 +226,16 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
 
 /// Retries while the database is starting or failing over.
 fn await_ready<T>(stage: &MirroredCluster, mut what: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    let (began, mut said) = (Instant::now(), None);
+    let (began, mut last_error) = (Instant::now(), None);
     let tried = await_some("an answer of the database", || match what() {
         Ok(answer) => Ok(Some(answer)),
         Err(error) if began.elapsed() > LIMIT => Err(error),
         Err(error) => {
-            said = Some(error);
+            last_error = Some(error);
             Ok(None)
         }
     });
-    stage.told(tried.map_err(|error| io::Error::other(format!("{error}: {said:?}"))))
+    stage.told(tried.map_err(|error| io::Error::other(format!("{error}: {last_error:?}"))))
 }
 
 /// Asserts that the replicas are equal and, once the group has stopped, that each has a clean file system and
@@ -261,13 +261,13 @@ fn both_copies(stage: &MirroredCluster, bin: &Path) {
 }
 
 /// The output of `pg_checksums` for the database in an image.
-fn pages(folder: &Path, image: &Path, bin: &Path) -> String {
-    fs::create_dir_all(folder).unwrap();
+fn pages(dir: &Path, image: &Path, bin: &Path) -> String {
+    fs::create_dir_all(dir).unwrap();
     // Mount it in a private namespace, so that the mount ends with the command.
     let inside = r#"mount -o ro,loop "$0" "$1" && "$2" --check -D "$1/pg"; code=$?; umount "$1"; exit $code"#;
     let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-c", inside]);
-    let said = command.args([image, folder, &bin.join("pg_checksums")]).output().unwrap();
-    done(succeeded("pg_checksums", &said));
-    String::from_utf8_lossy(&said.stdout).into_owned()
+    let output = command.args([image, dir, &bin.join("pg_checksums")]).output().unwrap();
+    done(succeeded("pg_checksums", &output));
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }

@@ -218,9 +218,9 @@ fn orphans_are_collected_and_nothing_outlives_the_laboratory() {
     while kill(Pid::from_raw(daemon.pid), None).is_ok() {
         assert!(start.elapsed() < SOON, "a zombie stays");
     }
-    let folder = lab.folder().to_owned();
+    let dir = lab.folder().to_owned();
     let init = lab.with_machine(0, tasuki_tests::network::Machine::init).unwrap();
     drop(lab);
     assert_eq!(kill(Pid::from_raw(init), None), Err(Errno::ESRCH));
-    assert!(!folder.exists());
+    assert!(!dir.exists());
 }

@@ -9,8 +9,8 @@ use std::{
 use crate::workspace::packages;
 
 /// The source files under a directory.
-fn sources(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path());
+fn sources(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path());
     let found = entries.flat_map(|path| if path.is_dir() { sources(&path) } else { vec![path] });
     found.filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
 }
@@ -36,7 +36,7 @@ fn examples(text: &str) -> usize {
 fn every_file_of_tests_is_named_by_a_program() {
     let mut left_out = Vec::new();
     for package in packages() {
-        let folder = package.manifest_path.with_file_name("tests");
+        let dir = package.manifest_path.with_file_name("tests");
         // Below `tests/` there are crates too.
         let roots = package.targets.iter().filter(|target| target.kind == ["test"]);
         let roots: Vec<&Path> = roots.map(|target| target.src_path.as_path()).collect();
@@ -44,7 +44,7 @@ fn every_file_of_tests_is_named_by_a_program() {
             continue;
         }
         let names: String = roots.iter().map(|root| fs::read_to_string(root).unwrap()).collect();
-        for entry in fs::read_dir(&folder).unwrap() {
+        for entry in fs::read_dir(&dir).unwrap() {
             let path = entry.unwrap().path();
             let (file, module) = (path.is_file(), path.join("mod.rs"));
             let source = if file { path.clone() } else { module };

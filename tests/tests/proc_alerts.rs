@@ -54,8 +54,8 @@ impl Mock {
 
 /// A mail server that accepts one mail.
 fn mail(stream: TcpStream) -> io::Result<String> {
-    let (mut said, mut lines) = (stream.try_clone()?, BufReader::new(stream));
-    said.write_all(b"220 mail.example\r\n")?;
+    let (mut writer, mut lines) = (stream.try_clone()?, BufReader::new(stream));
+    writer.write_all(b"220 mail.example\r\n")?;
     let (mut text, mut line) = (String::new(), String::new());
     while lines.read_line(&mut line)? > 0 {
         let answer = match line.as_str() {
@@ -68,7 +68,7 @@ fn mail(stream: TcpStream) -> io::Result<String> {
         if answer.starts_with("354") || !text.is_empty() {
             text += &line;
         }
-        said.write_all(answer.as_bytes())?;
+        writer.write_all(answer.as_bytes())?;
         line.clear();
     }
     Ok(text)
@@ -91,9 +91,10 @@ fn request(mut stream: TcpStream) -> io::Result<String> {
 }
 
 #[track_caller]
-fn json(server: &Server, words: &[&str]) -> Value {
-    let said = succeeded(&server.tasuki(&[&["--json"], words].concat()).unwrap());
-    serde_json::from_str(&said.unwrap_or_else(|error| panic!("tasuki {}: {error}", words.join(" ")))).unwrap()
+fn json(server: &Server, args: &[&str]) -> Value {
+    let stdout = succeeded(&server.tasuki(&[&["--json"], args].concat()).unwrap());
+    serde_json::from_str(&stdout.unwrap_or_else(|error| panic!("tasuki {}: {error}", args.join(" "))))
+        .unwrap()
 }
 
 #[test]
@@ -101,12 +102,12 @@ fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
     let _turn = turn::beside();
     let (post, site) = (Mock::open(mail), Mock::open(request));
     let mut trio = Trio::new().unwrap();
-    let told = trio.folder().join("told");
+    let alert_log = trio.folder().join("told");
     let program = trio.file(
         "alert.sh",
         &format!(
             "#!/bin/sh\necho \"$CRM_alert_kind $CRM_alert_node $CRM_alert_desc\" >> {}\n",
-            told.display()
+            alert_log.display()
         ),
     );
     let program = program.unwrap();
@@ -138,7 +139,8 @@ fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
     await_true("a mail", || Ok(post.with(&text) > 0)).unwrap();
     await_true("a request", || Ok(site.with(&text) > 0)).unwrap();
     let line = format!("node {leader} lost\n");
-    await_true("a program", || Ok(fs::read_to_string(&told).unwrap_or_default().contains(&line))).unwrap();
+    await_true("a program", || Ok(fs::read_to_string(&alert_log).unwrap_or_default().contains(&line)))
+        .unwrap();
 
     let others: Vec<&Server> = trio.servers.iter().filter(|server| server.name() != leader).collect();
     let about = ["alert", "list", "--about", &leader, "--level", "error", "--unseen"];
@@ -149,12 +151,12 @@ fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
     await_true("the other one knows that", || Ok(json(others[0], &about).as_array().unwrap().is_empty()))
         .unwrap();
     assert_eq!((post.with(&text), site.with(&text)), (1, 1));
-    assert_eq!(fs::read_to_string(&told).unwrap().matches(&line).count(), 1);
+    assert_eq!(fs::read_to_string(&alert_log).unwrap().matches(&line).count(), 1);
 }
 
 /// A private Exim that requires authentication over TLS.
 struct Exim {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     port: u16,
     runs: Child,
 }
@@ -162,15 +164,15 @@ struct Exim {
 impl Exim {
     /// Listens at this address, with the certificate of the server that owns it.
     fn start(program: &Path, user: &User, at: IpAddr, identity: &Path) -> Self {
-        let folder = tempfile::Builder::new().prefix("tasuki-exim-").tempdir_in("/tmp").unwrap();
+        let dir = tempfile::Builder::new().prefix("tasuki-exim-").tempdir_in("/tmp").unwrap();
         let port = TcpListener::bind((at, 0)).unwrap().local_addr().unwrap().port();
-        let path = folder.path().display();
+        let path = dir.path().display();
         for name in ["server.pem", "server.key", "ca.pem"] {
-            let own = folder.path().join(name);
+            let own = dir.path().join(name);
             fs::write(&own, fs::read(identity.join(name)).unwrap()).unwrap();
             chown(own, Some(user.uid.as_raw()), None).unwrap();
         }
-        fs::write(folder.path().join("word"), "a word <of> ours\n").unwrap();
+        fs::write(dir.path().join("word"), "a word <of> ours\n").unwrap();
         let settings = format!(
             "primary_hostname = mail.example\nlocal_interfaces = {at}\ndaemon_smtp_ports = {port}\n\
              spool_directory = {path}\nlog_file_path = {path}/%slog\npid_file_path = {path}/pid\n\
@@ -184,12 +186,12 @@ impl Exim {
              server_condition = ${{if and{{{{eq{{$auth2}}{{tasuki}}}}{{eq{{$auth3}}{{a word <of> ours}}}}}}}}\n",
             user.name
         );
-        let file = folder.path().join("exim.conf");
+        let file = dir.path().join("exim.conf");
         fs::write(&file, settings).unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
-        fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        chown(folder.path(), Some(user.uid.as_raw()), None).unwrap();
-        let log = fs::File::create(folder.path().join("out")).unwrap();
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        chown(dir.path(), Some(user.uid.as_raw()), None).unwrap();
+        let log = fs::File::create(dir.path().join("out")).unwrap();
         let mut command = Command::new(program);
         command
             .args(["-bdf", "-C"])
@@ -199,7 +201,7 @@ impl Exim {
             .stderr(log);
         let runs = command.spawn().unwrap();
         await_true("Exim", || Ok(TcpStream::connect((at, port)).is_ok())).unwrap();
-        Self { folder, port, runs }
+        Self { dir, port, runs }
     }
 
     /// The subject, content type and text of each mail, as a mail client shows them.
@@ -208,8 +210,7 @@ impl Exim {
                     take = lambda file: email.message_from_binary_file(file, policy=email.policy.default)\n\
                     for mail in mailbox.mbox(sys.argv[1], factory=take, create=False):\n \
                     print(mail['to'], mail['subject'], mail.get_content_type(), mail.get_content(), sep='\\n')";
-        let python =
-            Command::new("python3").args(["-c", read]).arg(self.folder.path().join("mailbox")).output();
+        let python = Command::new("python3").args(["-c", read]).arg(self.dir.path().join("mailbox")).output();
         // The mailbox does not exist before the first delivery.
         succeeded(&python.unwrap()).unwrap_or_default()
     }
@@ -234,24 +235,26 @@ fn a_real_mail_server_takes_them_after_a_log_in_and_markup_stays_text() {
     }
     let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
-    let says = "[\"sh\", \"-c\", \"echo 'it is <b>bold</b> & Å' >&2; exit 1\"]";
+    let start_command = "[\"sh\", \"-c\", \"echo 'it is <b>bold</b> & Å' >&2; exit 1\"]";
     let fails = format!(
         "[[group]]\nname = \"odd\"\nservers = [\"kiki\"]\nstartup = \"manual\"\n[[group.resource]]\nname = \"app\"\n\
-         type = \"exec\"\nstart = {says}\non_start_failure = {{ retries = 0, failovers = 0, final = \"none\" }}\n"
+         type = \"exec\"\nstart = {start_command}\non_start_failure = {{ retries = 0, failovers = 0, final = \"none\" }}\n"
     );
     let config = trio.subnet.config("post", &fails);
     trio.found(&config).unwrap();
     let kiki = &trio.servers[0];
     let post = Exim::start(&exim, &user, trio.subnet.address(0), &kiki.data().join("identity"));
-    let (port, path) = (post.port, post.folder.path().display());
+    let (port, path) = (post.port, post.dir.path().display());
     let notify = format!(
         "\n[notify.mail]\nserver = \"{}\"\nport = {port}\nca = \"{path}/ca.pem\"\nfrom = \"tasuki@example.com\"\n\
          to = \"mei@example.com\"\nuser = \"tasuki\"\npassword_file = \"{path}/word\"\n",
         trio.subnet.address(0)
     );
-    let told = trio.file("told.toml", &(config + &notify)).unwrap();
-    await_true("a registry that takes it", || Ok(kiki.tasuki(&["config", "push", &told])?.status.success()))
-        .unwrap();
+    let config_file = trio.file("told.toml", &(config + &notify)).unwrap();
+    await_true("a registry that takes it", || {
+        Ok(kiki.tasuki(&["config", "push", &config_file])?.status.success())
+    })
+    .unwrap();
     let tried = json(kiki, &["alert", "test"]);
     assert!(tried[0]["works"] == true, "{tried}");
     await_true("the trial mail", || Ok(post.mails().contains("this is a test"))).unwrap();
@@ -260,11 +263,11 @@ fn a_real_mail_server_takes_them_after_a_log_in_and_markup_stays_text() {
     await_true("a mail of the failure", || Ok(post.mails().contains("odd has failed on kiki"))).unwrap();
     let mails = post.mails();
     assert!(mails.contains("it is <b>bold</b> & Å") && !mails.contains("text/html"), "{mails}");
-    let log = fs::read_to_string(post.folder.path().join("mainlog")).unwrap();
+    let log = fs::read_to_string(post.dir.path().join("mainlog")).unwrap();
     assert!(log.contains("P=esmtpsa") && log.contains("A=plain"), "over TLS, after a log-in: {log}");
 
-    fs::write(post.folder.path().join("word"), "another\n").unwrap();
+    fs::write(post.dir.path().join("word"), "another\n").unwrap();
     let refused = kiki.tasuki(&["--json", "alert", "test"]).unwrap();
-    let said = String::from_utf8_lossy(&refused.stdout);
-    assert!(said.contains("535"), "{said}");
+    let stdout = String::from_utf8_lossy(&refused.stdout);
+    assert!(stdout.contains("535"), "{stdout}");
 }

@@ -17,7 +17,7 @@ fn an_isolated_server_does_not_show_stopped_resources_as_online() {
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("alone", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();
-    let ask = |words: &[&str]| trio.servers[0].tasuki(words).unwrap();
+    let ask = |args: &[&str]| trio.servers[0].tasuki(args).unwrap();
     assert!(ask(&["group", "status"]).status.success());
 
     for server in &trio.servers[1..] {
@@ -27,13 +27,13 @@ fn an_isolated_server_does_not_show_stopped_resources_as_online() {
         }
     }
     await_true("word that the group has stopped", || {
-        let said = ask(&["--json", "group", "status", GROUP]);
-        let group: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
+        let output = ask(&["--json", "group", "status", GROUP]);
+        let group: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let group = group.as_array().map_or(&group, |all| &all[0]);
-        Ok(said.status.code() == UNREACHABLE && group["state"] == "offline")
+        Ok(output.status.code() == UNREACHABLE && group["state"] == "offline")
     })
     .unwrap();
-    for words in [
+    for args in [
         &["group", "status"][..],
         &["resource", "status"],
         &["server", "list"],
@@ -43,13 +43,13 @@ fn an_isolated_server_does_not_show_stopped_resources_as_online() {
         &["plan", "--server-down", "lala"],
         &["cluster", "status"],
     ] {
-        let said = ask(words);
-        let (out, error) = (String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr));
-        assert_eq!(said.status.code(), UNREACHABLE, "{words:?}: {error}");
-        assert!(!out.is_empty(), "{words:?} shows nothing: {error}");
+        let output = ask(args);
+        let (out, error) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        assert_eq!(output.status.code(), UNREACHABLE, "{args:?}: {error}");
+        assert!(!out.is_empty(), "{args:?} shows nothing: {error}");
         assert!(
             format!("{out}{error}").contains("No quorum: this is the last state"),
-            "{words:?}: {out}{error}"
+            "{args:?}: {out}{error}"
         );
     }
     // Changes are refused without a quorum.

@@ -24,26 +24,26 @@ wait = false
 "#;
 
 #[track_caller]
-fn must(server: &Server, words: &[&str]) -> String {
-    let said = succeeded(&server.tasuki(words).unwrap());
-    let said = said.unwrap_or_else(|error| panic!("tasuki {}: {error}", words.join(" ")));
-    println!("$ tasuki {}\n{said}", words.join(" "));
-    said
+fn must(server: &Server, args: &[&str]) -> String {
+    let stdout = succeeded(&server.tasuki(args).unwrap());
+    let stdout = stdout.unwrap_or_else(|error| panic!("tasuki {}: {error}", args.join(" ")));
+    println!("$ tasuki {}\n{stdout}", args.join(" "));
+    stdout
 }
 
 #[track_caller]
-fn refused(server: &Server, words: &[&str], parts: &[&str]) {
-    let output = server.tasuki(words).unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    println!("$ tasuki {}\n{said}", words.join(" "));
+fn refused(server: &Server, args: &[&str], parts: &[&str]) {
+    let output = server.tasuki(args).unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    println!("$ tasuki {}\n{stderr}", args.join(" "));
     assert!(!output.status.success(), "it did not refuse: {}", String::from_utf8_lossy(&output.stdout));
     for part in parts {
-        assert!(said.contains(part), "{part:?} is not in:\n{said}");
+        assert!(stderr.contains(part), "{part:?} is not in:\n{stderr}");
     }
 }
 
-fn json(server: &Server, words: &[&str]) -> Value {
-    serde_json::from_str(&must(server, &[&["--json"], words].concat())).unwrap()
+fn json(server: &Server, args: &[&str]) -> Value {
+    serde_json::from_str(&must(server, &[&["--json"], args].concat())).unwrap()
 }
 
 fn epoch(server: &Server) -> u64 {
@@ -122,8 +122,8 @@ fn desired_state_is_restored_on_a_running_cluster_and_after_total_loss() {
     assert!(must(&new, &from).contains("kiki as its only member"));
     new.start().unwrap();
     await_true("the service on the new machine", || {
-        let said = new.tasuki(&["--json", "registry", "get", &format!("groups/{GROUP}/report")])?;
-        let report: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
+        let output = new.tasuki(&["--json", "registry", "get", &format!("groups/{GROUP}/report")])?;
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         Ok(report["value"]["state"] == "online" && is_served())
     })
     .unwrap();
@@ -136,8 +136,8 @@ fn desired_state_is_restored_on_a_running_cluster_and_after_total_loss() {
     lala.start().unwrap();
     let alone = |status: &Value| status["confirmed"] == false;
     await_true("an old server that is up", || {
-        let said = lala.tasuki(&["--json", "cluster", "status"])?;
-        Ok(serde_json::from_slice(&said.stdout).is_ok_and(|status| alone(&status)))
+        let output = lala.tasuki(&["--json", "cluster", "status"])?;
+        Ok(serde_json::from_slice(&output.stdout).is_ok_and(|status| alone(&status)))
     })
     .unwrap();
     let members = json(&new, &["server", "list"]);

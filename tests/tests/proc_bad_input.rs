@@ -12,14 +12,14 @@ use tasuki_tests::{
 /// The error output of a failed command.
 #[track_caller]
 fn refused(output: &Output) -> String {
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success(), "it did not refuse: {}", String::from_utf8_lossy(&output.stdout));
-    println!("{said}");
-    said
+    println!("{stderr}");
+    stderr
 }
 
 #[track_caller]
-fn says(text: &str, parts: &[&str]) {
+fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part:?} is not in:\n{text}");
     }
@@ -38,14 +38,14 @@ fn a_port_in_use_is_named_and_the_node_comes_up_when_it_is_free() {
     let file = trio.file("cluster.toml", &config).unwrap();
     let kiki = &mut trio.servers[0];
     succeeded(&kiki.tasuki(&["cluster", "init", "--config", &file, "--server", "kiki"]).unwrap()).unwrap();
-    let place = std::net::SocketAddr::new(trio.subnet.address(0), 29001);
-    let other = TcpListener::bind(place).unwrap();
+    let address = std::net::SocketAddr::new(trio.subnet.address(0), 29001);
+    let other = TcpListener::bind(address).unwrap();
     kiki.start().unwrap();
     await_true("error", || Ok(kiki.log().contains("TSK-1680"))).unwrap();
     let log = kiki.log();
     let line = log.lines().find(|line| line.contains("TSK-1680")).unwrap();
     println!("{line}");
-    says(line, &[&place.to_string(), "in use", "stop it, or choose another port"]);
+    assert_contains(line, &[&address.to_string(), "in use", "stop it, or choose another port"]);
     assert!(!kiki.data().join("registry.made").exists(), "nothing was made");
     drop(other);
     trio.token("lala").unwrap();
@@ -64,16 +64,16 @@ fn a_directory_of_another_server_is_left_unchanged() {
     // kiki's data directory can neither join as lala nor be initialised again.
     let identity = trio.servers[0].data().join("identity");
     let before = content(&identity).unwrap();
-    for words in [&join[..], &["cluster", "init", "--config", &file, "--server", "kiki"]] {
-        let said = refused(&trio.servers[0].tasuki(words).unwrap());
-        says(&said, &["TSK-11", "already holds the identity of", "kiki"]);
+    for args in [&join[..], &["cluster", "init", "--config", &file, "--server", "kiki"]] {
+        let stderr = refused(&trio.servers[0].tasuki(args).unwrap());
+        assert_contains(&stderr, &["TSK-11", "already holds the identity of", "kiki"]);
     }
     assert!(content(&identity).unwrap() == before, "nothing has changed");
 
     // A second guard on the data directory of a running one.
-    let said = refused(&trio.servers[0].tasuki(&["guard", "--no-power"]).unwrap());
+    let stderr = refused(&trio.servers[0].tasuki(&["guard", "--no-power"]).unwrap());
     let pid = trio.servers[0].guard().unwrap().to_string();
-    says(&said, &["TSK-1501", &pid, &trio.servers[0].data().display().to_string()]);
+    assert_contains(&stderr, &["TSK-1501", &pid, &trio.servers[0].data().display().to_string()]);
 
     // The token was not used up by any of this.
     succeeded(&trio.servers[1].tasuki(&join).unwrap()).unwrap();
@@ -89,7 +89,7 @@ fn a_directory_of_another_server_is_left_unchanged() {
     let log = lala.log();
     let line = log.lines().find(|line| line.contains("TSK-12")).unwrap();
     println!("{line}");
-    says(line, &["TSK-1203", "belongs to", &lala.data().display().to_string()]);
+    assert_contains(line, &["TSK-1203", "belongs to", &lala.data().display().to_string()]);
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -123,23 +123,23 @@ fn tokens_serve_once_and_expire() {
 
     let token = trio.calls.token(trio.servers[0].data(), "").unwrap();
     succeeded(&join(1, &token)).unwrap();
-    let said = refused(&join(2, &token));
-    says(&said, &["TSK-1", "used", "tasuki cluster token"]);
+    let stderr = refused(&join(2, &token));
+    assert_contains(&stderr, &["TSK-1", "used", "tasuki cluster token"]);
     assert!(!trio.servers[2].data().join("identity/server.pem").exists(), "nothing was kept");
     assert!(!joined(2));
 
-    let words = ["--json", "cluster", "token", "--server", "mimi", "--expires", "1s"];
-    let answer = succeeded(&trio.servers[0].tasuki(&words).unwrap()).unwrap();
+    let args = ["--json", "cluster", "token", "--server", "mimi", "--expires", "1s"];
+    let answer = succeeded(&trio.servers[0].tasuki(&args).unwrap()).unwrap();
     let answer: serde_json::Value = serde_json::from_str(&answer).unwrap();
     let expires = answer["expires"].as_u64().unwrap();
     await_true("end of the token", || Ok(now_ms() > expires)).unwrap();
-    let said = refused(&join(2, answer["token"].as_str().unwrap()));
-    says(&said, &["TSK-1", "expired", "tasuki cluster token"]);
+    let stderr = refused(&join(2, answer["token"].as_str().unwrap()));
+    assert_contains(&stderr, &["TSK-1", "expired", "tasuki cluster token"]);
 
     // A token for another server, and an invalid one.
     let token = trio.calls.token(trio.servers[0].data(), "lala").unwrap();
-    says(&refused(&join(2, &token)), &["TSK-1", "issued for another server"]);
-    says(&refused(&join(2, "no-token")), &["TSK-1", "not a join token"]);
+    assert_contains(&refused(&join(2, &token)), &["TSK-1", "issued for another server"]);
+    assert_contains(&refused(&join(2, "no-token")), &["TSK-1", "not a join token"]);
 }
 
 fn now_ms() -> u64 {
@@ -164,31 +164,30 @@ fn a_client_without_a_cluster_certificate_gets_nothing() {
 
     // Another cluster's administrator.
     let other = trio.file("other.toml", &config.replace("\"ours\"", "\"theirs\"")).unwrap();
-    let folder = trio.folder().join("theirs");
-    succeeded(&tasuki(&folder, &["cluster", "init", "--config", &other, "--server", "kiki"]).unwrap())
-        .unwrap();
-    let said = refused(&status(&folder.join("identity")));
-    says(&said, &["TSK-1", "another cluster", &member]);
+    let dir = trio.folder().join("theirs");
+    succeeded(&tasuki(&dir, &["cluster", "init", "--config", &other, "--server", "kiki"]).unwrap()).unwrap();
+    let stderr = refused(&status(&dir.join("identity")));
+    assert_contains(&stderr, &["TSK-1", "another cluster", &member]);
     // The same with our authority's certificate: now it is the server that refuses.
-    fs::copy(ours.join("ca.pem"), folder.join("identity/ca.pem")).unwrap();
+    fs::copy(ours.join("ca.pem"), dir.join("identity/ca.pem")).unwrap();
     // It may close the connection before the client reads the reason.
-    let said = refused(&status(&folder.join("identity")));
-    says(&said, &["TSK-1622"]);
+    let stderr = refused(&status(&dir.join("identity")));
+    assert_contains(&stderr, &["TSK-1622"]);
     assert!(
-        said.contains("another cluster") || said.contains("broken pipe") || said.contains("in time"),
-        "{said}"
+        stderr.contains("another cluster") || stderr.contains("broken pipe") || stderr.contains("in time"),
+        "{stderr}"
     );
 
     // The command line detects a missing certificate itself.
     let poor = trio.folder().join("poor");
     fs::create_dir(&poor).unwrap();
     fs::copy(ours.join("ca.pem"), poor.join("ca.pem")).unwrap();
-    says(&refused(&status(&poor)), &["TSK-1", "client certificate"]);
+    assert_contains(&refused(&status(&poor)), &["TSK-1", "client certificate"]);
     // The server rejects a client that has none.
-    let said = trio.calls.block_on(without_certificate(&ours, &member)).unwrap_err();
-    println!("{said}");
-    assert_eq!(said.code(), tonic::Code::Unauthenticated);
-    says(said.message(), &["certificate"]);
+    let stderr = trio.calls.block_on(without_certificate(&ours, &member)).unwrap_err();
+    println!("{stderr}");
+    assert_eq!(stderr.code(), tonic::Code::Unauthenticated);
+    assert_contains(stderr.message(), &["certificate"]);
 }
 
 async fn without_certificate(identity: &Path, member: &str) -> Result<(), tonic::Status> {
@@ -225,10 +224,10 @@ fn a_second_cluster_on_the_same_network_does_not_interfere() {
     // It cannot be joined with our token, nor ours with one of theirs.
     let token = trio.calls.token(trio.servers[0].data(), "").unwrap();
     let third = trio.folder().join("third");
-    let said = refused(
+    let stderr = refused(
         &tasuki(&third, &["cluster", "join", &address, "--token", &token, "--server", "mimi"]).unwrap(),
     );
-    says(&said, &["TSK-1", "does not belong to the cluster that issued this token"]);
+    assert_contains(&stderr, &["TSK-1", "does not belong to the cluster that issued this token"]);
     assert!(!third.join("identity/server.pem").exists());
 
     std::thread::sleep(Duration::from_secs(2));
@@ -270,9 +269,12 @@ fn scripts_that_cannot_run_are_found_before_anything_changes() {
     fs::set_permissions(&plain, fs::Permissions::from_mode(0o644)).unwrap();
     for (start, reason) in [(&missing, "No such file"), (&plain, "not executable")] {
         let file = trio.file("more.toml", &script(start)).unwrap();
-        for words in [["config", "check", &file], ["config", "push", &file]] {
-            let said = refused(&trio.servers[0].tasuki(&words).unwrap());
-            says(&said, &["TSK-1016", reason, start, "remedy", "`start` of resource more (group demo)"]);
+        for args in [["config", "check", &file], ["config", "push", &file]] {
+            let stderr = refused(&trio.servers[0].tasuki(&args).unwrap());
+            assert_contains(
+                &stderr,
+                &["TSK-1016", reason, start, "remedy", "`start` of resource more (group demo)"],
+            );
         }
     }
     assert_eq!(configurations(&trio), before, "nothing was changed");
@@ -286,14 +288,14 @@ fn a_configuration_is_pushed_to_all_or_to_none() {
     let before = configurations(&trio);
 
     let bad = trio.file("bad.toml", &config.replace("detect = ", "detct = ")).unwrap();
-    let said = refused(&trio.servers[0].tasuki(&["config", "push", &bad]).unwrap());
-    says(&said, &["TSK-10", "bad.toml:3", "detct", "detect"]);
+    let stderr = refused(&trio.servers[0].tasuki(&["config", "push", &bad]).unwrap());
+    assert_contains(&stderr, &["TSK-10", "bad.toml:3", "detct", "detect"]);
     assert_eq!(configurations(&trio), before);
 
     let good = trio.file("good.toml", &config.replace("detect = \"3s\"", "detect = \"2s\"")).unwrap();
     let pushed = succeeded(&trio.servers[1].tasuki(&["config", "push", &good]).unwrap()).unwrap();
     println!("{pushed}");
-    says(&pushed, &["kiki", "lala", "mimi"]);
+    assert_contains(&pushed, &["kiki", "lala", "mimi"]);
 
     // A missing server is reported, and catches up later.
     trio.servers[2].stop().unwrap();
@@ -306,7 +308,7 @@ fn a_configuration_is_pushed_to_all_or_to_none() {
     trio.servers[2].start().unwrap();
     trio.await_whole().unwrap();
     let shown = succeeded(&trio.servers[2].tasuki(&["config", "show"]).unwrap()).unwrap();
-    says(&shown, &["detect = \"1500ms\""]);
+    assert_contains(&shown, &["detect = \"1500ms\""]);
 }
 
 fn bad_to_good(trio: &Trio, config: &str) -> String {

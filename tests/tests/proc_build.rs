@@ -17,11 +17,10 @@ use tasuki_tests::{
 };
 
 /// Runs one part of `build.py` in the browser.
-fn browse(part: &str, link: &str, folder: &Path) -> bool {
+fn browse(part: &str, link: &str, dir: &Path) -> bool {
     let Some(browser) = Browser::find(Path::new(env!("CARGO_TARGET_TMPDIR"))) else { return false };
     let begin = |python: &Path| Ok(Command::new(python));
-    let seen =
-        browser.look("build.py", (link, &folder.join("pictures")), &[part.to_owned()], begin, |_, _| {});
+    let seen = browser.look("build.py", (link, &dir.join("pictures")), &[part.to_owned()], begin, |_, _| {});
     seen.unwrap_or_else(|error| panic!("{error}"));
     true
 }

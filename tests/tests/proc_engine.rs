@@ -15,28 +15,28 @@ use tasuki_tests::{
 };
 
 /// The JSON output of a command on the first server.
-fn json(trio: &Trio, words: &[&str]) -> Value {
+fn json(trio: &Trio, args: &[&str]) -> Value {
     let mut all = vec!["--json"];
-    all.extend(words);
-    let said = succeeded(&trio.servers[0].tasuki(&all).unwrap()).unwrap();
-    serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}:\n{said}"))
+    all.extend(args);
+    let stdout = succeeded(&trio.servers[0].tasuki(&all).unwrap()).unwrap();
+    serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}:\n{stdout}"))
 }
 
 #[track_caller]
-fn must(trio: &Trio, words: &[&str]) -> String {
-    let said = succeeded(&trio.servers[0].tasuki(words).unwrap());
-    let said = said.unwrap_or_else(|error| panic!("tasuki {}: {error}", words.join(" ")));
-    println!("$ tasuki {}\n{said}", words.join(" "));
-    said
+fn must(trio: &Trio, args: &[&str]) -> String {
+    let stdout = succeeded(&trio.servers[0].tasuki(args).unwrap());
+    let stdout = stdout.unwrap_or_else(|error| panic!("tasuki {}: {error}", args.join(" ")));
+    println!("$ tasuki {}\n{stdout}", args.join(" "));
+    stdout
 }
 
 #[track_caller]
 fn refused(output: &Output, parts: &[&str]) {
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    println!("{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    println!("{stderr}");
     assert!(!output.status.success(), "it did not refuse");
     for part in parts {
-        assert!(said.contains(part), "{part:?} is not in:\n{said}");
+        assert!(stderr.contains(part), "{part:?} is not in:\n{stderr}");
     }
 }
 
@@ -52,20 +52,21 @@ fn await_state(trio: &Trio, resource: &str, state: &str) {
 }
 
 /// The server of the only instance.
-fn place(trio: &Trio, resource: &str) -> String {
+fn server_of(trio: &Trio, resource: &str) -> String {
     let state = instances(trio, resource).remove(0);
     state.strip_prefix("ONLINE on ").unwrap_or_else(|| panic!("{resource} is {state}")).to_owned()
 }
 
 /// The process of a program that was started with this argument, on any server.
 fn process_of(trio: &Trio, argument: &str) -> Option<Pid> {
-    let mut look: Vec<Pid> = trio.servers.iter().filter_map(tasuki_tests::process::Server::guard).collect();
-    while let Some(parent) = look.pop() {
-        for (pid, words) in children(parent) {
-            if words.iter().any(|word| word == argument) {
+    let mut to_visit: Vec<Pid> =
+        trio.servers.iter().filter_map(tasuki_tests::process::Server::guard).collect();
+    while let Some(parent) = to_visit.pop() {
+        for (pid, args) in children(parent) {
+            if args.iter().any(|arg| arg == argument) {
                 return Some(pid);
             }
-            look.push(pid);
+            to_visit.push(pid);
         }
     }
     None
@@ -132,14 +133,14 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
         ],
     );
     await_true("both run", || Ok(instances(&trio, "app")[0].starts_with("ONLINE on "))).unwrap();
-    assert_eq!(place(&trio, "db"), place(&trio, "app"));
+    assert_eq!(server_of(&trio, "db"), server_of(&trio, "app"));
     let table = must(&trio, &["resource", "status", "--format", "table"]);
     assert!(table.contains("Cluster Resources"), "{table}");
 
     // The environment of the resource's script.
     let app = process_of(&trio, "1000002").unwrap();
-    let told = fs::read(format!("/proc/{app}/environ")).unwrap();
-    assert!(String::from_utf8_lossy(&told).contains("_CRS_PORT=8080"));
+    let environ = fs::read(format!("/proc/{app}/environ")).unwrap();
+    assert!(String::from_utf8_lossy(&environ).contains("_CRS_PORT=8080"));
 
     // Stopping a dependency is refused unless forced; pullup restarts the dependants.
     refused(&trio.servers[0].tasuki(&["resource", "stop", "db"]).unwrap(), &["TSK-1616", "app"]);
@@ -149,7 +150,7 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
     await_true("app comes back", || Ok(instances(&trio, "app")[0].starts_with("ONLINE on "))).unwrap();
 
     // A move includes the resources that must run on the same server.
-    let here = place(&trio, "db");
+    let here = server_of(&trio, "db");
     let there = SERVERS.iter().find(|server| **server != here).unwrap();
     must(&trio, &["resource", "relocate", "db", "--to", there]);
     await_state(&trio, "db", &format!("ONLINE on {there}"));
@@ -176,16 +177,16 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
     assert!(failures.ends_with(&format!(":{there}")), "{full}");
 
     // The forecast, then the real failure.
-    let lost = place(&trio, "db");
+    let lost = server_of(&trio, "db");
     let steps = must(&trio, &["plan", "--server-down", &lost]);
     let planned = json(&trio, &["plan", "--server-down", &lost]);
-    let goes = |unit: &str| {
+    let planned_server = |unit: &str| {
         let starts =
             |step: &&Value| step["group"] == unit && step["kind"].as_str().unwrap().contains("start");
         let step = planned["steps"].as_array().unwrap().iter().find(starts)?;
         step["server"].as_str().map(str::to_owned)
     };
-    let expected = goes("db#1").unwrap_or_else(|| panic!("the plan starts db elsewhere:\n{steps}"));
+    let expected = planned_server("db#1").unwrap_or_else(|| panic!("the plan starts db elsewhere:\n{steps}"));
     assert!(must(&trio, &["plan", "--matrix"]).contains(&lost));
     if lost != SERVERS[0] {
         let at = SERVERS.iter().position(|server| *server == lost).unwrap();
@@ -295,8 +296,8 @@ fn pools_are_filled_again_and_a_monitor_has_a_resource_restarted() {
         .unwrap();
     fs::remove_file(&flag).unwrap();
     await_true("the monitor is content again", || {
-        let said = status(&trio);
-        Ok(said.lines().any(|line| line.contains("flag") && line.contains("Normal")))
+        let text = status(&trio);
+        Ok(text.lines().any(|line| line.contains("flag") && line.contains("Normal")))
     })
     .unwrap();
     assert_eq!(running(&trio), std::slice::from_ref(&first), "it stays where it is");

@@ -105,6 +105,6 @@ fn a_day_with_the_commands_that_operators_know() {
     await_true("all servers have left", || Ok(trio.servers.iter().all(has_ended))).unwrap();
     let late = Shell { commands: &commands, server: &trio.servers[other] }.run("crsctl check crs");
     assert!(String::from_utf8_lossy(&late.stdout).starts_with("CRS-4639:") && !late.status.success());
-    let said = trio.servers.iter().map(Server::log).collect::<String>();
-    assert!(said.contains("the machine is left as it is"), "nobody was told to power off");
+    let logs = trio.servers.iter().map(Server::log).collect::<String>();
+    assert!(logs.contains("the machine is left as it is"), "nobody was told to power off");
 }

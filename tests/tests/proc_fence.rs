@@ -59,8 +59,8 @@ fn plug(trio: &Trio, server: &Server) {
     trio.file(&format!("{}.guard", server.name()), &server.guard().unwrap().to_string()).unwrap();
 }
 
-fn say(server: &Server, words: &[&str]) -> Output {
-    server.tasuki(words).unwrap()
+fn run_cli(server: &Server, args: &[&str]) -> Output {
+    server.tasuki(args).unwrap()
 }
 
 fn fails_with(output: &Output, code: &str) {
@@ -68,10 +68,10 @@ fn fails_with(output: &Output, code: &str) {
     assert!(!output.status.success() && text.contains(code), "{code} expected: {text}");
 }
 
-fn until_status(server: &Server, of: &str, word: &str) -> String {
-    await_some(&format!("{of}: {word}"), || {
-        let text = succeeded(&say(server, &["fence", "status", of]))?;
-        Ok(Some(text).filter(|text| text.contains(word)))
+fn until_status(server: &Server, of: &str, wanted: &str) -> String {
+    await_some(&format!("{of}: {wanted}"), || {
+        let text = succeeded(&run_cli(server, &["fence", "status", of]))?;
+        Ok(Some(text).filter(|text| text.contains(wanted)))
     })
     .unwrap()
 }
@@ -117,22 +117,22 @@ fn operator_commands_for_fencing() {
     let _turn = turn::beside();
     let trio = on_an_outlet();
     let kiki = &trio.servers[0];
-    let list = succeeded(&say(kiki, &["fence", "list"])).unwrap();
+    let list = succeeded(&run_cli(kiki, &["fence", "list"])).unwrap();
     assert!(list.contains("outlet") && list.contains("kiki lala mimi"), "{list}");
-    assert_eq!(succeeded(&say(kiki, &["fence", "test", "outlet"])).unwrap(), "outlet answers\n");
-    fails_with(&say(kiki, &["fence", "test", "outlat"]), "TSK-1738");
-    fails_with(&say(kiki, &["fence", "status", "nobody"]), "TSK-1602");
-    fails_with(&say(kiki, &["fence", "now", "lala"]), "TSK-1660");
-    fails_with(&say(kiki, &["fence", "confirm", "lala", "--yes"]), "TSK-1739");
-    fails_with(&say(kiki, &["fence", "lift", "lala"]), "TSK-1732");
-    let json = succeeded(&say(kiki, &["--json", "fence", "status", "lala"])).unwrap();
+    assert_eq!(succeeded(&run_cli(kiki, &["fence", "test", "outlet"])).unwrap(), "outlet answers\n");
+    fails_with(&run_cli(kiki, &["fence", "test", "outlat"]), "TSK-1738");
+    fails_with(&run_cli(kiki, &["fence", "status", "nobody"]), "TSK-1602");
+    fails_with(&run_cli(kiki, &["fence", "now", "lala"]), "TSK-1660");
+    fails_with(&run_cli(kiki, &["fence", "confirm", "lala", "--yes"]), "TSK-1739");
+    fails_with(&run_cli(kiki, &["fence", "lift", "lala"]), "TSK-1732");
+    let json = succeeded(&run_cli(kiki, &["--json", "fence", "status", "lala"])).unwrap();
     let shown: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(shown[0]["state"], "none");
     assert_eq!(shown[0]["levels"], serde_json::json!([["outlet"]]));
 
     // Fencing fails, so no takeover happens until an operator confirms that the server is off.
     fs::write(trio.folder().join("broken"), "").unwrap();
-    let test = say(kiki, &["fence", "test", "outlet"]);
+    let test = run_cli(kiki, &["fence", "test", "outlet"]);
     fails_with(&test, "TSK-1736");
     fails_with(&test, "no answer from the outlet");
     let lala = &trio.servers[1];
@@ -140,8 +140,8 @@ fn operator_commands_for_fencing() {
         kill(process, Signal::SIGSTOP).unwrap();
     }
     until_status(kiki, "lala", "failed");
-    fails_with(&say(kiki, &["fence", "confirm", "lala"]), "TSK-1660");
-    succeeded(&say(kiki, &["fence", "confirm", "lala", "--yes"])).unwrap();
+    fails_with(&run_cli(kiki, &["fence", "confirm", "lala"]), "TSK-1660");
+    succeeded(&run_cli(kiki, &["fence", "confirm", "lala", "--yes"])).unwrap();
     until_status(kiki, "lala", "confirmed by an operator");
     for process in [lala.node().unwrap(), lala.guard().unwrap()] {
         kill(process, Signal::SIGCONT).unwrap();

@@ -32,10 +32,10 @@ struct Outside<'a> {
 
 impl<'a> Outside<'a> {
     fn new(trio: &'a Trio, name: &'static str, role: &str, expires: &str) -> Self {
-        let folder = trio.folder().join(name);
-        let folder = folder.to_str().unwrap();
-        let words = ["cluster", "certificate", name, "--role", role, "--expires", expires, "--out", folder];
-        succeeded(&trio.servers[0].tasuki(&words).unwrap()).unwrap();
+        let dir = trio.folder().join(name);
+        let dir = dir.to_str().unwrap();
+        let args = ["cluster", "certificate", name, "--role", role, "--expires", expires, "--out", dir];
+        succeeded(&trio.servers[0].tasuki(&args).unwrap()).unwrap();
         Self { trio, name }
     }
 
@@ -78,7 +78,7 @@ impl<'a> Outside<'a> {
     }
 
     /// Where the group is online.
-    fn place(&self) -> Option<String> {
+    fn online_server(&self) -> Option<String> {
         let status = self.ask("tasuki.v1.Group/Get", r#"{"group": "web"}"#);
         (status["state"] == "RUN_STATE_ONLINE").then(|| status["server"].as_str().unwrap().to_owned())
     }
@@ -134,7 +134,7 @@ fn an_external_client_reads_watches_and_moves_a_group() {
     every_service_describes_itself(&operator);
     the_lines_of_the_page_run(&operator);
     a_watch_shows_the_move(&operator);
-    certificates_are_looked_at(&trio, &operator);
+    bad_certificates_are_rejected(&trio, &operator);
     let mut errors = mistakes_are_named(&trio, &operator);
 
     // Two of three are lost: the survivor reports that and refuses changes.
@@ -144,13 +144,13 @@ fn an_external_client_reads_watches_and_moves_a_group() {
     }
     let operator = Outside { trio: &trio, name: "mei" };
     let call = ("tasuki.v1.Group/Move", r#"{"group": "web"}"#);
-    let said = await_some("the survivor's refusal", || {
-        let said = operator.refused(2, call.0, call.1);
-        Ok(said.contains("TSK-1620").then_some(said))
+    let refusal = await_some("the survivor's refusal", || {
+        let refusal = operator.refused(2, call.0, call.1);
+        Ok(refusal.contains("TSK-1620").then_some(refusal))
     })
     .unwrap();
-    assert!(said.contains("Code: Unavailable"), "{said}");
-    errors.push(("Nobody leads", call.0, call.1, without_numbers(&said)));
+    assert!(refusal.contains("Code: Unavailable"), "{refusal}");
+    errors.push(("Nobody leads", call.0, call.1, without_numbers(&refusal)));
     let status = operator.ask_at(2, "tasuki.v1.Cluster/Status", "{}");
     let status: Value = serde_json::from_slice(&status.stdout).unwrap();
     assert_eq!(status["confirmed"], Value::Null, "{status}");
@@ -162,14 +162,15 @@ fn an_external_client_reads_watches_and_moves_a_group() {
 /// Everything that reflection lists can be described, down to each call and each message.
 fn every_service_describes_itself(outside: &Outside<'_>) {
     let at = outside.address(0);
-    let say = |words: &[&str]| succeeded(&outside.command().arg(&at).args(words).output().unwrap()).unwrap();
-    let listed = say(&["list"]);
+    let grpcurl =
+        |args: &[&str]| succeeded(&outside.command().arg(&at).args(args).output().unwrap()).unwrap();
+    let listed = grpcurl(&["list"]);
     let services: Vec<&str> = listed.lines().filter(|name| name.starts_with("tasuki.v1.")).collect();
     let page = fs::read_to_string(root().join("docs/grpc.md")).unwrap();
     assert!(services.len() >= 20, "{listed}");
     let mut calls = 0;
     for service in &services {
-        let described = say(&["describe", service]);
+        let described = grpcurl(&["describe", service]);
         assert!(described.starts_with(&format!("{service} is a service:")), "{described}");
         let short = service.trim_start_matches("tasuki.v1.");
         for call in described.lines().filter_map(|line| line.trim().strip_prefix("rpc ")) {
@@ -182,7 +183,7 @@ fn every_service_describes_itself(outside: &Outside<'_>) {
     }
     println!("{} services with {calls} calls", services.len());
     assert!(calls > 80, "{calls}");
-    assert!(say(&["describe", "tasuki.v1.ErrorDetail"]).contains("string remedy"));
+    assert!(grpcurl(&["describe", "tasuki.v1.ErrorDetail"]).contains("string remedy"));
 }
 
 /// Runs the commands in `docs/grpc.md`, with our addresses.
@@ -196,23 +197,24 @@ fn the_lines_of_the_page_run(outside: &Outside<'_>) {
     let script = block.replace(ON_THE_PAGE, &outside.trio.subnet.address(0).to_string());
     let script = script.replace(GROUP_ON_THE_PAGE, GROUP);
     let output = Command::new("sh").args(["-e", "-c", &script]).current_dir(outside.trio.folder()).output();
-    let said = succeeded(&output.unwrap()).unwrap();
+    let stdout = succeeded(&output.unwrap()).unwrap();
     for part in
         ["tasuki.v1.Group is a service", "string to = 2;", "\"confirmed\": true", "groups/demo/ownership"]
     {
-        assert!(said.contains(part), "{part:?} is not in:\n{said}");
+        assert!(stdout.contains(part), "{part:?} is not in:\n{stdout}");
     }
-    await_true("the move that the page asks for", || Ok(outside.place().as_deref() == Some("lala"))).unwrap();
+    await_true("the move that the page asks for", || Ok(outside.online_server().as_deref() == Some("lala")))
+        .unwrap();
 }
 
 fn move_to(outside: &Outside<'_>, to: &str) {
     await_true(&format!("web on {to}"), || {
-        let place = outside.place();
-        if place.as_deref().is_some_and(|place| place != to) {
+        let current_server = outside.online_server();
+        if current_server.as_deref().is_some_and(|current_server| current_server != to) {
             // The move is refused if it is already in progress.
             outside.ask_at(0, "tasuki.v1.Group/Move", &format!(r#"{{"group": "web", "to": "{to}"}}"#));
         }
-        Ok(place.as_deref() == Some(to))
+        Ok(current_server.as_deref() == Some(to))
     })
     .unwrap();
 }
@@ -237,28 +239,28 @@ fn a_watch_shows_the_move(outside: &Outside<'_>) {
     assert!(!seen.contains("\"gap\""), "{seen}");
     let by = changes.until("\"author\"");
     assert!(by.contains("mei"), "who asked stands in the change: {by}");
-    await_true("web on mimi", || Ok(outside.place().as_deref() == Some("mimi"))).unwrap();
+    await_true("web on mimi", || Ok(outside.online_server().as_deref() == Some("mimi"))).unwrap();
     let rest = changes.until("groups/demo/report");
     assert!(rest.contains("groups/demo/ownership"), "{rest}");
 }
 
 /// Foreign, expired and invalid certificates are rejected.
-fn certificates_are_looked_at(trio: &Trio, operator: &Outside<'_>) {
+fn bad_certificates_are_rejected(trio: &Trio, operator: &Outside<'_>) {
     // A certificate of another cluster with the same name and servers.
     let theirs = trio.folder().join("theirs");
     let file = trio.folder().join("cluster.toml");
     let init = ["cluster", "init", "--config", file.to_str().unwrap(), "--server", "kiki"];
     succeeded(&tasuki(&theirs, &init).unwrap()).unwrap();
-    let folder = trio.folder().join("stranger");
-    let words = ["cluster", "certificate", "stranger", "--role", "admin", "--out", folder.to_str().unwrap()];
-    succeeded(&tasuki(&theirs, &words).unwrap()).unwrap();
-    let stranger = Outside { trio, name: "stranger" };
-    let said = stranger.refused(0, "tasuki.v1.Cluster/Status", "{}");
-    assert!(said.contains("x509") || said.contains("certificate"), "{said}");
+    let dir = trio.folder().join("stranger");
+    let args = ["cluster", "certificate", "stranger", "--role", "admin", "--out", dir.to_str().unwrap()];
+    succeeded(&tasuki(&theirs, &args).unwrap()).unwrap();
+    let foreign = Outside { trio, name: "stranger" };
+    let refusal = foreign.refused(0, "tasuki.v1.Cluster/Status", "{}");
+    assert!(refusal.contains("x509") || refusal.contains("certificate"), "{refusal}");
     // It trusts our authority, but its library sees that we would reject its certificate and sends none.
-    fs::copy(trio.folder().join("mei/ca.pem"), folder.join("ca.pem")).unwrap();
-    let said = stranger.refused(0, "tasuki.v1.Cluster/Status", "{}");
-    assert!(said.contains("Code: Unauthenticated") && said.contains("TSK-1631"), "{said}");
+    fs::copy(trio.folder().join("mei/ca.pem"), dir.join("ca.pem")).unwrap();
+    let refusal = foreign.refused(0, "tasuki.v1.Cluster/Status", "{}");
+    assert!(refusal.contains("Code: Unauthenticated") && refusal.contains("TSK-1631"), "{refusal}");
 
     let short = Outside::new(trio, "short", "operator", "1s");
     await_true("the end of a certificate", || {
@@ -306,34 +308,34 @@ fn mistakes_are_named(trio: &Trio, operator: &Outside<'_>) -> Vec<Shown> {
         ),
     ];
     for (who, title, call, request, status, code) in cases {
-        let said = who.refused(0, call, request);
-        assert!(said.contains(&format!("Code: {status}")), "{title}: {said}");
+        let refusal = who.refused(0, call, request);
+        assert!(refusal.contains(&format!("Code: {status}")), "{title}: {refusal}");
         let code = format!("\"code\":\"{code}\"");
-        assert!(without_spaces(&said).contains(&code), "{title}: no code in the details: {said}");
-        assert!(said.contains("\"remedy\":"), "{title}: {said}");
-        shown.push((title, call, request, said));
+        assert!(without_spaces(&refusal).contains(&code), "{title}: no code in the details: {refusal}");
+        assert!(refusal.contains("\"remedy\":"), "{title}: {refusal}");
+        shown.push((title, call, request, refusal));
     }
     // No certificate at all: reflection answers, and nothing else.
-    let bare = |words: &[&str]| {
+    let bare = |args: &[&str]| {
         let mut command = Command::new("grpcurl");
-        command.current_dir(trio.folder()).args(["-cacert", "mei/ca.pem"]).args(words).output().unwrap()
+        command.current_dir(trio.folder()).args(["-cacert", "mei/ca.pem"]).args(args).output().unwrap()
     };
     assert!(bare(&[&operator.address(0), "list"]).status.success());
     let call = "tasuki.v1.Cluster/Status";
     let refused = bare(&[&operator.address(0), call]);
-    let said = String::from_utf8(refused.stderr).unwrap();
-    assert!(said.contains("Code: Unauthenticated") && said.contains("TSK-1631"), "{said}");
-    shown.push(("No certificate", call, "{}", said));
+    let refusal = String::from_utf8(refused.stderr).unwrap();
+    assert!(refusal.contains("Code: Unauthenticated") && refusal.contains("TSK-1631"), "{refusal}");
+    shown.push(("No certificate", call, "{}", refusal));
     // The client rejects an unknown field; the node reports a missing one.
-    let said = operator.refused(0, "tasuki.v1.Group/Move", r#"{"grop": "web"}"#);
-    assert!(said.contains("grop"), "{said}");
+    let refusal = operator.refused(0, "tasuki.v1.Group/Move", r#"{"grop": "web"}"#);
+    assert!(refusal.contains("grop"), "{refusal}");
     assert_eq!(epoch(&operator.ask("tasuki.v1.Group/Get", r#"{"group": "web"}"#)), before, "nothing moved");
     shown
 }
 
 /// Removes counts of reachable servers, which vary.
-fn without_numbers(said: &str) -> String {
-    let words = |line: &str| -> String {
+fn without_numbers(message: &str) -> String {
+    let strip_counts = |line: &str| -> String {
         let mut text = String::new();
         let mut rest = line;
         while let Some(at) = rest.find("no quorum: ") {
@@ -345,19 +347,19 @@ fn without_numbers(said: &str) -> String {
         }
         text + rest
     };
-    said.lines().map(words).collect::<Vec<_>>().join("\n") + "\n"
+    message.lines().map(strip_counts).collect::<Vec<_>>().join("\n") + "\n"
 }
 
 /// Compares the observed errors with those in `docs/grpc.md`.
 fn golden(trio: &Trio, errors: &[Shown]) {
     let mut text = String::new();
-    for (title, call, request, said) in errors {
-        let said = said.replace(&trio.subnet.address(0).to_string(), ON_THE_PAGE);
-        let said = said.replace(GROUP, GROUP_ON_THE_PAGE);
-        let said: Vec<&str> = said.lines().map(str::trim_end).collect();
-        let said = said.join("\n").trim().replace('\t', "  ");
+    for (title, call, request, message) in errors {
+        let message = message.replace(&trio.subnet.address(0).to_string(), ON_THE_PAGE);
+        let message = message.replace(GROUP, GROUP_ON_THE_PAGE);
+        let message: Vec<&str> = message.lines().map(str::trim_end).collect();
+        let message = message.join("\n").trim().replace('\t', "  ");
         let service = call.trim_start_matches("tasuki.v1.");
-        text.push_str(&format!("{title}: `{service}` with `{request}`\n\n```text\n{said}\n```\n\n"));
+        text.push_str(&format!("{title}: `{service}` with `{request}`\n\n```text\n{message}\n```\n\n"));
     }
     let path = root().join("tests/golden/grpcurl_errors.txt");
     if env::var_os("UPDATE").is_some() {

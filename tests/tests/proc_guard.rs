@@ -49,7 +49,7 @@ fn runs(process: Pid) -> String {
     file.file_name().unwrap().to_string_lossy().into_owned()
 }
 
-fn comes_up(server: &Server) -> Pid {
+fn await_up(server: &Server) -> Pid {
     await_true("the server", || Ok(server.tasuki(&["cluster", "status"])?.status.success())).unwrap();
     server.guard().unwrap()
 }
@@ -62,14 +62,14 @@ fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
     let server = &mut trio.servers[0];
     succeeded(&server.tasuki(&["single", "init", &file, "--server", "kiki"]).unwrap()).unwrap();
     server.start().unwrap();
-    let guard = comes_up(server);
+    let guard = await_up(server);
     assert_eq!(runs(guard), "tasuki-guard", "{}", server.log());
     assert_eq!(runs(server.node().unwrap()), "tasuki");
     // The process list still shows the original command line.
-    let words = fs::read_to_string(format!("/proc/{guard}/cmdline")).unwrap();
+    let cmdline = fs::read_to_string(format!("/proc/{guard}/cmdline")).unwrap();
     let typed =
         format!("{}\0--data\0{}\0guard\0--no-power\0", program().unwrap().display(), server.data().display());
-    assert_eq!(words, typed);
+    assert_eq!(cmdline, typed);
     assert_eq!(fs::read_to_string(format!("/proc/{guard}/comm")).unwrap(), "tasuki\n");
     server.stop().unwrap();
 
@@ -79,10 +79,10 @@ fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
     let copy = alone.path().join("tasuki");
     fs::hard_link(&program, &copy).unwrap();
     server.start_by(&copy).unwrap();
-    let guard = comes_up(server);
+    let guard = await_up(server);
     assert_eq!(runs(guard), "tasuki");
-    let said = await_some("a word of it", || {
+    let log_line = await_some("a word of it", || {
         Ok(server.log().lines().find(|line| line.contains("there is no tasuki-guard")).map(str::to_owned))
     });
-    println!("{}", said.unwrap());
+    println!("{}", log_line.unwrap());
 }

@@ -25,16 +25,16 @@ use tasuki_tests::{
 use tokio::sync::watch;
 
 #[track_caller]
-fn must(server: &Server, words: &[&str]) -> String {
-    let said = succeeded(&server.tasuki(words).unwrap());
-    let said = said.unwrap_or_else(|error| panic!("tasuki {}: {error}", words.join(" ")));
-    println!("$ tasuki {}\n{said}", words.join(" "));
-    said
+fn must(server: &Server, args: &[&str]) -> String {
+    let stdout = succeeded(&server.tasuki(args).unwrap());
+    let stdout = stdout.unwrap_or_else(|error| panic!("tasuki {}: {error}", args.join(" ")));
+    println!("$ tasuki {}\n{stdout}", args.join(" "));
+    stdout
 }
 
 fn keys(server: &Server) -> Value {
-    let said = succeeded(&server.tasuki(&["--json", "keys", "show"]).unwrap());
-    said.ok().and_then(|said| serde_json::from_str(&said).ok()).unwrap_or_default()
+    let stdout = succeeded(&server.tasuki(&["--json", "keys", "show"]).unwrap());
+    stdout.ok().and_then(|stdout| serde_json::from_str(&stdout).ok()).unwrap_or_default()
 }
 
 fn await_stage(server: &Server, stage: &str) {
@@ -65,11 +65,11 @@ fn new_keys_while_everything_runs() {
         Ok(kiki.tasuki(&["server", "remove", "mimi", "--yes"]).unwrap().status.success())
     })
     .unwrap();
-    let (folder, address) = (trio.folder().to_owned(), trio.subnet.address(1).to_string());
-    let (mei, old) = (folder.join("mei"), folder.join("old"));
+    let (dir, address) = (trio.folder().to_owned(), trio.subnet.address(1).to_string());
+    let (mei, old) = (dir.join("mei"), dir.join("old"));
     let (mei, old) = (mei.to_str().unwrap(), old.to_str().unwrap());
-    let called = |server: &Server, folder: &str, words: &[&str]| {
-        let all = [&["--address", &address, "--identity", folder], words].concat();
+    let called = |server: &Server, dir: &str, args: &[&str]| {
+        let all = [&["--address", &address, "--identity", dir], args].concat();
         succeeded(&server.tasuki(&all).unwrap()).map_err(|error| error.to_string())
     };
 
@@ -143,8 +143,8 @@ fn of_before(config: &str) -> State {
 
 /// A member's listed key and certificate expiry.
 fn listed(server: &Server, name: &str) -> (String, u64) {
-    let said = succeeded(&server.tasuki(&["--json", "cluster", "certificate", "list"]).unwrap());
-    let all: Value = said.ok().and_then(|said| serde_json::from_str(&said).ok()).unwrap_or_default();
+    let stdout = succeeded(&server.tasuki(&["--json", "cluster", "certificate", "list"]).unwrap());
+    let all: Value = stdout.ok().and_then(|stdout| serde_json::from_str(&stdout).ok()).unwrap_or_default();
     let all = all["certificates"].as_array().cloned().unwrap_or_default();
     let one = all.into_iter().find(|one| one["name"] == name && one["role"] == "server").unwrap_or_default();
     (one["fingerprint"].as_str().unwrap_or_default().to_owned(), one["until"].as_u64().unwrap_or_default())
@@ -184,8 +184,8 @@ fn a_member_with_a_certificate_of_before_gets_the_next_one_while_everything_runs
     }
     let address = trio.subnet.address(0).to_string();
     let call = |server: &Server| {
-        let words = ["--address", &address, "--identity", stolen.to_str().unwrap(), "cluster", "status"];
-        succeeded(&server.tasuki(&words).unwrap()).map(drop).map_err(|error| error.to_string())
+        let args = ["--address", &address, "--identity", stolen.to_str().unwrap(), "cluster", "status"];
+        succeeded(&server.tasuki(&args).unwrap()).map(drop).map_err(|error| error.to_string())
     };
     call(&trio.servers[0]).unwrap();
     trio.servers[1].start().unwrap();

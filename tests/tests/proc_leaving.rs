@@ -10,13 +10,13 @@ use tasuki_tests::{
     turn,
 };
 
-fn must(server: &Server, words: &[&str]) -> String {
-    succeeded(&server.tasuki(words).unwrap()).unwrap_or_else(|error| panic!("{words:?}: {error}"))
+fn must(server: &Server, args: &[&str]) -> String {
+    succeeded(&server.tasuki(args).unwrap()).unwrap_or_else(|error| panic!("{args:?}: {error}"))
 }
 
 /// A program that needs three seconds to stop, and records each completed stop.
-fn slow(folder: &Path) -> String {
-    let (pid, clean) = (folder.join("pid"), folder.join("clean"));
+fn slow(dir: &Path) -> String {
+    let (pid, clean) = (dir.join("pid"), dir.join("clean"));
     let (pid, clean) = (pid.display(), clean.display());
     format!(
         "[[group.resource]]\nname = \"slow\"\ntype = \"exec\"\nwait = false\n\
@@ -47,9 +47,9 @@ fn shutdowns_wait_for_a_clean_stop_and_who_left_over_a_failure_comes_back() {
     let stops = || fs::read_to_string(&clean).unwrap_or_default().lines().count();
 
     // One server is stopped by its own command, which outlives the node that it talks to.
-    let said = must(&trio.servers[0], &["server", "shutdown", "kiki", "--json"]);
-    let said: Value = serde_json::from_str(&said).unwrap();
-    assert!(said["stopped"] == true && said["revision"].as_u64().unwrap() > 0, "{said}");
+    let reply = must(&trio.servers[0], &["server", "shutdown", "kiki", "--json"]);
+    let reply: Value = serde_json::from_str(&reply).unwrap();
+    assert!(reply["stopped"] == true && reply["revision"].as_u64().unwrap() > 0, "{reply}");
     assert_eq!(stops(), 1, "its service was given the time that it needs");
     assert!(has_ended(&trio.servers[0]), "or the next start would be one too many");
     trio.servers[0].start().unwrap();

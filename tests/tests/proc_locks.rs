@@ -25,15 +25,15 @@ use tasuki_tests::{
 /// A sleep duration that no other test uses.
 const LONG: &str = "1000023";
 
-fn said(output: &Output) -> (Option<i32>, String) {
+fn code_and_text(output: &Output) -> (Option<i32>, String) {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
     (output.status.code(), String::from_utf8_lossy(&text).trim().to_owned())
 }
 
 /// Starts a command in the background.
-fn begin(server: &Server, words: &[&str]) -> Child {
+fn begin(server: &Server, args: &[&str]) -> Child {
     let mut command = Command::new(program().unwrap());
-    command.arg("--data").arg(server.data()).args(words).stdin(Stdio::null());
+    command.arg("--data").arg(server.data()).args(args).stdin(Stdio::null());
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
@@ -43,7 +43,7 @@ fn pid(child: &Child) -> Pid {
 
 /// The lock's holder and waiters.
 fn programs(server: &Server) -> Vec<(String, bool)> {
-    let (_, text) = said(&server.tasuki(&["lock", "list", "--json"]).unwrap());
+    let (_, text) = code_and_text(&server.tasuki(&["lock", "list", "--json"]).unwrap());
     let locks: Value = serde_json::from_str(&text).unwrap_or_default();
     let all = locks.as_array().into_iter().flatten().flat_map(|lock| lock["programs"].as_array().unwrap());
     all.map(|one| (one["server"].as_str().unwrap().to_owned(), one["token"].is_u64())).collect()
@@ -69,30 +69,31 @@ fn scripts_on_all_servers_take_turns_and_none_goes_on_without_its_server() {
     let show = ["lock", "job", "--", "sh", "-c", "echo $TASUKI_LOCK $TASUKI_LOCK_TOKEN"];
     let mut tokens: Vec<u64> = Vec::new();
     await_true("locks can be taken", || {
-        let (code, text) = said(&kiki.tasuki(&show)?);
+        let (code, text) = code_and_text(&kiki.tasuki(&show)?);
         assert!(code == Some(0) || text.contains("TSK-1840"), "{code:?} {text}");
         tokens.extend(text.strip_prefix("job ").and_then(|token| token.parse::<u64>().ok()));
         Ok(code == Some(0))
     })
     .unwrap();
-    let (_, text) = said(&mimi.tasuki(&show).unwrap());
+    let (_, text) = code_and_text(&mimi.tasuki(&show).unwrap());
     tokens.push(text.strip_prefix("job ").unwrap().parse().unwrap());
     assert!(tokens[0] < tokens[1], "{tokens:?}");
     for (command, code) in [("exit 7", 7), ("kill -9 $$", 137), ("exec /nowhere/at/all", 127)] {
-        let (ended, text) = said(&lala.tasuki(&["lock", "job", "--", "sh", "-c", command]).unwrap());
+        let (ended, text) = code_and_text(&lala.tasuki(&["lock", "job", "--", "sh", "-c", command]).unwrap());
         assert_eq!(ended, Some(code), "{command}: {text}");
     }
-    let (code, text) = said(&lala.tasuki(&["lock", "job", "--", "/nowhere/at/all"]).unwrap());
+    let (code, text) = code_and_text(&lala.tasuki(&["lock", "job", "--", "/nowhere/at/all"]).unwrap());
     assert!(code == Some(127) && text.contains("/nowhere/at/all"), "{code:?} {text}");
-    let (code, text) = said(&lala.tasuki(&["lock", "two words", "--", "true"]).unwrap());
+    let (code, text) = code_and_text(&lala.tasuki(&["lock", "two words", "--", "true"]).unwrap());
     assert!(code == Some(2) && text.contains("TSK-1850"), "{code:?} {text}");
 
     // The holder is killed, and the next waiter gets the lock.
     let mut holder = begin(kiki, &["lock", "job", "--", "sleep", LONG]);
     await_programs(lala, &[("kiki", true)]);
-    let (code, text) = said(&lala.tasuki(&["lock", "job", "--no-wait", "--", "true"]).unwrap());
+    let (code, text) = code_and_text(&lala.tasuki(&["lock", "job", "--no-wait", "--", "true"]).unwrap());
     assert!(code == Some(4) && text.contains("TSK-1853") && text.contains("held on kiki"), "{code:?} {text}");
-    let (code, text) = said(&lala.tasuki(&["lock", "job", "--wait", "300ms", "--", "true"]).unwrap());
+    let (code, text) =
+        code_and_text(&lala.tasuki(&["lock", "job", "--wait", "300ms", "--", "true"]).unwrap());
     assert!(code == Some(4) && text.contains("TSK-1853"), "{code:?} {text}");
     let next = begin(lala, &["lock", "job", "--", "true"]);
     await_programs(mimi, &[("kiki", true), ("lala", false)]);
@@ -100,7 +101,7 @@ fn scripts_on_all_servers_take_turns_and_none_goes_on_without_its_server() {
     let command = children(pid(&holder))[0].0;
     kill(pid(&holder), Signal::SIGKILL).unwrap();
     holder.wait().unwrap();
-    assert_eq!(said(&next.wait_with_output().unwrap()).0, Some(0));
+    assert_eq!(code_and_text(&next.wait_with_output().unwrap()).0, Some(0));
     await_true(
         "the command ended with it",
         || Ok(stat(command.as_raw()).is_none_or(|command| command.ended)),
@@ -128,9 +129,9 @@ fn scripts_on_all_servers_take_turns_and_none_goes_on_without_its_server() {
     );
     await_programs(lala, &[("kiki", true), ("mimi", false)]);
     kiki.stop().unwrap();
-    let (code, text) = said(&holder.wait_with_output().unwrap());
+    let (code, text) = code_and_text(&holder.wait_with_output().unwrap());
     assert!(code == Some(5) && text.contains("TSK-1854"), "{code:?} {text}");
-    let (code, text) = said(&waits.wait_with_output().unwrap());
+    let (code, text) = code_and_text(&waits.wait_with_output().unwrap());
     assert_eq!(code, Some(0), "it still ran: {text}");
     assert_eq!(seen.next().unwrap(), "went  kiki  second");
     assert_eq!(member.wait().unwrap().code(), Some(5));
@@ -189,13 +190,13 @@ impl Handover {
     /// Asserts that the step was gone when the next holder started. Returns how the first holder ended.
     fn finish(self, after: &str) -> (Option<i32>, String) {
         let Self { holder, step, next } = self;
-        let (code, text) = said(&next.wait_with_output().unwrap());
+        let (code, text) = code_and_text(&next.wait_with_output().unwrap());
         if step.open().is_some() {
             kill(Pid::from_raw(step.pid), Signal::SIGKILL).unwrap();
         }
         kill(pid(&holder), Signal::SIGCONT).unwrap();
         assert_eq!(code, Some(0), "after {after} the step ran beside the next holder: {text}");
-        said(&holder.wait_with_output().unwrap())
+        code_and_text(&holder.wait_with_output().unwrap())
     }
 }
 
@@ -220,7 +221,8 @@ fn r41_the_whole_job_is_gone_before_the_next_holder_starts_however_the_holder_en
 
     // The command exits by itself, and leaves a process that ignores SIGTERM.
     let script = format!("trap '' TERM; sleep {LONG} >/dev/null 2>&1 & echo $!; exit 3");
-    let (code, text) = said(&trio.servers[0].tasuki(&["lock", "job", "--", "sh", "-c", &script]).unwrap());
+    let (code, text) =
+        code_and_text(&trio.servers[0].tasuki(&["lock", "job", "--", "sh", "-c", &script]).unwrap());
     assert_eq!(stat(text.lines().next().unwrap().parse().unwrap()), None);
     assert!(code == Some(3) && text.contains("ended 1 process"), "{code:?} {text}");
 }
@@ -336,13 +338,13 @@ fn r35_tokens_grow_over_two_recoveries_and_two_restores_from_one_backup() {
     let config = trio.folder().join("cluster.toml").display().to_string();
     for (round, recovers) in [true, true, false, false].into_iter().enumerate() {
         let mut server = Server::new("kiki", trio.folder().join(format!("kiki-{round}")));
-        let words: &[&str] = match recovers {
+        let args: &[&str] = match recovers {
             true => {
                 &["cluster", "recover", "--from", &backup, "--server", "kiki", "--lost-are-off", "lala,mimi"]
             }
             false => &["cluster", "init", "--config", &config, "--server", "kiki"],
         };
-        succeeded(&server.tasuki(words).unwrap()).unwrap();
+        succeeded(&server.tasuki(args).unwrap()).unwrap();
         server.start().unwrap();
         if !recovers {
             token(&server);

@@ -20,10 +20,11 @@ fn one_command_brings_the_logs_of_all_servers() {
         kill(pid, Signal::SIGKILL).unwrap();
     }
     let archive = trio.folder().join("all.tar.gz");
-    let place = archive.display().to_string();
-    let said = trio.servers[0].tasuki(&["log", "collect", "--since", "10m", "--output", &place]).unwrap();
-    println!("{}", String::from_utf8_lossy(&said.stderr));
-    succeeded(&said).unwrap();
+    let archive_path = archive.display().to_string();
+    let output =
+        trio.servers[0].tasuki(&["log", "collect", "--since", "10m", "--output", &archive_path]).unwrap();
+    println!("{}", String::from_utf8_lossy(&output.stderr));
+    succeeded(&output).unwrap();
 
     let into = trio.folder().join("opened");
     fs::create_dir(&into).unwrap();

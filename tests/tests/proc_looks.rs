@@ -29,7 +29,7 @@ const SICK: &str =
 /// A loopback web server with a fixed response. It runs until the test binary exits.
 struct Site {
     at: SocketAddr,
-    says: Arc<Mutex<&'static str>>,
+    response: Arc<Mutex<&'static str>>,
     asked: Arc<AtomicUsize>,
 }
 
@@ -37,8 +37,8 @@ impl Site {
     fn open() -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let site =
-            Self { at: listener.local_addr()?, says: Arc::new(Mutex::new(WELL)), asked: Arc::default() };
-        let (says, asked) = (site.says.clone(), site.asked.clone());
+            Self { at: listener.local_addr()?, response: Arc::new(Mutex::new(WELL)), asked: Arc::default() };
+        let (response, asked) = (site.response.clone(), site.asked.clone());
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let mut request = Vec::new();
@@ -46,7 +46,7 @@ impl Site {
                 while !request.ends_with(b"\r\n\r\n") && stream.read_exact(&mut byte).is_ok() {
                     request.extend(byte);
                 }
-                let answer = *says.lock().unwrap();
+                let answer = *response.lock().unwrap();
                 let _the_client_may_have_gone = stream.write_all(answer.as_bytes());
                 asked.fetch_add(1, Ordering::SeqCst);
             }
@@ -54,8 +54,8 @@ impl Site {
         Ok(site)
     }
 
-    fn says(&self, answer: &'static str) {
-        *self.says.lock().unwrap() = answer;
+    fn set_response(&self, answer: &'static str) {
+        *self.response.lock().unwrap() = answer;
     }
 
     fn asked(&self) -> usize {
@@ -70,14 +70,14 @@ fn shown(server: &Server) -> io::Result<String> {
     Ok(lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n"))
 }
 
-fn until(server: &Server, word: &str) -> String {
-    await_some(word, || Ok(Some(shown(server)?).filter(|text| text.contains(word)))).unwrap()
+fn until(server: &Server, wanted: &str) -> String {
+    await_some(wanted, || Ok(Some(shown(server)?).filter(|text| text.contains(wanted)))).unwrap()
 }
 
 /// A node's helper for unprivileged probes.
 fn helper(node: Pid) -> Option<Pid> {
-    let looks = |words: &[String]| words.ends_with(&["__look".to_owned(), "few".to_owned()]);
-    children(node).into_iter().find(|(_, words)| looks(words)).map(|(pid, _)| pid)
+    let is_probe_helper = |args: &[String]| args.ends_with(&["__look".to_owned(), "few".to_owned()]);
+    children(node).into_iter().find(|(_, args)| is_probe_helper(args)).map(|(pid, _)| pid)
 }
 
 #[test]
@@ -93,9 +93,9 @@ fn the_web_server_response_is_shown_and_a_killed_helper_costs_nothing() {
     trio.found(&trio.subnet.config("ours", &monitor)).unwrap();
     let kiki = &trio.servers[0];
     until(kiki, "Normal");
-    site.says(SICK);
+    site.set_response(SICK);
     println!("{}", until(kiki, "503 Service Unavailable, \"maintenance\""));
-    site.says(WELL);
+    site.set_response(WELL);
     until(kiki, "Normal");
 
     let node = kiki.node().unwrap();

@@ -22,25 +22,25 @@ use tasuki_tests::{
 
 #[track_caller]
 fn refused(output: &Output, parts: &[&str]) {
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    println!("{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    println!("{stderr}");
     assert!(!output.status.success(), "it did not refuse: {}", String::from_utf8_lossy(&output.stdout));
     for part in parts {
-        assert!(said.contains(part), "{part:?} is not in:\n{said}");
+        assert!(stderr.contains(part), "{part:?} is not in:\n{stderr}");
     }
 }
 
 #[track_caller]
-fn must(server: &Server, words: &[&str]) -> String {
-    let said = succeeded(&server.tasuki(words).unwrap());
-    let said = said.unwrap_or_else(|error| panic!("tasuki {}: {error}", words.join(" ")));
-    println!("$ tasuki {}\n{said}", words.join(" "));
-    said
+fn must(server: &Server, args: &[&str]) -> String {
+    let stdout = succeeded(&server.tasuki(args).unwrap());
+    let stdout = stdout.unwrap_or_else(|error| panic!("tasuki {}: {error}", args.join(" ")));
+    println!("$ tasuki {}\n{stdout}", args.join(" "));
+    stdout
 }
 
 /// The token in the answer of `server add`, `server replace` or `cluster token`.
-fn token_in(said: &str) -> String {
-    said.lines().find(|line| line.starts_with("tasuki1.")).unwrap().trim().to_owned()
+fn token_in(stdout: &str) -> String {
+    stdout.lines().find(|line| line.starts_with("tasuki1.")).unwrap().trim().to_owned()
 }
 
 /// The same address on the other network of these clusters.
@@ -64,33 +64,33 @@ fn state(trio: &Trio, name: &str) -> Option<ServerState> {
 
 /// The members with a registered key, according to the first server.
 fn known_by_key(trio: &Trio) -> Vec<String> {
-    let said = trio.servers[0].tasuki(&["cluster", "certificate", "list", "--json"]).unwrap();
-    let said: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
-    let all = said["certificates"].as_array().cloned().unwrap_or_default();
+    let output = trio.servers[0].tasuki(&["cluster", "certificate", "list", "--json"]).unwrap();
+    let output: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let all = output["certificates"].as_array().cloned().unwrap_or_default();
     let known = all.iter().filter(|one| one["role"] == "server" && one["fingerprint"].is_string());
     known.map(|one| one["name"].as_str().unwrap().to_owned()).collect()
 }
 
 /// Calls the first server with another server's certificate and key.
 fn ask_with_the_key_of(trio: &Trio, server: &Server) -> Output {
-    let (from, folder) = (server.data().join("identity"), trio.folder().join("copied"));
-    fs::create_dir_all(&folder).unwrap();
+    let (from, dir) = (server.data().join("identity"), trio.folder().join("copied"));
+    fs::create_dir_all(&dir).unwrap();
     for (file, copy) in [("ca.pem", "ca.pem"), ("server.pem", "copy.pem"), ("server.key", "copy.key")] {
-        fs::copy(from.join(file), folder.join(copy)).unwrap();
+        fs::copy(from.join(file), dir.join(copy)).unwrap();
     }
     let first = trio.subnet.address(0).to_string();
-    server.tasuki(&["--address", &first, "--identity", folder.to_str().unwrap(), "group", "status"]).unwrap()
+    server.tasuki(&["--address", &first, "--identity", dir.to_str().unwrap(), "group", "status"]).unwrap()
 }
 
 /// The process of the demonstration service on a server.
 fn service(server: &Server) -> Option<Pid> {
-    let mut look = vec![server.guard()?];
-    while let Some(parent) = look.pop() {
-        for (pid, words) in children(parent) {
-            if words.iter().any(|word| word == "__demo-http") {
+    let mut to_visit = vec![server.guard()?];
+    while let Some(parent) = to_visit.pop() {
+        for (pid, args) in children(parent) {
+            if args.iter().any(|arg| arg == "__demo-http") {
                 return Some(pid);
             }
-            look.push(pid);
+            to_visit.push(pid);
         }
     }
     None
@@ -128,8 +128,8 @@ fn servers_come_and_go_and_the_service_runs_on() {
     let token = token_in(&must(&trio.servers[0], &add));
     refused(&trio.servers[0].tasuki(&add).unwrap(), &["TSK-1009", "tasuki server replace nana"]);
     // No member listens at the first of these addresses.
-    let nobody = format!("{}:1", trio.subnet.address(3));
-    must(&nana, &["cluster", "join", &nobody, &member, "--token", &token, "--server", "nana"]);
+    let dead_address = format!("{}:1", trio.subnet.address(3));
+    must(&nana, &["cluster", "join", &dead_address, &member, "--token", &token, "--server", "nana"]);
     nana.start().unwrap();
     await_true("nana is up", || Ok(state(&trio, "nana") == Some(ServerState::Up))).unwrap();
     assert_eq!(voters(&trio), ["kiki", "lala", "mimi"]);
@@ -145,15 +145,15 @@ fn servers_come_and_go_and_the_service_runs_on() {
 
     // Removal needs confirmation, must come from another server, and needs the server to be down.
     let remove = |name: &str, more: &[&str]| {
-        let words = [&["server", "remove", name][..], more].concat();
-        trio.servers[0].tasuki(&words).unwrap()
+        let args = [&["server", "remove", name][..], more].concat();
+        trio.servers[0].tasuki(&args).unwrap()
     };
     refused(&remove("mimi", &[]), &["TSK-1660", "--yes"]);
     refused(&remove("kiki", &["--yes"]), &["TSK-1763", "another member"]);
     refused(&remove("lala", &["--yes"]), &["TSK-1733", "shutdown"]);
     refused(&remove("momo", &["--yes"]), &["TSK-1602"]);
-    let said = succeeded(&remove("mimi", &["--yes"])).unwrap();
-    println!("{said}");
+    let stdout = succeeded(&remove("mimi", &["--yes"])).unwrap();
+    println!("{stdout}");
     assert_eq!(state(&trio, "mimi"), None);
     let shown = must(&trio.servers[0], &["config", "show"]);
     assert!(
@@ -161,7 +161,7 @@ fn servers_come_and_go_and_the_service_runs_on() {
         "the others keep their numbers:\n{shown}"
     );
     assert_eq!(voters(&trio), ["kiki", "lala", "nana"]);
-    assert!(said.contains("Erase them there"), "{said}");
+    assert!(stdout.contains("Erase them there"), "{stdout}");
     refused(&ask_with_the_key_of(&trio, &trio.servers[2]), &["TSK-1126", "server mimi"]);
     // It learns of its removal when it starts.
     trio.servers[2].start().unwrap();
@@ -188,8 +188,8 @@ fn servers_come_and_go_and_the_service_runs_on() {
     await_true("lala votes again", || Ok(voters(&trio) == ["kiki", "lala", "nana"])).unwrap();
 
     // The same command shuts down a running server cleanly.
-    let said = must(&trio.servers[0], &["server", "remove", "nana", "--stop", "--yes"]);
-    assert!(said.contains("nana is no longer a member"), "{said}");
+    let stdout = must(&trio.servers[0], &["server", "remove", "nana", "--stop", "--yes"]);
+    assert!(stdout.contains("nana is no longer a member"), "{stdout}");
     nana.stop().unwrap();
     assert_eq!(state(&trio, "nana"), None);
     let log = trio.servers[0].log();
@@ -263,15 +263,15 @@ fn a_damaged_local_registry_stops_the_start_and_names_the_way_back() {
     let config = trio.subnet.config("local", &web(trio.subnet).unwrap());
     trio.found(&config).unwrap();
     let list = must(&trio.servers[0], &["registry", "local", "list"]);
-    let folder = trio.servers[0].data().join("local/kiki").display().to_string();
+    let dir = trio.servers[0].data().join("local/kiki").display().to_string();
     let form = |line: &str| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        words.len() == 4
-            && words[0] == "kiki"
-            && words[1].len() == 10
-            && words[2].len() == 8
-            && words[3].starts_with(&format!("{folder}/backup_"))
-            && words[3].ends_with(".olr")
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        fields.len() == 4
+            && fields[0] == "kiki"
+            && fields[1].len() == 10
+            && fields[2].len() == 8
+            && fields[3].starts_with(&format!("{dir}/backup_"))
+            && fields[3].ends_with(".olr")
     };
     assert!(list.lines().count() == 1 && list.lines().all(form), "made at install: {list}");
     let list = must(&trio.servers[0], &["registry", "local", "backup"]);
@@ -280,10 +280,10 @@ fn a_damaged_local_registry_stops_the_start_and_names_the_way_back() {
         "{list}"
     );
     let newest = list.split_whitespace().nth(3).unwrap().to_owned();
-    for (word, said) in [("add", "added"), ("delete", "deleted"), ("multiplex", "multiplexed")] {
+    for (verb, participle) in [("add", "added"), ("delete", "deleted"), ("multiplex", "multiplexed")] {
         refused(
-            &trio.servers[0].tasuki(&["registry", "local", word]).unwrap(),
-            &["TSK-1766", said, "exactly one"],
+            &trio.servers[0].tasuki(&["registry", "local", verb]).unwrap(),
+            &["TSK-1766", participle, "exactly one"],
         );
     }
     refused(&trio.servers[0].tasuki(&["registry", "local", "restore", &newest]).unwrap(), &["TSK-1767"]);
@@ -291,11 +291,11 @@ fn a_damaged_local_registry_stops_the_start_and_names_the_way_back() {
     assert!(must(&trio.servers[0], &["registry", "local", "dump"]).contains("CHECK_INTERVAL"));
 
     trio.servers[0].stop().unwrap();
-    let place = trio.servers[0].data().join("local/kiki.olr");
-    let mut bytes = fs::read(&place).unwrap();
+    let path = trio.servers[0].data().join("local/kiki.olr");
+    let mut bytes = fs::read(&path).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    fs::write(&place, bytes).unwrap();
+    fs::write(&path, bytes).unwrap();
     let restore = format!("tasuki registry local restore {newest}");
     refused(&trio.servers[0].tasuki(&["registry", "local", "check"]).unwrap(), &["TSK-1765", &restore]);
     trio.servers[0].start().unwrap();

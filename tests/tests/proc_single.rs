@@ -17,9 +17,9 @@ use tasuki_tests::{
 /// Other programs on this host may use the default ports on 127.0.0.1.
 const PORT: u16 = 29_051;
 
-fn must(server: &Server, words: &[&str]) -> String {
-    let said = succeeded(&server.tasuki(words).unwrap());
-    said.unwrap_or_else(|error| panic!("tasuki {}: {error}", words.join(" ")))
+fn must(server: &Server, args: &[&str]) -> String {
+    let stdout = succeeded(&server.tasuki(args).unwrap());
+    stdout.unwrap_or_else(|error| panic!("tasuki {}: {error}", args.join(" ")))
 }
 
 /// Where the processes of a server listen, as the kernel lists it.
@@ -28,8 +28,8 @@ fn listens_at(server: &Server) -> Vec<String> {
     let list = fs::read_to_string(format!("/proc/{node}/net/tcp")).unwrap();
     let port = format!(":{PORT:04X}");
     let listening = list.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let ours = listening.filter(|words| words.get(3) == Some(&"0A") && words[1].ends_with(&port));
-    ours.map(|words| words[1].to_owned()).collect()
+    let ours = listening.filter(|fields| fields.get(3) == Some(&"0A") && fields[1].ends_with(&port));
+    ours.map(|fields| fields[1].to_owned()).collect()
 }
 
 #[test]
@@ -62,10 +62,10 @@ fn a_single_server_becomes_the_first_of_a_cluster_while_its_program_runs() {
     kill(first, Signal::SIGKILL).unwrap();
     let again = started(2);
     let online = |server: &Server| {
-        let said = server.tasuki(&["--json", "group", "status", "app"])?;
-        let group: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
+        let output = server.tasuki(&["--json", "group", "status", "app"])?;
+        let group: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let group = group.as_array().map_or(&group, |all| &all[0]).clone();
-        Ok(said.status.success() && group["state"] == "online")
+        Ok(output.status.success() && group["state"] == "online")
     };
     await_true("the group online again", || online(&trio.servers[0])).unwrap();
 
@@ -85,8 +85,8 @@ fn a_single_server_becomes_the_first_of_a_cluster_while_its_program_runs() {
     must(&trio.servers[1], &["cluster", "join", &member, "--token", &token, "--server", "lala"]);
     trio.servers[1].start().unwrap();
     await_true("lala up", || {
-        let said = trio.servers[1].tasuki(&["--json", "server", "list"])?;
-        let servers: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
+        let output = trio.servers[1].tasuki(&["--json", "server", "list"])?;
+        let servers: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let up = |name: &str| {
             servers
                 .as_array()

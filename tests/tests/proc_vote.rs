@@ -23,8 +23,8 @@ use tasuki_tests::{
     turn,
 };
 
-fn say(server: &Server, words: &[&str]) -> Output {
-    server.tasuki(words).unwrap()
+fn run_cli(server: &Server, args: &[&str]) -> Output {
+    server.tasuki(args).unwrap()
 }
 
 #[track_caller]
@@ -38,7 +38,7 @@ fn refused(output: &Output, parts: &[&str]) {
 }
 
 fn shown(server: &Server, verb: &str) -> Vec<Value> {
-    let text = succeeded(&say(server, &["--json", "vote", verb])).unwrap();
+    let text = succeeded(&run_cli(server, &["--json", "vote", verb])).unwrap();
     serde_json::from_str(&text).unwrap()
 }
 
@@ -61,8 +61,8 @@ fn with_file(config: &str, file: &Path) -> String {
 fn voting_files_of_a_running_cluster() {
     let _turn = turn::beside();
     let mut trio = Trio::new().unwrap();
-    let place = |name: &str| trio.folder().join(name);
-    let [a, b, c, d] = ["vote-a", "vote-b", "vote-c", "vote-d"].map(place);
+    let path_of = |name: &str| trio.folder().join(name);
+    let [a, b, c, d] = ["vote-a", "vote-b", "vote-c", "vote-d"].map(path_of);
     let config = with_file(&trio.subnet.config("ours", &web(trio.subnet).unwrap()), &a);
     let text = |path: &Path| path.display().to_string();
     let (ta, tb, tc, td) = (text(&a), text(&b), text(&c), text(&d));
@@ -72,38 +72,41 @@ fn voting_files_of_a_running_cluster() {
     create(&a, &owner, WallTime(1), Overwrite::Blank).unwrap();
     let file = trio.file("cluster.toml", &config).unwrap();
     let init = ["cluster", "init", "--config", &file, "--server", "kiki"];
-    refused(&say(&trio.servers[0], &init), &["TSK-1744", &ta, "theirs"]);
+    refused(&run_cli(&trio.servers[0], &init), &["TSK-1744", &ta, "theirs"]);
     assert!(!trio.servers[0].data().join("identity").exists(), "nothing was made");
     fs::remove_file(&a).unwrap();
     trio.found_all(&config).unwrap();
 
     let kiki = &trio.servers[0];
     let files = until_online(kiki, 1);
-    println!("{}", succeeded(&say(kiki, &["vote", "list"])).unwrap());
+    println!("{}", succeeded(&run_cli(kiki, &["vote", "list"])).unwrap());
     let FileInspection::Voting(header) = examine(&a).unwrap() else { panic!("{a:?} is no voting file") };
     assert_eq!(files[0]["id"], header.id.to_string());
     assert_eq!((&files[0]["number"], &files[0]["path"]), (&Value::from(1), &Value::from(ta.clone())));
 
     // Even counts, duplicate or missing files, and other clusters' files.
-    refused(&say(kiki, &["vote", "add", &tb]), &["TSK-1740", "2 voting files"]);
-    refused(&say(kiki, &["vote", "add", &ta, &tb]), &["TSK-1741", &ta]);
-    refused(&say(kiki, &["vote", "remove", &tb]), &["TSK-1741", &tb]);
-    refused(&say(kiki, &["vote", "replace", &tb, &tc]), &["TSK-1741", &tb]);
+    refused(&run_cli(kiki, &["vote", "add", &tb]), &["TSK-1740", "2 voting files"]);
+    refused(&run_cli(kiki, &["vote", "add", &ta, &tb]), &["TSK-1741", &ta]);
+    refused(&run_cli(kiki, &["vote", "remove", &tb]), &["TSK-1741", &tb]);
+    refused(&run_cli(kiki, &["vote", "replace", &tb, &tc]), &["TSK-1741", &tb]);
     create(&b, &owner, WallTime(1), Overwrite::Blank).unwrap();
     fs::write(&c, vec![b'x'; 2 << 20]).unwrap();
     fs::write(&d, b"small").unwrap();
-    refused(&say(kiki, &["vote", "replace", &ta, &tb]), &["TSK-1744", "theirs"]);
-    refused(&say(kiki, &["vote", "replace", &ta, &tc]), &["TSK-1744", "not a voting file"]);
-    refused(&say(kiki, &["vote", "replace", &ta, &td]), &["TSK-1744", "5 bytes"]);
-    refused(&say(kiki, &["vote", "replace", &ta, "/no/such/folder/vote"]), &["TSK-1744", "/no/such/folder"]);
-    refused(&say(kiki, &["vote", "replace", &ta, "/dev/null"]), &["TSK-1744", "/dev/null"]);
+    refused(&run_cli(kiki, &["vote", "replace", &ta, &tb]), &["TSK-1744", "theirs"]);
+    refused(&run_cli(kiki, &["vote", "replace", &ta, &tc]), &["TSK-1744", "not a voting file"]);
+    refused(&run_cli(kiki, &["vote", "replace", &ta, &td]), &["TSK-1744", "5 bytes"]);
+    refused(
+        &run_cli(kiki, &["vote", "replace", &ta, "/no/such/folder/vote"]),
+        &["TSK-1744", "/no/such/folder"],
+    );
+    refused(&run_cli(kiki, &["vote", "replace", &ta, "/dev/null"]), &["TSK-1744", "/dev/null"]);
     assert_eq!(fs::read(&c).unwrap(), vec![b'x'; 2 << 20], "what stood there stands there");
 
     // Two more, one of them by force; a dry run changes nothing.
     fs::remove_file(&c).unwrap();
-    succeeded(&say(kiki, &["vote", "add", &tb, &tc, "--force", "--dry-run"])).unwrap();
+    succeeded(&run_cli(kiki, &["vote", "add", &tb, &tc, "--force", "--dry-run"])).unwrap();
     assert!(!c.exists());
-    println!("{}", succeeded(&say(kiki, &["vote", "add", &tb, &tc, "--force"])).unwrap());
+    println!("{}", succeeded(&run_cli(kiki, &["vote", "add", &tb, &tc, "--force"])).unwrap());
     for server in &trio.servers {
         until_online(server, 3);
     }
@@ -116,22 +119,22 @@ fn voting_files_of_a_running_cluster() {
         Ok(whole.then_some(checked))
     })
     .unwrap();
-    println!("{}", succeeded(&say(kiki, &["vote", "check"])).unwrap());
+    println!("{}", succeeded(&run_cli(kiki, &["vote", "check"])).unwrap());
     assert_eq!(checked.iter().filter(|file| file["server"] == "mimi").count(), 3);
 
     // A push does not change them, and the displayed configuration can be pushed again.
     refused(
-        &say(kiki, &["config", "push", &trio.file("old.toml", &config).unwrap()]),
+        &run_cli(kiki, &["config", "push", &trio.file("old.toml", &config).unwrap()]),
         &["TSK-1743", "tasuki vote"],
     );
-    let now = succeeded(&say(kiki, &["config", "show"])).unwrap();
-    succeeded(&say(kiki, &["config", "push", &trio.file("now.toml", &now).unwrap()])).unwrap();
+    let now = succeeded(&run_cli(kiki, &["config", "show"])).unwrap();
+    succeeded(&run_cli(kiki, &["config", "push", &trio.file("now.toml", &now).unwrap()])).unwrap();
 
     // Replace one, through another server; the old file can be reused.
     fs::remove_file(&d).unwrap();
     let lala = &trio.servers[1];
-    refused(&say(lala, &["vote", "remove", &tb]), &["TSK-1740"]);
-    succeeded(&say(lala, &["vote", "replace", &tb, &td])).unwrap();
+    refused(&run_cli(lala, &["vote", "remove", &tb]), &["TSK-1740"]);
+    succeeded(&run_cli(lala, &["vote", "replace", &tb, &td])).unwrap();
     let FileInspection::Voting(header) = examine(&b).unwrap() else { panic!("{b:?} is no voting file") };
     assert!(header.retired);
     let paths: Vec<Value> = until_online(kiki, 3).iter().map(|file| file["path"].clone()).collect();
@@ -143,14 +146,14 @@ fn voting_files_of_a_running_cluster() {
         Ok(shown(lala, "list").iter().any(|file| file["path"] == tc.as_str() && file["online"] == false))
     })
     .unwrap();
-    succeeded(&say(lala, &["vote", "replace", &tc, &tb])).unwrap();
+    succeeded(&run_cli(lala, &["vote", "replace", &tc, &tb])).unwrap();
     until_online(lala, 3);
-    succeeded(&say(lala, &["vote", "remove", &tb, &td])).unwrap();
+    succeeded(&run_cli(lala, &["vote", "remove", &tb, &td])).unwrap();
     until_online(lala, 1);
     // Three servers need no tie-break.
-    succeeded(&say(lala, &["vote", "remove", &ta])).unwrap();
+    succeeded(&run_cli(lala, &["vote", "remove", &ta])).unwrap();
     assert_eq!(shown(lala, "list"), Vec::<Value>::new());
-    refused(&say(lala, &["vote", "add", &tc, "--data", "/nowhere"]), &["error"]);
+    refused(&run_cli(lala, &["vote", "add", &tc, "--data", "/nowhere"]), &["error"]);
     trio.await_whole().unwrap();
 }
 
@@ -173,12 +176,12 @@ fn lose_power(server: &Server) {
 /// Waits until the registry shows that the record is in this file and names both servers.
 fn until_noted(server: &Server, file: &Path) {
     await_true("the record names both", || {
-        let output = say(server, &["--json", "registry", "get", "cluster/tie_break"]);
+        let output = run_cli(server, &["--json", "registry", "get", "cluster/tie_break"]);
         let item: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let note = &item["value"];
-        let place = note["place"].as_str().unwrap_or_default();
+        let location = note["place"].as_str().unwrap_or_default();
         let both = note["record"]["mode"].get("pair").is_some();
-        Ok(both && note["made"] == true && place.ends_with(&file.display().to_string()))
+        Ok(both && note["made"] == true && location.ends_with(&file.display().to_string()))
     })
     .unwrap();
 }
@@ -198,21 +201,21 @@ fn r14_of_two_servers_with_a_voting_file_the_survivor_goes_on_alone_and_takes_th
     let token = trio.token("lala").unwrap();
     let member = trio.subnet.address(0).to_string();
     let join = ["cluster", "join", &member, "--token", &token, "--server", "lala"];
-    succeeded(&say(&trio.servers[1], &join)).unwrap();
+    succeeded(&run_cli(&trio.servers[1], &join)).unwrap();
     trio.servers[1].start().unwrap();
     trio.await_whole().unwrap();
     until_online(&trio.servers[1], 1);
     // The record is made by a committed entry, some time after both vote.
     until_noted(&trio.servers[0], &vote);
     refused(
-        &say(&trio.servers[0], &["vote", "remove", &vote.display().to_string()]),
+        &run_cli(&trio.servers[0], &["vote", "remove", &vote.display().to_string()]),
         &["TSK-1742", "tie-break"],
     );
 
     // The file is replaced while it holds the record: the record moves along.
     let other = trio.folder().join("other");
     let (old, new) = (vote.display().to_string(), other.display().to_string());
-    succeeded(&say(&trio.servers[0], &["vote", "replace", &old, &new])).unwrap();
+    succeeded(&run_cli(&trio.servers[0], &["vote", "replace", &old, &new])).unwrap();
     until_online(&trio.servers[1], 1);
     until_noted(&trio.servers[0], &other);
     // The record is written only after the registry notes it. Losing one server in between would stop both.

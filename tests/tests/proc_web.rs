@@ -24,10 +24,10 @@ fn a_browser_acts_by_a_plan_and_goes_on_when_its_server_dies() {
                 recovery = { target = \"demo\", restarts = 0, failovers = 1, final = \"none\" }\n";
     let more = format!("{}\n{gate}\n[web]\nfloating_ip = \"{floating}\"\n", web(trio.subnet).unwrap());
     trio.found_all(&trio.subnet.config("web", &more)).unwrap();
-    let (link, pictures) = (log_in(&trio), trio.folder().join("pictures"));
+    let (link, screenshots) = (log_in(&trio), trio.folder().join("pictures"));
     let begin = |python: &Path| Ok(Command::new(python));
     let seen =
-        browser.look("browse.py", (&link, &pictures), &[floating.to_string()], begin, |line, browsing| {
+        browser.look("browse.py", (&link, &screenshots), &[floating.to_string()], begin, |line, browsing| {
             if line == "now its server dies" {
                 let server = &trio.servers[0];
                 for pid in server.guard().into_iter().chain(server.node()) {
@@ -55,23 +55,24 @@ fn pages_of_four_hundred_resources_are_seen_soon() {
         }
     }
     trio.found(&config).unwrap();
-    let (link, pictures) = (log_in(&trio), trio.folder().join("pictures"));
-    let seen = browser.look("many.py", (&link, &pictures), &[], |python| Ok(Command::new(python)), |_, _| {});
+    let (link, screenshots) = (log_in(&trio), trio.folder().join("pictures"));
+    let seen =
+        browser.look("many.py", (&link, &screenshots), &[], |python| Ok(Command::new(python)), |_, _| {});
     seen.unwrap_or_else(|error| panic!("{error}\n{}", trio.servers[0].log()));
 }
 
 /// Why this host cannot run a mirrored disk, if it cannot.
-fn lacks_for_a_disk() -> Option<String> {
-    let lacks = |path: &str| (!Path::new(path).exists()).then(|| format!("this machine has no {path}"));
+fn missing_for_mirror() -> Option<String> {
+    let missing = |path: &str| (!Path::new(path).exists()).then(|| format!("this machine has no {path}"));
     let mkfs = Command::new("mkfs.ext4").arg("-V").output().is_err();
-    lacks("/dev/fuse")
-        .or_else(|| lacks("/dev/loop-control"))
+    missing("/dev/fuse")
+        .or_else(|| missing("/dev/loop-control"))
         .or_else(|| mkfs.then(|| "mkfs.ext4 is missing".to_owned()))
 }
 
 #[test]
 fn both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
-    if let Some(why) = lacks_for_a_disk() {
+    if let Some(why) = missing_for_mirror() {
         println!("skipped, because {why}");
         return;
     }
@@ -94,8 +95,8 @@ fn both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
     // Long enough for a loaded host; timing is not under test.
     let config = trio.subnet.config("disk", &disk).replace("detect = \"3s\"", "detect = \"10s\"");
     trio.found_all(&config).unwrap();
-    let (link, pictures) = (log_in(&trio), trio.folder().join("pictures"));
+    let (link, screenshots) = (log_in(&trio), trio.folder().join("pictures"));
     let begin = |python: &Path| Ok(Command::new(python));
-    let seen = browser.look("mirror.py", (&link, &pictures), &["md".to_owned()], begin, |_, _| {});
+    let seen = browser.look("mirror.py", (&link, &screenshots), &["md".to_owned()], begin, |_, _| {});
     seen.unwrap_or_else(|error| panic!("{error}\n{}", trio.servers[0].log()));
 }

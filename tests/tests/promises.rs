@@ -50,9 +50,10 @@ fn every_call_and_field_that_was_there_is_there() {
         for service in &file.service {
             now.extend(service.method.iter().map(|call| {
                 let stream = |streams: bool| if streams { "stream " } else { "" };
-                let (asked, said) = (last(call.input_type()), last(call.output_type()));
-                let (asks, says) = (stream(call.client_streaming()), stream(call.server_streaming()));
-                format!("{}/{}({asks}{asked}) -> {says}{said}", service.name(), call.name())
+                let (asked, response) = (last(call.input_type()), last(call.output_type()));
+                let (asks, response_stream) =
+                    (stream(call.client_streaming()), stream(call.server_streaming()));
+                format!("{}/{}({asks}{asked}) -> {response_stream}{response}", service.name(), call.name())
             }));
         }
         for values in &file.enum_type {
@@ -101,18 +102,18 @@ fn walk(command: &Command, path: &str, now: &mut BTreeSet<String>) {
     // Global flags are listed once, without a command.
     let everywhere = ["data", "address", "identity", "json", "color"];
     let own = |arg: &&Arg| path.is_empty() || !everywhere.contains(&arg.get_id().as_str());
-    let told = command.get_arguments().filter(own).filter(|arg| !arg.is_hide_set());
-    let told = told.filter(|arg| !["help", "version"].contains(&arg.get_id().as_str()));
-    let mut words = 0;
-    for arg in told {
+    let visible = command.get_arguments().filter(own).filter(|arg| !arg.is_hide_set());
+    let visible = visible.filter(|arg| !["help", "version"].contains(&arg.get_id().as_str()));
+    let mut positionals = 0;
+    for arg in visible {
         let takes = matches!(arg.get_action(), ArgAction::Set | ArgAction::Append);
         let (value, needed) = (if takes { "=" } else { "" }, if arg.is_required_set() { NEEDED } else { "" });
         let names = match arg.get_long() {
             Some(long) => vec![format!("--{long}{value}{needed}")],
             None => {
-                words += 1;
+                positionals += 1;
                 let many = arg.get_num_args().is_some_and(|count| count.max_values() > 1);
-                vec![format!("WORD{words}{}{needed}", if many { "..." } else { "" })]
+                vec![format!("WORD{positionals}{}{needed}", if many { "..." } else { "" })]
             }
         };
         let short = arg.get_short().map(|short| format!("-{short}{value}"));
@@ -188,9 +189,9 @@ fn every_key_of_the_configuration_that_was_there_is_there() {
         let unknown: Vec<_> = errors.problems().iter().filter(|one| one.code == Code::UnknownKey).collect();
         assert_eq!(unknown.len(), text.matches("zzzzzzzz").count(), "{errors}");
         for problem in unknown {
-            let place = problem.message.split_once(" in ").unwrap().1;
+            let section = problem.message.split_once(" in ").unwrap().1;
             let keys = problem.expected.as_deref().unwrap().split('`').skip(1).step_by(2);
-            now.extend(keys.map(|key| format!("{place}: {key}")));
+            now.extend(keys.map(|key| format!("{section}: {key}")));
         }
     }
     keeps("keys.txt", &now);

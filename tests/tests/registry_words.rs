@@ -111,11 +111,11 @@ fn serialized_names(sources: &[String]) -> BTreeSet<String> {
         }
     }
     let with_serialized_types = |types: &str| -> String {
-        let word = |piece: &str| {
+        let serialized_name = |piece: &str| {
             let name = piece.trim_end_matches(|letter| !is_name(letter));
             renamed.get(name).map_or(piece.to_owned(), |old| piece.replacen(name, old, 1))
         };
-        types.split_inclusive(|letter| !is_name(letter)).map(word).collect()
+        types.split_inclusive(|letter| !is_name(letter)).map(serialized_name).collect()
     };
     found
         .iter()

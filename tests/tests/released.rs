@@ -20,7 +20,7 @@ use tasuki_tests::{
 use tempfile::TempDir;
 
 /// The path in the archives' configuration.
-const PLACE: &str = "/tmp/tasuki-released";
+const RELEASED_DIR: &str = "/tmp/tasuki-released";
 const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
 /// When the viewer's certificate in the 0.1.0 archive expires, in seconds since 1970.
 const CERTIFICATE_ENDS: u64 = 1_828_828_800;
@@ -29,7 +29,7 @@ const LEVEL_10_SERVERS_RENEW: u64 = 1_819_000_000;
 /// The same for its clients' certificates, which last 3,000 days.
 const LEVEL_10_CLIENTS_RENEW: u64 = 1_970_000_000;
 
-/// One archive at a time: removing [`PLACE`] would detach the other test's mount on it.
+/// One archive at a time: removing [`RELEASED_DIR`] would detach the other test's mount on it.
 static PLACE_IN_USE: Mutex<()> = Mutex::new(());
 
 fn before(seconds_since_1970: u64) -> bool {
@@ -40,8 +40,8 @@ fn before(seconds_since_1970: u64) -> bool {
 struct Opened {
     machine: Machine,
     guards: Vec<Child>,
-    folder: TempDir,
-    _place: MutexGuard<'static, ()>,
+    dir: TempDir,
+    _dir_lock: MutexGuard<'static, ()>,
 }
 
 impl Opened {
@@ -54,22 +54,24 @@ impl Opened {
             println!("skipped, because {why}");
             return None;
         }
-        let place = PLACE_IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
-        let folder = tempfile::tempdir().unwrap();
+        let dir_lock = PLACE_IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
+        let dir = tempfile::tempdir().unwrap();
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("released/{release}/data.tar.zst"));
         let mut unpack = Command::new("tar");
-        unpack.arg("--directory").arg(folder.path()).args(["--strip-components=1", "--zstd", "--extract"]);
+        unpack.arg("--directory").arg(dir.path()).args(["--strip-components=1", "--zstd", "--extract"]);
         succeeded(&unpack.arg("--file").arg(archive).output().unwrap()).unwrap();
-        fs::create_dir_all(folder.path().join("mnt")).unwrap();
-        fs::create_dir_all(PLACE).unwrap();
+        fs::create_dir_all(dir.path().join("mnt")).unwrap();
+        fs::create_dir_all(RELEASED_DIR).unwrap();
         let machine = Machine::switch_on(None).unwrap();
-        let mount = machine.command("mount").arg("--bind").arg(folder.path()).arg(PLACE).output();
+        let mount = machine.command("mount").arg("--bind").arg(dir.path()).arg(RELEASED_DIR).output();
         succeeded(&mount.unwrap()).unwrap();
-        let mut opened = Self { machine, guards: Vec::new(), folder, _place: place };
+        let mut opened = Self { machine, guards: Vec::new(), dir, _dir_lock: dir_lock };
         for server in SERVERS {
-            let log = fs::File::create(opened.folder.path().join(format!("{server}.log"))).unwrap();
+            let log = fs::File::create(opened.dir.path().join(format!("{server}.log"))).unwrap();
             let mut guard = opened.command(server);
-            guard.args(["guard", "--no-power", "--run"]).arg(Path::new(PLACE).join(format!("run-{server}")));
+            guard
+                .args(["guard", "--no-power", "--run"])
+                .arg(Path::new(RELEASED_DIR).join(format!("run-{server}")));
             guard.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
             opened.guards.push(guard.spawn().unwrap());
         }
@@ -79,25 +81,25 @@ impl Opened {
 
     /// Reads a file that is stored next to the data in the archive.
     fn kept(&self, name: &str) -> String {
-        fs::read_to_string(self.folder.path().join(name)).unwrap()
+        fs::read_to_string(self.dir.path().join(name)).unwrap()
     }
 
     fn command(&self, server: &str) -> Command {
         let mut command = self.machine.command(program().unwrap());
-        command.arg("--data").arg(Path::new(PLACE).join(server));
+        command.arg("--data").arg(Path::new(RELEASED_DIR).join(server));
         command
     }
 
-    fn ask(&self, words: &[&str]) -> Output {
-        self.command("kiki").args(words).stdin(Stdio::null()).output().unwrap()
+    fn ask(&self, args: &[&str]) -> Output {
+        self.command("kiki").args(args).stdin(Stdio::null()).output().unwrap()
     }
 
-    fn said(&self, words: &[&str]) -> String {
-        succeeded(&self.ask(words)).unwrap_or_else(|error| panic!("{words:?}: {error}"))
+    fn stdout_of(&self, args: &[&str]) -> String {
+        succeeded(&self.ask(args)).unwrap_or_else(|error| panic!("{args:?}: {error}"))
     }
 
-    fn json(&self, words: &[&str]) -> Value {
-        serde_json::from_str(&self.said(&[&["--json"], words].concat())).unwrap()
+    fn json(&self, args: &[&str]) -> Value {
+        serde_json::from_str(&self.stdout_of(&[&["--json"], args].concat())).unwrap()
     }
 
     fn kept_json(&self, name: &str) -> Value {
@@ -110,7 +112,7 @@ impl Opened {
             "--address",
             "127.88.1.1",
             "--identity",
-            &format!("{PLACE}/{identity}"),
+            &format!("{RELEASED_DIR}/{identity}"),
             "cluster",
             "status",
         ])
@@ -125,7 +127,7 @@ impl Opened {
         })
         .unwrap();
         let mut check = self.machine.command("sh");
-        check.args(["-c", "cd \"$1/mnt\" && sha256sum --check --strict \"$1/sums.txt\"", "sh", PLACE]);
+        check.args(["-c", "cd \"$1/mnt\" && sha256sum --check --strict \"$1/sums.txt\"", "sh", RELEASED_DIR]);
         let checked = succeeded(&check.output().unwrap()).unwrap();
         assert_eq!(checked.matches(": OK").count(), count, "{checked}");
     }
@@ -152,7 +154,7 @@ impl Drop for Opened {
             let _it_was_there = guard.wait();
         }
         // Another run may have it.
-        let _ = fs::remove_dir(PLACE);
+        let _ = fs::remove_dir(RELEASED_DIR);
     }
 }
 
@@ -231,30 +233,30 @@ fn data_of_0_1_0_opens_completely() {
     // All changes with their authors and reasons, in their order.
     let history = lines(&cluster.kept("history.txt"));
     assert!(history.len() > 100, "{history:?}");
-    let now = lines(&cluster.said(&["history", "-n", "2000"]));
+    let now = lines(&cluster.stdout_of(&["history", "-n", "2000"]));
     assert_eq!(missing(&history[1..], &now), None, "a change is gone from the history");
 
     // The configuration keeps its meaning. This key has a new default, so it is printed in other places now.
     let mut shown = lines(&cluster.kept("shown.toml"));
     shown.retain(|line| !line.starts_with("on_start_failure"));
-    let now = lines(&cluster.said(&["config", "show"]));
+    let now = lines(&cluster.stdout_of(&["config", "show"]));
     assert_eq!(missing(&shown, &now), None, "gone from the configuration:\n{}", now.join("\n"));
     let first = history.iter().find(|line| line.contains("set configuration")).unwrap();
     let first: u64 = first.split(' ').next().unwrap().parse().unwrap();
-    let difference = cluster.said(&["config", "diff", &(first - 1).to_string()]);
+    let difference = cluster.stdout_of(&["config", "diff", &(first - 1).to_string()]);
     assert!(difference.contains("interval"), "{difference}");
 
     cluster.assert_files(3);
 
     // Each server's own store, the signed profile, the voting file, the journal of decisions, a saved state.
-    assert!(cluster.said(&["registry", "local", "check"]).contains("is whole"));
-    assert_eq!(cluster.said(&["profile", "verify"]).matches("valid").count(), 2);
-    assert!(cluster.said(&["vote", "list"]).contains("ONLINE"));
+    assert!(cluster.stdout_of(&["registry", "local", "check"]).contains("is whole"));
+    assert_eq!(cluster.stdout_of(&["profile", "verify"]).matches("valid").count(), 2);
+    assert!(cluster.stdout_of(&["vote", "list"]).contains("ONLINE"));
     let replay = lines(&cluster.kept("replay.txt"));
     let last = replay.last().unwrap().split(' ').next().unwrap();
-    cluster.said(&["replay", last]);
-    let state = format!("{PLACE}/state.json");
-    cluster.said(&["plan", "--state", &state, "--server-down", "kiki"]);
+    cluster.stdout_of(&["replay", last]);
+    let state = format!("{RELEASED_DIR}/state.json");
+    cluster.stdout_of(&["plan", "--state", &state, "--server-down", "kiki"]);
 
     if before(CERTIFICATE_ENDS) {
         succeeded(&cluster.status_as("mei")).unwrap();
@@ -264,7 +266,7 @@ fn data_of_0_1_0_opens_completely() {
     assert!(missed.is_empty(), "programs rely on what is gone from --json:\n{}", missed.join("\n"));
     assert!(seen > 500, "only {seen} of what is promised could be seen");
 
-    cluster.said(&["group", "move", "web", "--to", "mimi"]);
+    cluster.stdout_of(&["group", "move", "web", "--to", "mimi"]);
 }
 
 /// Whether every field and every list item of `old` is still in `new`.
@@ -314,16 +316,16 @@ fn data_of_registry_level_10_opens_without_loss() {
         let new = cluster.json(command);
         assert!(contained(&old, &new), "{command:?} has lost or changed something:\n{old}\nnow:\n{new}");
     }
-    assert_eq!(cluster.said(&["config", "show"]).trim_end(), cluster.kept("shown.toml").trim_end());
+    assert_eq!(cluster.stdout_of(&["config", "show"]).trim_end(), cluster.kept("shown.toml").trim_end());
 
     let servers = cluster.json(&["server", "list"]);
     let on_standby = servers.as_array().unwrap().iter().filter(|server| server["standby"] == true);
     assert_eq!(on_standby.map(|server| &server["name"]).collect::<Vec<_>>(), ["mimi"], "{servers:#}");
-    let monitor = cluster.said(&["monitor", "status", "port"]);
+    let monitor = cluster.stdout_of(&["monitor", "status", "port"]);
     assert!(monitor.to_lowercase().contains("suspended"), "{monitor}");
 
     let old_token: u64 = cluster.kept("token.txt").trim().split_once('=').unwrap().1.parse().unwrap();
-    let token = cluster.said(&["lock", "nightly", "--", "sh", "-c", "echo $TASUKI_LOCK_TOKEN"]);
+    let token = cluster.stdout_of(&["lock", "nightly", "--", "sh", "-c", "echo $TASUKI_LOCK_TOKEN"]);
     assert!(token.trim().parse::<u64>().unwrap() > old_token, "{token}");
 
     if before(LEVEL_10_CLIENTS_RENEW) {
@@ -331,7 +333,7 @@ fn data_of_registry_level_10_opens_without_loss() {
     }
     assert!(!cluster.status_as("gone").status.success(), "a revoked certificate was accepted");
 
-    cluster.said(&["plan", "--state", &format!("{PLACE}/state.json"), "--server-down", "kiki"]);
-    cluster.said(&["registry", "restore", &format!("{PLACE}/registry.backup"), "--yes"]);
-    cluster.said(&["group", "move", "web"]);
+    cluster.stdout_of(&["plan", "--state", &format!("{RELEASED_DIR}/state.json"), "--server-down", "kiki"]);
+    cluster.stdout_of(&["registry", "restore", &format!("{RELEASED_DIR}/registry.backup"), "--yes"]);
+    cluster.stdout_of(&["group", "move", "web"]);
 }

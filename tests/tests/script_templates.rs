@@ -10,8 +10,8 @@ fn run(script: &str, event: &str, disk: &str, server: &str) -> (Vec<String>, i32
         .envs([("CLP_EVENT", event), ("CLP_DISK", disk), ("CLP_SERVER", server)])
         .output()
         .unwrap();
-    let said = String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect();
-    (said, output.status.code().unwrap())
+    let lines = String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect();
+    (lines, output.status.code().unwrap())
 }
 
 #[test]
@@ -26,8 +26,8 @@ fn every_branch_of_the_generic_pair_prints_the_expected_messages() {
         ("", "SUCCESS", "HOME", &["NO_CLP"], 1),
     ];
     for script in ["start.sh", "stop.sh"] {
-        for (event, disk, server, said, code) in cases {
-            let expected = (said.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>(), code);
+        for (event, disk, server, lines, code) in cases {
+            let expected = (lines.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>(), code);
             assert_eq!(run(script, event, disk, server), expected, "{script} {event} {disk} {server}");
         }
     }
@@ -37,8 +37,8 @@ fn every_branch_of_the_generic_pair_prints_the_expected_messages() {
 fn shipped_scripts_are_executable_and_valid_shell() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy/scripts");
     let mut scripts = 0;
-    for folder in std::fs::read_dir(root).unwrap() {
-        for script in std::fs::read_dir(folder.unwrap().path()).unwrap() {
+    for dir in std::fs::read_dir(root).unwrap() {
+        for script in std::fs::read_dir(dir.unwrap().path()).unwrap() {
             let path = script.unwrap().path();
             let checked = Command::new("sh").arg("-n").arg(&path).status().unwrap();
             assert!(checked.success(), "{}", path.display());

@@ -18,8 +18,8 @@ use tasuki_tests::{
 const SLACK_US: i64 = 2_500;
 
 /// Compiles a program or a preload library from `tests/vm`.
-fn compiled(folder: &Path, source: &str, to: &str, more: &[&str]) -> Result<PathBuf, String> {
-    let program = folder.join(to);
+fn compiled(dir: &Path, source: &str, to: &str, more: &[&str]) -> Result<PathBuf, String> {
+    let program = dir.join(to);
     let mut cc = Command::new("cc");
     cc.args(["-O1", "-o"]).arg(&program).args(more);
     cc.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("vm").join(source));
@@ -28,12 +28,12 @@ fn compiled(folder: &Path, source: &str, to: &str, more: &[&str]) -> Result<Path
     Ok(program)
 }
 
-fn run(folder: &Path) -> Result<VmRecording, String> {
+fn run(dir: &Path) -> Result<VmRecording, String> {
     let kit = Kit::new(Path::new(env!("CARGO_TARGET_TMPDIR")))?;
     let programs = vec![
         program().map_err(|error| error.to_string())?,
-        compiled(folder, "clock.c", "clock", &[])?,
-        compiled(folder, "other_clock.c", "other_clock.so", &["-shared", "-fPIC"])?,
+        compiled(dir, "clock.c", "clock", &[])?,
+        compiled(dir, "other_clock.c", "other_clock.so", &["-shared", "-fPIC"])?,
     ];
     let scenario = "led".to_owned();
     let machine = Machine { scenario, programs, files: Vec::new(), disks: Vec::new(), cut: None };
@@ -43,24 +43,24 @@ fn run(folder: &Path) -> Result<VmRecording, String> {
 #[test]
 fn a_clock_is_led_by_the_kernel_and_left_alone_when_something_else_keeps_it() {
     let _turn = turn::alone();
-    let folder = tempfile::tempdir().unwrap();
-    let seen = match run(folder.path()) {
+    let dir = tempfile::tempdir().unwrap();
+    let seen = match run(dir.path()) {
         Ok(seen) => seen,
         Err(why) => return println!("skipped, because {why}"),
     };
-    let said = |mark: &str| match seen.mark(mark) {
-        Some((_, said)) => said.to_owned(),
+    let mark_text = |mark: &str| match seen.mark(mark) {
+        Some((_, mark_text)) => mark_text.to_owned(),
         None => panic!("no {mark}:\n{}", seen.console()),
     };
     // The minimum and maximum rate in any quarter of a second, in ppm; and the guest's own time in seconds.
     let pace = |mark: &str| -> [f64; 2] {
-        let said = said(mark);
-        let numbers: Vec<f64> = said.split(' ').map(|number| number.parse().unwrap()).collect();
+        let mark_text = mark_text(mark);
+        let numbers: Vec<f64> = mark_text.split(' ').map(|number| number.parse().unwrap()).collect();
         [numbers[0], numbers[1]]
     };
     let lala = |mark: &str| -> ServerClock {
-        let said = said(mark);
-        let (clocks, _) = said.rsplit_once(' ').unwrap();
+        let mark_text = mark_text(mark);
+        let (clocks, _) = mark_text.rsplit_once(' ').unwrap();
         serde_json::from_str::<Vec<ServerClock>>(clocks).unwrap().remove(1)
     };
     assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
@@ -83,7 +83,7 @@ fn a_clock_is_led_by_the_kernel_and_left_alone_when_something_else_keeps_it() {
         let left = clock.ahead_us.unsigned_abs() / RATE;
         assert!(clock.right_in_s.abs_diff(left) <= 16 + 8, "{clock:?}");
     }
-    let keeper = |mark: &str| lala(mark).kept_by;
-    assert_eq!(keeper("MARK observed"), "an unknown service, according to the kernel");
-    assert_eq!(keeper("MARK contained"), "its host: this is a container");
+    let kept_by = |mark: &str| lala(mark).kept_by;
+    assert_eq!(kept_by("MARK observed"), "an unknown service, according to the kernel");
+    assert_eq!(kept_by("MARK contained"), "its host: this is a container");
 }

@@ -28,14 +28,14 @@ const NAMES: [&str; 2] = ["kiki", "lala"];
 struct Bench {
     kit: Kit,
     program: PathBuf,
-    folder: TempDir,
+    dir: TempDir,
     packed: [VmImage; 2],
 }
 
 impl Bench {
-    /// `patience` is the peer timeout in seconds (zero: none), and `rate` the resync rate in bytes per
+    /// `peer_timeout` is the peer timeout in seconds (zero: none), and `rate` the resync rate in bytes per
     /// second. `None` after reporting a skip.
-    fn new(patience: u64, rate: u64) -> Option<Self> {
+    fn new(peer_timeout: u64, rate: u64) -> Option<Self> {
         let kit = match Kit::new(Path::new(env!("CARGO_TARGET_TMPDIR"))) {
             Ok(kit) => kit,
             Err(why) => {
@@ -44,21 +44,21 @@ impl Bench {
             }
         };
         let program = pair::program();
-        let folder = tempfile::tempdir().unwrap();
-        let sizes = said(&program, &["sizes"]).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let sizes = run_program(&program, &["sizes"]).unwrap();
         let sizes: Vec<u64> = sizes.split(' ').map(|size| size.parse().unwrap()).collect();
         for number in [0, 1] {
-            for (disk, size) in disks(&folder, number).iter().zip(&sizes) {
+            for (disk, size) in disks(&dir, number).iter().zip(&sizes) {
                 fs::File::create(disk).unwrap().set_len(*size).unwrap();
             }
         }
-        let packed = [0, 1].map(|number| pack(&kit, &program, &folder, number, patience, rate));
-        Some(Self { kit, program, folder, packed })
+        let packed = [0, 1].map(|number| pack(&kit, &program, &dir, number, peer_timeout, rate));
+        Some(Self { kit, program, dir, packed })
     }
 
     /// Removes this machine's resync rate limit from its next boot.
     fn quick(&mut self, number: usize) {
-        self.packed[number] = pack(&self.kit, &self.program, &self.folder, number, 3, 1 << 30);
+        self.packed[number] = pack(&self.kit, &self.program, &self.dir, number, 3, 1 << 30);
     }
 
     fn boot(&self, number: usize) -> RunningVm {
@@ -69,8 +69,8 @@ impl Bench {
 
     /// A replica's state, according to its own metadata.
     fn state(&self, number: usize) -> String {
-        let meta = area(&self.folder, "meta", number);
-        said(&self.program, &["state", meta.to_str().unwrap(), NAMES[number]]).unwrap()
+        let meta = area(&self.dir, "meta", number);
+        run_program(&self.program, &["state", meta.to_str().unwrap(), NAMES[number]]).unwrap()
     }
 
     /// Stops the writes and cuts the power of both. Both replicas must be intact and equal, with all earlier
@@ -80,38 +80,38 @@ impl Bench {
         let (_, last) = primary.until(0, "MARK stopped", 1).unwrap();
         drop((primary, other));
         let spans = before.iter().copied().chain([(from, last.parse().unwrap())]);
-        let mut words = vec!["compare".to_owned(), SEED.to_string()];
+        let mut args = vec!["compare".to_owned(), SEED.to_string()];
         for number in [0, 1] {
-            words.extend(disks(&self.folder, number).map(|disk| disk.to_str().unwrap().to_owned()));
+            args.extend(disks(&self.dir, number).map(|disk| disk.to_str().unwrap().to_owned()));
         }
-        words.extend(spans.flat_map(|(first, last)| [first.to_string(), last.to_string()]));
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        println!("{}", said(&self.program, &words).unwrap());
+        args.extend(spans.flat_map(|(first, last)| [first.to_string(), last.to_string()]));
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        println!("{}", run_program(&self.program, &args).unwrap());
     }
 }
 
-fn disks(folder: &TempDir, number: usize) -> [PathBuf; 2] {
-    ["meta", "data"].map(|name| area(folder, name, number))
+fn disks(dir: &TempDir, number: usize) -> [PathBuf; 2] {
+    ["meta", "data"].map(|name| area(dir, name, number))
 }
 
-fn pack(kit: &Kit, program: &Path, folder: &TempDir, number: usize, patience: u64, rate: u64) -> VmImage {
+fn pack(kit: &Kit, program: &Path, dir: &TempDir, number: usize, peer_timeout: u64, rate: u64) -> VmImage {
     let machine = Machine {
         scenario: "mirror".to_owned(),
         programs: vec![program.to_owned()],
-        files: vec![("words".to_owned(), format!("{patience} {rate}"))],
-        disks: disks(folder, number).to_vec(),
+        files: vec![("words".to_owned(), format!("{peer_timeout} {rate}"))],
+        disks: disks(dir, number).to_vec(),
         cut: None,
     };
-    kit.packed(&machine, number, folder.path()).unwrap()
+    kit.packed(&machine, number, dir.path()).unwrap()
 }
 
-fn area(folder: &TempDir, name: &str, number: usize) -> PathBuf {
-    folder.path().join(format!("{name}-{number}"))
+fn area(dir: &TempDir, name: &str, number: usize) -> PathBuf {
+    dir.path().join(format!("{name}-{number}"))
 }
 
 /// The program's output, as an error if it finds a fault.
-fn said(program: &Path, words: &[&str]) -> Result<String, String> {
-    let done = Command::new(program).args(words).output().unwrap();
+fn run_program(program: &Path, args: &[&str]) -> Result<String, String> {
+    let done = Command::new(program).args(args).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     if done.status.success() { Ok(text(&done.stdout)) } else { Err(text(&done.stderr)) }
 }

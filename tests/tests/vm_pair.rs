@@ -53,12 +53,12 @@ fn with_kit<T>(scenario: &str, run: impl FnOnce(&Kit) -> io::Result<T>) -> Optio
 
 /// A blank disk for votes, and one for the service.
 fn disks() -> io::Result<(TempDir, [PathBuf; 2])> {
-    let folder = tempfile::tempdir()?;
-    let disks = ["votes", "shared"].map(|name| folder.path().join(name));
+    let dir = tempfile::tempdir()?;
+    let disks = ["votes", "shared"].map(|name| dir.path().join(name));
     for disk in &disks {
         std::fs::File::create(disk)?.set_len(DISK)?;
     }
-    Ok((folder, disks))
+    Ok((dir, disks))
 }
 
 /// The voting file on a machine's disk, opened as the server with this number.
@@ -133,7 +133,7 @@ fn r21_a_server_that_reads_its_eviction_in_the_voting_file_stops_at_once() {
             evicts: BTreeMap::from([("kiki".into(), Incarnation(1))]),
         };
         let (mut written, mut failed) = (None, None);
-        let mut tell = |at: Duration, line: &str| {
+        let mut on_line = |at: Duration, line: &str| {
             if line.starts_with("MARK whole") || line.starts_with("MARK alive") && written.is_some() {
                 eviction.seq += 1;
                 let done = voting_file(&disks[0], LALA)
@@ -142,7 +142,7 @@ fn r21_a_server_that_reads_its_eviction_in_the_voting_file_stops_at_once() {
                 failed = failed.take().or(done.err());
             }
         };
-        let seen = kit.run_and_tell(&machine, &mut tell).map_err(io::Error::other)?;
+        let seen = kit.run_and_tell(&machine, &mut on_line).map_err(io::Error::other)?;
         let console = seen.console();
         let written = written.ok_or_else(|| io::Error::other(format!("it is never whole:\n{console}")))?;
         failed.map_or(Ok((seen, written)), Err)
@@ -186,19 +186,20 @@ fn r36_a_fence_by_watchdog_confirms_a_server_whose_guard_was_killed() {
 fn a_server_whose_clock_is_wrong_by_years_joins_serves_and_reports_it() {
     let _turn = turn::alone();
     let Some((seen, _)) = pair("clocks") else { return };
-    let said = |machine: &VmRecording, mark: &str| machine.mark(mark).map(|(_, said)| said.to_owned());
+    let mark_text =
+        |machine: &VmRecording, mark: &str| machine.mark(mark).map(|(_, mark_text)| mark_text.to_owned());
     let [kiki, lala] = &seen;
-    let whole = [kiki, lala].map(|machine| said(machine, "MARK whole").unwrap_or_default());
+    let whole = [kiki, lala].map(|machine| mark_text(machine, "MARK whole").unwrap_or_default());
     println!("{whole:?}");
     assert!(
         whole[1].trim().starts_with("2003") && !whole[0].trim().starts_with("2003"),
         "{}",
         consoles(&seen)
     );
-    assert!(whole.iter().all(|said| said.contains("Online")), "{}", consoles(&seen));
-    let told = [kiki, lala].map(|machine| said(machine, "MARK told").unwrap_or_default());
+    assert!(whole.iter().all(|mark_text| mark_text.contains("Online")), "{}", consoles(&seen));
+    let alerts = [kiki, lala].map(|machine| mark_text(machine, "MARK told").unwrap_or_default());
     assert!(
-        told[0].contains("the clock of lala reads 2003-05-01") && !told[1].contains("TSK"),
+        alerts[0].contains("the clock of lala reads 2003-05-01") && !alerts[1].contains("TSK"),
         "{}",
         consoles(&seen)
     );

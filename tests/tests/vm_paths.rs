@@ -17,17 +17,17 @@ fn a_server_writes_over_every_path_to_a_shared_disk_also_over_one_that_comes_lat
     };
     let seen = kit.run("disk_paths").unwrap();
     assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
-    let said = |mark: &str| match seen.mark(mark) {
-        Some((_, said)) => said.to_owned(),
+    let mark_text = |mark: &str| match seen.mark(mark) {
+        Some((_, mark_text)) => mark_text.to_owned(),
         None => panic!("no {mark}:\n{}", seen.console()),
     };
-    let both = said("MARK both first");
+    let both = mark_text("MARK both first");
     assert!(both.contains("=yes second=yes disks answers"), "{both}\n{}", seen.console());
-    let third = said("MARK third");
+    let third = mark_text("MARK third");
     assert!(third.contains("=no"), "the disk refuses who is not registered: {third}\n{}", seen.console());
-    let returned = said("MARK returned third");
+    let returned = mark_text("MARK returned third");
     assert!(returned.contains("=yes disks answers"), "{returned}\n{}", seen.console());
-    let (ready, offline) = (said("MARK ready"), said("MARK offline"));
+    let (ready, offline) = (mark_text("MARK ready"), mark_text("MARK offline"));
     println!("{ready}\n{offline}");
     assert!(ready.contains("Normal"), "a disk that answers whether it is ready: {ready}");
     assert!(offline.contains("Error"), "and one that is offline: {offline}");

@@ -66,19 +66,19 @@ fn size(pair: &Path) -> u64 {
     let table = Command::new(pair).arg("table").output().unwrap();
     let table = String::from_utf8(table.stdout).unwrap();
     let last: Vec<u64> =
-        table.lines().last().unwrap().split(' ').skip(1).map(|word| word.parse().unwrap()).collect();
+        table.lines().last().unwrap().split(' ').skip(1).map(|field| field.parse().unwrap()).collect();
     last.iter().sum::<u64>() * 512
 }
 
 /// The checker's verdict.
-fn check(words: &[&str]) -> Result<String, String> {
+fn check(args: &[&str]) -> Result<String, String> {
     let (_, pair, _) = parts().unwrap();
-    let done = Command::new(pair).args(words).output().unwrap();
-    let said = String::from_utf8_lossy(&done.stdout).trim().replace('\n', "; ");
+    let done = Command::new(pair).args(args).output().unwrap();
+    let verdict = String::from_utf8_lossy(&done.stdout).trim().replace('\n', "; ");
     let wrong = String::from_utf8_lossy(&done.stderr).trim().to_owned();
     // A panic is not a verdict.
-    assert!(done.status.code().is_some_and(|code| code < 2), "{words:?}: {said} {wrong}");
-    if done.status.success() { Ok(said) } else { Err(wrong) }
+    assert!(done.status.code().is_some_and(|code| code < 2), "{args:?}: {verdict} {wrong}");
+    if done.status.success() { Ok(verdict) } else { Err(wrong) }
 }
 
 /// Resets a machine at the `count`th console line with the prefix `at`; returns the console and the replicas'
@@ -91,9 +91,9 @@ fn reset(seed: u64, at: &str, count: usize) -> Option<(VmRecording, String)> {
     let seen = run(&[&disk], "all", seed, u64::MAX, Some((at, count))).unwrap();
     assert_eq!(seen.ended, VmExit::Cut, "{}", seen.console());
     let flushed = last(&seen, "MARK flushed ").map_or(0, |(_, rest)| rest.parse::<u64>().unwrap());
-    let said = check(&["check", disk.to_str().unwrap(), &seed.to_string(), &flushed.to_string()]).unwrap();
-    println!("reset at {at:?}, after {flushed} flushed writes: {said}");
-    Some((seen, said))
+    let verdict = check(&["check", disk.to_str().unwrap(), &seed.to_string(), &flushed.to_string()]).unwrap();
+    println!("reset at {at:?}, after {flushed} flushed writes: {verdict}");
+    Some((seen, verdict))
 }
 
 /// The last line with this prefix: its number, and the text after the prefix.
@@ -103,38 +103,38 @@ fn last<'a>(seen: &'a VmRecording, begin: &str) -> Option<(usize, &'a str)> {
 }
 
 /// The number of regions in the first replica's activity log.
-fn regions(said: &str) -> u64 {
-    let (_, rest) = said.split_once("the log names ").unwrap();
+fn regions(verdict: &str) -> u64 {
+    let (_, rest) = verdict.split_once("the log names ").unwrap();
     rest.split(' ').next().unwrap().parse().unwrap()
 }
 
 #[test]
 fn r29_r30_flushed_data_survives_a_reset_during_a_resync_with_writes() {
     let _turn = turn::beside();
-    let Some((seen, said)) = reset(1, "MARK amid", 2) else { return };
+    let Some((seen, verdict)) = reset(1, "MARK amid", 2) else { return };
     let [resync, back, flushed] =
         ["MARK resync", "MARK back", "MARK flushed"].map(|mark| last(&seen, mark).map(|(at, _)| at));
     assert!(flushed.is_some() && resync > back, "{}", seen.console());
-    println!("{said}");
+    println!("{verdict}");
 }
 
 #[test]
 #[ignore = "one more machine: just vm-mirror"]
 fn r29_r32_flushed_data_survives_a_reset_while_regions_leave_a_full_activity_log() {
     let _turn = turn::beside();
-    let Some((seen, said)) = reset(2, "MARK evicted", 3) else { return };
+    let Some((seen, verdict)) = reset(2, "MARK evicted", 3) else { return };
     assert!(last(&seen, "MARK round").is_some(), "{}", seen.console());
-    assert!(regions(&said) > 900, "{said}");
+    assert!(regions(&verdict) > 900, "{verdict}");
 }
 
 #[test]
 fn r29_flushed_data_survives_a_reset_while_a_full_log_forces_a_map_write() {
     let _turn = turn::beside();
-    let Some((seen, said)) = reset(0, "MARK map full", 2) else { return };
+    let Some((seen, verdict)) = reset(0, "MARK map full", 2) else { return };
     assert!(last(&seen, "MARK out") > last(&seen, "MARK back"), "{}", seen.console());
     // The log has wrapped by then. Whether regions were evicted first depends on the machine's speed.
     assert!(last(&seen, "MARK round").is_some(), "{}", seen.console());
-    assert!(regions(&said) > 900, "{said}");
+    assert!(regions(&verdict) > 900, "{verdict}");
 }
 
 #[test]
@@ -168,17 +168,17 @@ fn replay(rule: &str, writes: u64) -> Option<Result<String, String>> {
 }
 
 /// How often the replay reports a case.
-fn met(said: &str, what: &str) -> u64 {
-    let (before, _) = said.split_once(what).unwrap_or_else(|| panic!("no {what:?} in {said}"));
+fn met(verdict: &str, what: &str) -> u64 {
+    let (before, _) = verdict.split_once(what).unwrap_or_else(|| panic!("no {what:?} in {verdict}"));
     before.trim_end().rsplit(' ').next().unwrap().parse().unwrap()
 }
 
 #[test]
 fn r29_r32_what_was_flushed_survives_torn_and_reordered_writes_and_what_differs_is_named() {
     let _turn = turn::beside();
-    let Some(said) = replay("all", RECORDED_WRITES) else { return };
-    let said = said.unwrap();
-    println!("{said}");
+    let Some(verdict) = replay("all", RECORDED_WRITES) else { return };
+    let verdict = verdict.unwrap();
+    println!("{verdict}");
     for what in [
         "with the second copy out",
         "amid a resync",
@@ -187,16 +187,16 @@ fn r29_r32_what_was_flushed_survives_torn_and_reordered_writes_and_what_differs_
         "blocks differed",
         "resyncs",
     ] {
-        assert!(met(&said, what) > 0, "{what}: {said}");
+        assert!(met(&verdict, what) > 0, "{what}: {verdict}");
     }
-    assert!(met(&said, "log blocks") > 64, "the log did not go round its ring: {said}");
+    assert!(met(&verdict, "log blocks") > 64, "the log did not go round its ring: {verdict}");
 }
 
 /// Asserts that the check above detects an injected bug.
 fn is_noticed(rule: &str) {
     match replay(rule, 300) {
         Some(Err(why)) => println!("without {rule}: {why}"),
-        Some(Ok(said)) => panic!("{rule} was taken out, and nothing noticed: {said}"),
+        Some(Ok(verdict)) => panic!("{rule} was taken out, and nothing noticed: {verdict}"),
         None => {}
     }
 }

@@ -34,7 +34,7 @@ fn run(scenario: &str) -> Option<VmRecording> {
 
 /// The guest's clock in seconds, from the end of a mark.
 fn inside(rest: &str) -> f64 {
-    rest.split_whitespace().last().and_then(|word| word.parse().ok()).unwrap_or(f64::NAN)
+    rest.split_whitespace().last().and_then(|field| field.parse().ok()).unwrap_or(f64::NAN)
 }
 
 /// Asserts that the machine was reset within the time that the other servers wait.
@@ -48,8 +48,8 @@ fn reset_in_time(seen: &VmRecording, by: &str) {
 }
 
 fn by_the_watchdog(seen: &VmRecording) {
-    let said = seen.lines.iter().any(|(_, line)| line.contains("softdog: Initiating system reboot"));
-    assert!(said, "{}", seen.console());
+    let logged = seen.lines.iter().any(|(_, line)| line.contains("softdog: Initiating system reboot"));
+    assert!(logged, "{}", seen.console());
 }
 
 #[test]
@@ -77,8 +77,8 @@ fn a_final_action_resets_the_machine_through_the_kernels_key() {
     let _turn = turn::alone();
     let Some(seen) = run("final_reset") else { return };
     reset_in_time(&seen, "the start failed");
-    let said = seen.lines.iter().any(|(_, line)| line.contains("sysrq: Resetting"));
-    assert!(said, "{}", seen.console());
+    let logged = seen.lines.iter().any(|(_, line)| line.contains("sysrq: Resetting"));
+    assert!(logged, "{}", seen.console());
 }
 
 #[test]
@@ -87,8 +87,8 @@ fn a_machine_whose_guard_lives_or_ends_in_order_is_not_reset() {
     let Some(seen) = run("no_reset") else { return };
     assert_eq!(seen.ended, VmExit::InOrder, "{}", seen.console());
     // Fencing by watchdog needs the timeout that the driver accepted.
-    let told = seen.mark("MARK told").is_some_and(|(_, told)| told.contains("\"secs\":5}"));
-    assert!(told, "{}", seen.console());
+    let reported = seen.mark("MARK told").is_some_and(|(_, reported)| reported.contains("\"secs\":5}"));
+    assert!(reported, "{}", seen.console());
     let Some((_, ended)) = seen.mark("MARK guard ended with") else { panic!("{}", seen.console()) };
     assert!(ended.starts_with("0 "), "{}", seen.console());
 }

@@ -126,10 +126,10 @@ fn installing_gives_the_program_and_its_guard() {
     let is_program = |target: &&Target| target.kind.iter().any(|kind| kind == "bin");
     let packages = packages();
     let programs = packages.iter().flat_map(|package| package.targets.iter().filter(is_program));
-    let places: Vec<_> = programs.map(|target| &target.src_path).collect();
+    let paths: Vec<_> = programs.map(|target| &target.src_path).collect();
     let ours = ["node/src/main.rs", "node/src/guard.rs"];
     assert!(
-        places.iter().zip(ours).all(|(place, ours)| place.ends_with(ours)) && places.len() == 2,
-        "{places:?}"
+        paths.iter().zip(ours).all(|(place, ours)| place.ends_with(ours)) && paths.len() == 2,
+        "{paths:?}"
     );
 }

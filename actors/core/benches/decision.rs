@@ -173,8 +173,8 @@ fn beside_pacemaker(resources: usize, servers: usize) {
         let done = process::Command::new("crm_simulate").arg("-x").arg(&file).args(["--run"]).output();
         times.push(start.elapsed());
         let done = done.unwrap();
-        let said = String::from_utf8_lossy(&done.stdout);
-        assert!(done.status.success() && said.contains("Start "), "{said}");
+        let stdout = String::from_utf8_lossy(&done.stdout);
+        assert!(done.status.success() && stdout.contains("Start "), "{stdout}");
     }
     fs::remove_file(&file).unwrap();
     times.sort();

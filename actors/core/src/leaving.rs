@@ -47,16 +47,16 @@ pub enum ExitAction {
 
 #[must_use]
 pub fn decide(state: &State, server: &ServerName) -> Leave {
-    let Some(farewell) = farewell(state, server) else { return Leave::Stays };
-    let goes = match farewell {
+    let Some(farewell) = exit_action(state, server) else { return Leave::Stays };
+    let may_exit = match farewell {
         ExitAction::Reset => true,
         ExitAction::Back => has_stopped(state, server),
         ExitAction::Away(_) => {
-            let mut together = state.servers.keys().filter(|other| leaves(state, other));
+            let mut together = state.servers.keys().filter(|other| is_leaving(state, other));
             has_stopped(state, server) && together.all(|other| has_stopped(state, other))
         }
     };
-    if goes { Leave::Goes(farewell) } else { Leave::Waits(farewell) }
+    if may_exit { Leave::Goes(farewell) } else { Leave::Waits(farewell) }
 }
 
 /// Whether a server that leaves has nothing more to stop.
@@ -64,7 +64,7 @@ pub fn decide(state: &State, server: &ServerName) -> Leave {
 pub fn has_stopped(state: &State, server: &ServerName) -> bool {
     // Its clients are notified, and end, before their locks pass to others (R41).
     !state.claims.has_some(server)
-        && state.owned_by(server).all(|(name, _)| does_not_stop(state, name, &mut BTreeSet::new()))
+        && state.owned_by(server).all(|(name, _)| is_stop_blocked(state, name, &mut BTreeSet::new()))
 }
 
 /// The other servers that are up, if all of them are leaving too; `None` if one stays.
@@ -74,21 +74,21 @@ pub fn all_leave(state: &State, server: &ServerName) -> Option<BTreeSet<ServerNa
         *other != server && state.presence(other).is_some_and(|p| p.up) && !is_withheld(state, other)
     };
     let others = state.servers.keys().filter(up);
-    others.map(|other| leaves(state, other).then(|| other.clone())).collect()
+    others.map(|other| is_leaving(state, other).then(|| other.clone())).collect()
 }
 
 /// Whether a server is up and will stay away. One that is fenced runs nothing, whatever it owns.
-fn leaves(state: &State, server: &ServerName) -> bool {
-    matches!(farewell(state, server), Some(ExitAction::Away(_))) && !is_withheld(state, server)
+fn is_leaving(state: &State, server: &ServerName) -> bool {
+    matches!(exit_action(state, server), Some(ExitAction::Away(_))) && !is_withheld(state, server)
 }
 
-fn farewell(state: &State, server: &ServerName) -> Option<ExitAction> {
+fn exit_action(state: &State, server: &ServerName) -> Option<ExitAction> {
     let presence = state.presence(server).filter(|presence| presence.up)?;
     let with_cluster = state.stops_with_cluster(server);
     match presence.mode {
         ServerMode::Active => with_cluster.map(ExitAction::Away),
         ServerMode::Leaving(AfterStop::Reset) => Some(ExitAction::Reset),
-        ServerMode::Leaving(after) if !is_over_failure(state, server) => Some(ExitAction::Away(after)),
+        ServerMode::Leaving(after) if !leaves_after_failure(state, server) => Some(ExitAction::Away(after)),
         // A cluster shutdown also applies to a server that is stopping after a failure.
         ServerMode::Leaving(after) => Some(match (with_cluster, after) {
             (Some(after), _) => ExitAction::Away(after),
@@ -100,7 +100,7 @@ fn farewell(state: &State, server: &ServerName) -> Option<ExitAction> {
 
 /// Whether a final action, and not an operator, made this incarnation leave. That is the only change that the
 /// leader makes to the presence of a server that is up.
-fn is_over_failure(state: &State, server: &ServerName) -> bool {
+fn leaves_after_failure(state: &State, server: &ServerName) -> bool {
     let Some(presence) = state.presence(server) else { return false };
     let key = Key::Presence(server.clone());
     let since = state.history.iter().rev().take_while(|change| change.revision > presence.started);
@@ -116,14 +116,14 @@ fn is_over_failure(state: &State, server: &ServerName) -> bool {
 }
 
 /// Whether a group failed to stop, or waits for one that did.
-fn does_not_stop(state: &State, name: &GroupName, seen: &mut BTreeSet<GroupName>) -> bool {
+fn is_stop_blocked(state: &State, name: &GroupName, seen: &mut BTreeSet<GroupName>) -> bool {
     let report = state.groups.get(name).and_then(|group| group.report.as_ref());
     let failed = report.and_then(|report| report.value.failed.as_ref());
     let owner = state.groups.get(name).and_then(|group| group.ownership.value.owner.as_ref());
     seen.insert(name.clone())
         && (owner.is_some_and(|owner| state.has_leftover(owner, name))
             || failed.is_some_and(|failed| failed.kind == FailureKind::Stop)
-            || waits_for(state, name).iter().any(|first| does_not_stop(state, first, seen)))
+            || waits_for(state, name).iter().any(|first| is_stop_blocked(state, first, seen)))
 }
 
 #[cfg(test)]

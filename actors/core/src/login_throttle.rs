@@ -14,37 +14,37 @@ const FORGOTTEN: Duration = Duration::from_secs(15 * 60);
 /// The failed attempts from one source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LoginThrottle {
-    wrong: u32,
-    last: Timestamp,
+    failures: u32,
+    last_failure: Timestamp,
 }
 
 impl LoginThrottle {
     /// The time until the next attempt is accepted.
     #[must_use]
     pub fn wait(&self, now: Timestamp) -> Duration {
-        let Some(beyond) = self.wrong.checked_sub(FREE).filter(|_| !self.are_forgotten(now)) else {
+        let Some(beyond) = self.failures.checked_sub(FREE).filter(|_| !self.are_forgotten(now)) else {
             return Duration::ZERO;
         };
         let pause = Duration::from_secs(1 << beyond.min(6)).min(LONGEST);
-        pause.saturating_sub(now.since(self.last))
+        pause.saturating_sub(now.since(self.last_failure))
     }
 
     /// Counts one more failure.
     #[must_use]
     pub fn and_one(self, now: Timestamp) -> Self {
-        let before = if self.are_forgotten(now) { 0 } else { self.wrong };
-        Self { wrong: before.saturating_add(1), last: now }
+        let before = if self.are_forgotten(now) { 0 } else { self.failures };
+        Self { failures: before.saturating_add(1), last_failure: now }
     }
 
     /// The time of the last failure.
     #[must_use]
     pub fn last(&self) -> Timestamp {
-        self.last
+        self.last_failure
     }
 
     #[must_use]
     pub fn are_forgotten(&self, now: Timestamp) -> bool {
-        now.since(self.last) >= FORGOTTEN
+        now.since(self.last_failure) >= FORGOTTEN
     }
 }
 
@@ -62,27 +62,27 @@ mod tests {
 
     #[test]
     fn each_failed_login_increases_the_delay() {
-        let mut guesses = LoginThrottle::default();
+        let mut throttle = LoginThrottle::default();
         let mut waits = Vec::new();
         for _ in 0..11 {
-            waits.push(guesses.wait(at(0)).as_secs());
-            guesses = guesses.and_one(at(0));
+            waits.push(throttle.wait(at(0)).as_secs());
+            throttle = throttle.and_one(at(0));
         }
         assert_eq!(waits, [0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 60]);
-        assert_eq!((guesses.wait(at(59)).as_secs(), guesses.wait(at(60))), (1, Duration::ZERO));
+        assert_eq!((throttle.wait(at(59)).as_secs(), throttle.wait(at(60))), (1, Duration::ZERO));
     }
 
     #[test]
     fn failed_logins_are_forgotten() {
-        let mut guesses = (0..9).fold(LoginThrottle::default(), |guesses, _| guesses.and_one(at(0)));
-        assert!(!guesses.are_forgotten(at(899)) && guesses.are_forgotten(at(900)));
-        guesses = guesses.and_one(at(900));
-        assert_eq!(guesses.wait(at(900)), Duration::ZERO, "that was the first one");
+        let mut throttle = (0..9).fold(LoginThrottle::default(), |throttle, _| throttle.and_one(at(0)));
+        assert!(!throttle.are_forgotten(at(899)) && throttle.are_forgotten(at(900)));
+        throttle = throttle.and_one(at(900));
+        assert_eq!(throttle.wait(at(900)), Duration::ZERO, "that was the first one");
     }
 
     #[test]
     fn a_million_of_them_cost_as_much_as_some() {
-        let guesses = LoginThrottle { wrong: u32::MAX, last: at(0) };
-        assert_eq!(guesses.and_one(at(0)).wait(at(0)), LONGEST);
+        let throttle = LoginThrottle { failures: u32::MAX, last_failure: at(0) };
+        assert_eq!(throttle.and_one(at(0)).wait(at(0)), LONGEST);
     }
 }

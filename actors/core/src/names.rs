@@ -34,7 +34,7 @@ pub fn addresses(registry: &State, name: &str) -> Option<BTreeSet<IpAddr>> {
         let alone = registry.definitions.values().map(|item| &item.value.resource);
         let groups = registry.groups.values().filter_map(|group| group.config.as_ref());
         let inside = groups.flat_map(|config| config.value.resources.values());
-        let access: BTreeSet<IpAddr> = alone.chain(inside).filter_map(access).collect();
+        let access: BTreeSet<IpAddr> = alone.chain(inside).filter_map(access_address).collect();
         return Some(access).filter(|access| !access.is_empty());
     }
     let floating = |resource: &ResourceConfig, on: Option<&ServerName>| match &resource.kind {
@@ -71,7 +71,7 @@ pub fn on_a_link(registry: &State) -> BTreeMap<String, BTreeSet<IpAddr>> {
 }
 
 /// An access address: a floating address with a network and no home server.
-fn access(resource: &ResourceConfig) -> Option<IpAddr> {
+fn access_address(resource: &ResourceConfig) -> Option<IpAddr> {
     let ResourceKind::FloatingIp(floating) = &resource.kind else { return None };
     (floating.extras.network.is_some() && floating.extras.home.is_none()).then_some(floating.address)
 }

@@ -60,7 +60,7 @@ pub struct Timing {
 const MARGIN_SHARE: (u32, u32) = (2, 11);
 
 /// The clock margin for a time that the holder counts, rounded up to whole milliseconds.
-pub(crate) fn least_margin(held: Duration) -> Duration {
+pub(crate) fn min_margin(held: Duration) -> Duration {
     let (times, of) = MARGIN_SHARE;
     let nanos = held.as_nanos() * u128::from(times);
     Duration::from_millis(u64::try_from(nanos.div_ceil(u128::from(of) * 1_000_000)).unwrap_or(u64::MAX))
@@ -163,7 +163,7 @@ impl Timing {
         let stop = |times: &Self| times.guard_budget + times.watchdog_cost();
         let held = mixed.holder_duration().max(mixed.lease + stop(self).max(stop(other)));
         Self {
-            clock_margin: mixed.clock_margin.max(least_margin(held)) + (held - mixed.holder_duration()),
+            clock_margin: mixed.clock_margin.max(min_margin(held)) + (held - mixed.holder_duration()),
             ..mixed
         }
     }
@@ -177,7 +177,7 @@ impl Timing {
     /// The least clock margin for these times, rounded up to whole milliseconds (R9; see the module).
     #[must_use]
     pub fn least_clock_margin(&self) -> Duration {
-        least_margin(self.holder_duration())
+        min_margin(self.holder_duration())
     }
 
     /// The time from a server's last grant until its groups may start elsewhere without confirmation that it

@@ -15,7 +15,7 @@ pub const FAR_US: u64 = 60_000_000;
 /// A smaller offset is not noticeable in logs.
 const NEAR_US: u64 = 2_000;
 /// The number of consecutive samples of one reference that must agree.
-const LOOKS: usize = 4;
+const AGREEING_SAMPLES: usize = 4;
 /// An upper bound on drift plus slewing, in microseconds per second.
 const DRIFT: u64 = 2_000;
 /// The wait before slewing, in case a time daemon restarts or finds its sources again.
@@ -98,34 +98,34 @@ impl ClockSyncState {
 /// Chooses the reference and the adjustment from successive samples.
 #[derive(Clone, Debug, Default)]
 pub struct Follower {
-    unkept_since: Option<Timestamp>,
+    unsynced_since: Option<Timestamp>,
     /// The last sample of the reference, its time, and the number of samples that have agreed.
     last: Option<(Clock, Timestamp, usize)>,
 }
 
 impl Follower {
-    pub fn on_look(&mut self, look: ClockSurvey, now: Timestamp) -> ClockSyncState {
-        if let Some(keeper) = look.keeper {
+    pub fn on_look(&mut self, survey: ClockSurvey, now: Timestamp) -> ClockSyncState {
+        if let Some(keeper) = survey.keeper {
             *self = Self::default();
             return ClockSyncState::Kept(keeper);
         }
-        let since = *self.unkept_since.get_or_insert(now);
-        let Some(clock) = reference(&look.clocks) else {
+        let since = *self.unsynced_since.get_or_insert(now);
+        let Some(clock) = reference(&survey.clocks) else {
             self.last = None;
             return ClockSyncState::Waits;
         };
         let agrees = |last: &Clock, at: Timestamp| {
             last.server == clock.server && !has_jumped(last, clock, now.since(at))
         };
-        let looks = match &self.last {
-            Some((last, at, looks)) if agrees(last, *at) => looks + 1,
+        let samples = match &self.last {
+            Some((last, at, samples)) if agrees(last, *at) => samples + 1,
             _ => 1,
         };
-        self.last = Some((clock.clone(), now, looks));
-        if clock.server == look.me {
+        self.last = Some((clock.clone(), now, samples));
+        if clock.server == survey.me {
             return ClockSyncState::Reference;
         }
-        if looks < LOOKS || now.since(since) < UNKEPT {
+        if samples < AGREEING_SAMPLES || now.since(since) < UNKEPT {
             return ClockSyncState::Waits;
         }
         let (server, off) = (clock.server.clone(), clock.ahead_us.unsigned_abs());
@@ -167,7 +167,7 @@ mod tests {
         Clock { server: server.into(), ahead_us, error_us: 300, is_kept: false, follows: false }
     }
 
-    fn look(clocks: Vec<Clock>) -> ClockSurvey {
+    fn survey_of(clocks: Vec<Clock>) -> ClockSurvey {
         ClockSurvey { me: "lala".into(), keeper: None, clocks }
     }
 
@@ -175,46 +175,49 @@ mod tests {
     fn settled(clocks: &[Clock]) -> (Follower, Timestamp, ClockSyncState) {
         let (mut follower, mut now) = (Follower::default(), Timestamp(1));
         loop {
-            let standing = follower.on_look(look(clocks.to_vec()), now);
+            let sync_state = follower.on_look(survey_of(clocks.to_vec()), now);
             if now.since(Timestamp(1)) >= UNKEPT {
-                return (follower, now, standing);
+                return (follower, now, sync_state);
             }
-            assert!(matches!(standing, ClockSyncState::Waits | ClockSyncState::Reference), "{standing:?}");
+            assert!(
+                matches!(sync_state, ClockSyncState::Waits | ClockSyncState::Reference),
+                "{sync_state:?}"
+            );
             now = now + EVERY;
         }
     }
 
     #[test]
     fn the_clock_follows_the_first_server_and_reports_until_when() {
-        let (.., standing) = settled(&[clock("kiki", 1_000_000), clock("lala", 0)]);
-        assert_eq!(standing, ClockSyncState::Led("kiki".into(), 1_000_000));
-        assert_eq!((standing.takes(), standing.step_us()), (Duration::from_secs(2000), 300_000));
-        let (.., standing) = settled(&[clock("kiki", -2_200), clock("lala", 0)]);
-        assert_eq!(standing, ClockSyncState::Right("kiki".into()), "nobody notices that");
-        let (.., standing) = settled(&[clock("lala", 0), clock("mimi", 5_000_000)]);
-        assert_eq!(standing, ClockSyncState::Reference);
+        let (.., sync_state) = settled(&[clock("kiki", 1_000_000), clock("lala", 0)]);
+        assert_eq!(sync_state, ClockSyncState::Led("kiki".into(), 1_000_000));
+        assert_eq!((sync_state.takes(), sync_state.step_us()), (Duration::from_secs(2000), 300_000));
+        let (.., sync_state) = settled(&[clock("kiki", -2_200), clock("lala", 0)]);
+        assert_eq!(sync_state, ClockSyncState::Right("kiki".into()), "nobody notices that");
+        let (.., sync_state) = settled(&[clock("lala", 0), clock("mimi", 5_000_000)]);
+        assert_eq!(sync_state, ClockSyncState::Reference);
     }
 
     #[test]
     fn a_clock_that_is_kept_right_comes_before_a_lower_number() {
         let kept = Clock { is_kept: true, ..clock("mimi", -9_000) };
-        let (.., standing) = settled(&[clock("kiki", 1_000_000), clock("lala", 0), kept]);
-        assert_eq!(standing, ClockSyncState::Led("mimi".into(), -9_000));
+        let (.., sync_state) = settled(&[clock("kiki", 1_000_000), clock("lala", 0), kept]);
+        assert_eq!(sync_state, ClockSyncState::Led("mimi".into(), -9_000));
     }
 
     #[test]
     fn an_existing_time_service_is_never_disturbed_and_may_return() {
         let all = [clock("kiki", 1_000_000), clock("lala", 0)];
         let (mut follower, now, _) = settled(&all);
-        let kept = ClockSurvey { keeper: Some("chronyd".to_owned()), ..look(all.to_vec()) };
+        let kept = ClockSurvey { keeper: Some("chronyd".to_owned()), ..survey_of(all.to_vec()) };
         assert_eq!(follower.on_look(kept, now + EVERY), ClockSyncState::Kept("chronyd".to_owned()));
-        let standing = follower.on_look(look(all.to_vec()), now + EVERY * 2);
-        assert_eq!(standing, ClockSyncState::Waits, "it may only be started anew");
+        let sync_state = follower.on_look(survey_of(all.to_vec()), now + EVERY * 2);
+        assert_eq!(sync_state, ClockSyncState::Waits, "it may only be started anew");
     }
 
     #[test]
     fn a_reference_that_jumps_is_followed_once_it_stands() {
-        let at = |ahead_us| look(vec![clock("kiki", ahead_us), clock("lala", 0)]);
+        let at = |ahead_us| survey_of(vec![clock("kiki", ahead_us), clock("lala", 0)]);
         let (mut follower, now, _) = settled(&at(50_000).clocks);
         let mut standings = [30_000_000, -4_000_000, 7_000_000, 7_000_100, 7_000_200, 7_000_100]
             .into_iter()
@@ -226,19 +229,19 @@ mod tests {
 
     #[test]
     fn a_large_offset_is_left_to_the_operator() {
-        let (.., standing) = settled(&[clock("kiki", -61_000_000), clock("lala", 0)]);
-        assert_eq!(standing, ClockSyncState::Far("kiki".into(), -61_000_000));
-        assert_eq!((standing.follows(), standing.takes()), (None, Duration::ZERO));
+        let (.., sync_state) = settled(&[clock("kiki", -61_000_000), clock("lala", 0)]);
+        assert_eq!(sync_state, ClockSyncState::Far("kiki".into(), -61_000_000));
+        assert_eq!((sync_state.follows(), sync_state.takes()), (None, Duration::ZERO));
     }
 
     #[test]
     fn without_its_reference_it_is_led_no_further_until_another_is_known_well() {
         let (mut follower, now, _) = settled(&[clock("kiki", 900_000), clock("lala", 0)]);
-        let alone = look(vec![clock("lala", 0)]);
+        let alone = survey_of(vec![clock("lala", 0)]);
         assert_eq!(follower.on_look(alone, now + EVERY), ClockSyncState::Reference);
-        let back = look(vec![clock("kiki", 900_000), clock("lala", 0)]);
+        let back = survey_of(vec![clock("kiki", 900_000), clock("lala", 0)]);
         assert_eq!(follower.on_look(back, now + EVERY * 2), ClockSyncState::Waits);
-        assert_eq!(follower.on_look(look(Vec::new()), now + EVERY * 3), ClockSyncState::Waits);
+        assert_eq!(follower.on_look(survey_of(Vec::new()), now + EVERY * 3), ClockSyncState::Waits);
     }
 
     /// Each of two servers repeatedly and wrongly believes that the other's clock is synchronised.
@@ -257,10 +260,10 @@ mod tests {
                     follows: n != me && before[n],
                     ..clock(names[n].as_str(), offsets[n] - offsets[me])
                 });
-                let look = ClockSurvey { me: names[me].clone(), keeper: None, clocks: clocks.collect() };
-                let standing = followers[me].on_look(look, now);
-                follows[me] = standing.follows().is_some();
-                if let ClockSyncState::Led(_, by_us) = standing {
+                let survey = ClockSurvey { me: names[me].clone(), keeper: None, clocks: clocks.collect() };
+                let sync_state = followers[me].on_look(survey, now);
+                follows[me] = sync_state.follows().is_some();
+                if let ClockSyncState::Led(_, by_us) = sync_state {
                     let most = i64::try_from(EVERY.as_secs() * RATE).unwrap_or_default();
                     offsets[me] += by_us.clamp(-most, most);
                 }

@@ -192,12 +192,17 @@ impl World {
             now: Timestamp(1_000_000_000_000),
         };
         let (lineage, founder) = (Lineage::new("l"), name(0));
-        world.tell(Command::Initialise { lineage, config: config(), founder, text: None });
+        world.submit(Command::Initialise { lineage, config: config(), founder, text: None });
         for server in 1..3 {
             let (id, digest) = (server.to_string(), "d".to_owned());
             let expires = WallTime(10);
-            world.tell(Command::IssueToken { id: id.clone(), digest: digest.clone(), server: None, expires });
-            world.tell(Command::Join { token: id, digest, server: name(server) });
+            world.submit(Command::IssueToken {
+                id: id.clone(),
+                digest: digest.clone(),
+                server: None,
+                expires,
+            });
+            world.submit(Command::Join { token: id, digest, server: name(server) });
         }
         let (created, at) = (world.state.revision, WallTime(1));
         world.state.level = Some(Item { value: level::KNOWN, created, modified: created, at });
@@ -207,7 +212,7 @@ impl World {
         world
     }
 
-    fn tell(&mut self, command: Command) -> Reply {
+    fn submit(&mut self, command: Command) -> Reply {
         self.propose(Author::Operator("prop".into()), command, None, Vec::new())
     }
 
@@ -251,7 +256,7 @@ impl World {
             Step::Lose if !self.decisions.is_empty() => {
                 self.decisions.remove(0);
             }
-            Step::Look(server) => self.look(server),
+            Step::Look(server) => self.reconcile(server),
             Step::Finish(which, well) if !self.operations.is_empty() => {
                 let operation = self.operations.remove(which % self.operations.len());
                 self.finish(operation, well);
@@ -267,7 +272,7 @@ impl World {
             Step::Judge(server) if !self.servers[server].power => {
                 if let Some(presence) = self.state.presence(&name(server)) {
                     let incarnation = presence.incarnation;
-                    self.tell(Command::ServerGone { server: name(server), incarnation });
+                    self.submit(Command::ServerGone { server: name(server), incarnation });
                 }
             }
             Step::Boot(server) if !self.servers[server].power => {
@@ -281,13 +286,13 @@ impl World {
             }
             Step::End(which) => self.end_by_itself(which),
             Step::Find(server, which) => self.find(server, &MONITORS[which].into()),
-            Step::Mend => self.mend(),
+            Step::Mend => self.recover_monitors(),
             Step::Operate(group, what, server) => {
                 let group = GroupName::from(GROUPS[group]);
                 let _ = match what {
-                    0 => self.tell(Command::StartGroup { group, on: None }),
-                    1 => self.tell(Command::StopGroup { group, force: false }),
-                    _ => self.tell(Command::MoveGroup { group, to: Some(name(server)), force: false }),
+                    0 => self.submit(Command::StartGroup { group, on: None }),
+                    1 => self.submit(Command::StopGroup { group, force: false }),
+                    _ => self.submit(Command::MoveGroup { group, to: Some(name(server)), force: false }),
                 };
             }
             _ => {}
@@ -300,7 +305,7 @@ impl World {
     fn present(&mut self, server: usize) {
         let incarnation = self.state.presence(&name(server)).unwrap().incarnation.next();
         let boot = BootId::new(format!("{server}-{}", self.servers[server].boots));
-        self.tell(Command::ServerStarted { server: name(server), incarnation, boot });
+        self.submit(Command::ServerStarted { server: name(server), incarnation, boot });
     }
 
     /// The node is gone, with the operations it had under way.
@@ -310,7 +315,7 @@ impl World {
     }
 
     /// Like the real actors: one lifecycle for each ownership, which adopts running resources.
-    fn look(&mut self, server: usize) {
+    fn reconcile(&mut self, server: usize) {
         if !self.servers[server].power {
             return;
         }
@@ -333,10 +338,10 @@ impl World {
                 self.event(server, &group, Event::Begin { running });
             }
             let releasing = self.state.groups[&group].ownership.value.release.is_some();
-            let told = self.servers[server].lives.get(&group).is_some_and(|(.., told)| *told);
-            if releasing && !told {
-                if let Some((.., told)) = self.servers[server].lives.get_mut(&group) {
-                    *told = true;
+            let notified = self.servers[server].lives.get(&group).is_some_and(|(.., notified)| *notified);
+            if releasing && !notified {
+                if let Some((.., notified)) = self.servers[server].lives.get_mut(&group) {
+                    *notified = true;
                 }
                 self.event(server, &group, Event::Release);
             }
@@ -448,7 +453,7 @@ impl World {
         }
     }
 
-    fn mend(&mut self) {
+    fn recover_monitors(&mut self) {
         for server in 0..3 {
             for group in GROUPS {
                 for monitor in MONITORS {
@@ -460,7 +465,7 @@ impl World {
 
     /// Stops the faults and lets the cluster settle.
     fn heal(&mut self) {
-        self.mend();
+        self.recover_monitors();
         for server in 0..3 {
             self.step(&Step::Boot(server));
         }

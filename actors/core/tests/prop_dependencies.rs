@@ -200,17 +200,22 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 0..40)
 }
 
-fn say(plain: &mut Plain, unit: &GroupName, each: ResourceState) {
+fn report_state(plain: &mut Plain, unit: &GroupName, each: ResourceState) {
     let entry = &plain.state.groups[unit];
     let Some(server) = entry.ownership.value.owner.clone() else { return };
     let Some(config) = &entry.config else { return };
-    let said = ResourceReport { state: each, detail: String::new(), since: WallTime(1) };
+    let resource_report = ResourceReport { state: each, detail: String::new(), since: WallTime(1) };
     let online = matches!(each, ResourceState::Online | ResourceState::Intermediate);
     let report = GroupReport {
         epoch: entry.ownership.value.epoch,
         server,
         state: if online { GroupState::Online } else { GroupState::OnlinePending },
-        resources: config.value.resources.keys().map(|name| (name.clone(), said.clone())).collect(),
+        resources: config
+            .value
+            .resources
+            .keys()
+            .map(|name| (name.clone(), resource_report.clone()))
+            .collect(),
         failed: None,
     };
     plain.tell(Command::Report { group: unit.clone(), report });
@@ -237,7 +242,7 @@ fn take(plain: &mut Plain, step: &Step) {
         Step::Fail(n) => plain.fail(&pick(n)),
         Step::Flap(n, well) if plain.online(&pick(n)) => {
             let between = if *well { ResourceState::Intermediate } else { ResourceState::OnlinePending };
-            say(plain, &pick(n), between);
+            report_state(plain, &pick(n), between);
         }
         Step::Suspend(true) => {
             plain.tell(Command::SetMode { mode: ClusterMode::Suspended });
@@ -267,7 +272,7 @@ fn obey(plain: &mut Plain, unit: &GroupName) {
             plain.must(Command::Released { group: unit.clone(), epoch: ownership.epoch, server });
         }
     } else if entry.report.as_ref().is_none_or(|r| r.value.epoch != ownership.epoch) {
-        say(plain, unit, ResourceState::Online);
+        report_state(plain, unit, ResourceState::Online);
     }
 }
 
@@ -278,7 +283,7 @@ fn rest(plain: &mut Plain) {
             report.value.failed.is_none() && report.value.state == GroupState::OnlinePending
         });
         if pending {
-            say(plain, &unit, ResourceState::Online);
+            report_state(plain, &unit, ResourceState::Online);
         }
     }
     plain.settle();
@@ -293,9 +298,9 @@ fn rest(plain: &mut Plain) {
 fn agree(plain: &Plain) {
     let input = Input { state: &plain.state, fit: &plain.fit, since_start: Duration::from_secs(3600) };
     for (unit, entry) in &plain.state.groups {
-        let said = report(&input, unit).unwrap();
+        let explanation = report(&input, unit).unwrap();
         let owner = &entry.ownership.value.owner;
-        match &said.place {
+        match &explanation.place {
             UnitLocation::Owned { server, because } => {
                 assert_eq!(Some(server), owner.as_ref());
                 assert!(!because.to_string().is_empty());
@@ -314,10 +319,10 @@ fn agree(plain: &Plain) {
             }
             other => panic!("{unit} is at rest, and {other}"),
         }
-        assert_eq!(said.servers.len(), SERVERS);
-        for (server, standing) in &said.servers {
-            assert!(!standing.to_string().is_empty());
-            assert_eq!(*standing == CandidateStatus::Owner, owner.as_ref() == Some(server));
+        assert_eq!(explanation.servers.len(), SERVERS);
+        for (server, status) in &explanation.servers {
+            assert!(!status.to_string().is_empty());
+            assert_eq!(*status == CandidateStatus::Owner, owner.as_ref() == Some(server));
         }
     }
 }

@@ -194,7 +194,7 @@ fn take(plain: &mut Plain, step: &Step) {
 }
 
 /// Checks a unit's explanation against the state, independently of the decision.
-fn check(plain: &Plain, unit: &GroupName, said: &Report) {
+fn check(plain: &Plain, unit: &GroupName, explanation: &Report) {
     let entry = &plain.state.groups[unit];
     let ownership = &entry.ownership.value;
     let config = entry.config.as_ref().map(|config| &config.value);
@@ -206,8 +206,8 @@ fn check(plain: &Plain, unit: &GroupName, said: &Report) {
     let released = decisions
         .iter()
         .find(|decision| matches!(&decision.command, Command::Release { group, .. } if group == unit));
-    assert!(!said.place.to_string().is_empty());
-    match &said.place {
+    assert!(!explanation.place.to_string().is_empty());
+    match &explanation.place {
         UnitLocation::Owned { server, .. } => {
             assert_eq!(ownership.owner.as_ref(), Some(server), "{unit}");
             assert!(released.is_none() && ownership.release.is_none(), "{unit} leaves: {released:?}");
@@ -224,10 +224,10 @@ fn check(plain: &Plain, unit: &GroupName, said: &Report) {
             assert!(!because.to_string().is_empty());
         }
     }
-    let names: BTreeSet<&ServerName> = said.servers.iter().map(|(name, _)| name).collect();
-    assert_eq!(names.len(), said.servers.len(), "each server once");
+    let names: BTreeSet<&ServerName> = explanation.servers.iter().map(|(name, _)| name).collect();
+    assert_eq!(names.len(), explanation.servers.len(), "each server once");
     assert_eq!(names, plain.state.servers.keys().collect(), "every server");
-    for (server, standing) in &said.servers {
+    for (server, status) in &explanation.servers {
         let presence = plain.state.presence(server);
         let up = presence.is_some_and(|presence| presence.up);
         let active = presence.is_some_and(|presence| presence.mode == ServerMode::Active);
@@ -235,7 +235,7 @@ fn check(plain: &Plain, unit: &GroupName, said: &Report) {
         let members = plain.state.pool_members.as_ref().map(|members| &members.value);
         let pool = members.and_then(|members| members.get(server)).cloned().unwrap_or("Free".into());
         let pooled = config.is_some_and(|config| config.pools.is_empty() || config.pools.contains(&pool));
-        match standing {
+        match status {
             CandidateStatus::Owner => assert_eq!(ownership.owner.as_ref(), Some(server), "{unit}"),
             CandidateStatus::Rejected { why } => {
                 assert!(!why.to_string().is_empty());
@@ -280,10 +280,10 @@ fn check(plain: &Plain, unit: &GroupName, said: &Report) {
                 assert_ne!(Some(server), assigned, "{unit} goes to {server}, which is rejected: {why}");
             }
             CandidateStatus::Best { .. } | CandidateStatus::Worse { .. } | CandidateStatus::Stays { .. } => {
-                assert!(listed && up && active && pooled, "{unit} could not run on {server}: {standing:?}");
+                assert!(listed && up && active && pooled, "{unit} could not run on {server}: {status:?}");
             }
         }
-        if let CandidateStatus::Worse { than, .. } = standing {
+        if let CandidateStatus::Worse { than, .. } = status {
             assert_ne!(than, server);
             assert!(assigned.is_none_or(|assigned| assigned != server), "{unit}: {than} is better");
         }

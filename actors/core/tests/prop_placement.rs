@@ -134,22 +134,22 @@ pub fn better(plain: &Plain, units: &[Unit], runs: &BTreeSet<usize>) -> Option<S
     let choices = up.len() + 1;
     let all = choices.pow(u32::try_from(units.len()).unwrap());
     for mut number in 0..all {
-        let mut place: Vec<Option<&ServerName>> = Vec::new();
+        let mut assignment: Vec<Option<&ServerName>> = Vec::new();
         for _ in units {
-            place.push(up.get(number % choices));
+            assignment.push(up.get(number % choices));
             number /= choices;
         }
-        let keeps = runs.iter().all(|unit| place[*unit].is_some());
-        if keeps && place.iter().flatten().count() > runs.len() && valid(plain, units, &place) {
-            return Some(format!("{place:?}"));
+        let keeps = runs.iter().all(|unit| assignment[*unit].is_some());
+        if keeps && assignment.iter().flatten().count() > runs.len() && valid(plain, units, &assignment) {
+            return Some(format!("{assignment:?}"));
         }
     }
     None
 }
 
-fn valid(plain: &Plain, units: &[Unit], place: &[Option<&ServerName>]) -> bool {
+fn valid(plain: &Plain, units: &[Unit], assignment: &[Option<&ServerName>]) -> bool {
     let mut lonely: BTreeMap<&ServerName, Vec<Exclusive>> = BTreeMap::new();
-    for (index, server) in place.iter().enumerate() {
+    for (index, server) in assignment.iter().enumerate() {
         let Some(server) = server else { continue };
         let entry = &plain.state.groups[&unit_name(units, index)];
         let config = &entry.config.as_ref().unwrap().value;
@@ -157,7 +157,7 @@ fn valid(plain: &Plain, units: &[Unit], place: &[Option<&ServerName>]) -> bool {
             return false;
         }
         for (on, together) in hard(units, index) {
-            match place[on] {
+            match assignment[on] {
                 None => return false,
                 Some(there) if together && there != *server => return false,
                 Some(_) => {}
@@ -434,6 +434,10 @@ fn a_stop_dependency_is_kept_when_what_it_names_is_up_elsewhere_already() {
         plain.obey();
     }
     assert_eq!(plain.owner(&r1), Some(&here));
-    let goes = |command: &Command| matches!(command, Command::Release { group, .. } if *group == r1);
-    assert!(plain.decisions().iter().any(|decision| goes(&decision.command)), "{:#?}", plain.decisions());
+    let is_release = |command: &Command| matches!(command, Command::Release { group, .. } if *group == r1);
+    assert!(
+        plain.decisions().iter().any(|decision| is_release(&decision.command)),
+        "{:#?}",
+        plain.decisions()
+    );
 }

@@ -138,7 +138,7 @@ impl Server {
         OwnLog { lineage: lineage(), me: self.me, number, configs }
     }
 
-    fn standing(&mut self) -> MembershipPosition {
+    fn position(&mut self) -> MembershipPosition {
         let (configs, number, at) = self.members();
         let known = self.gate.standing().committed;
         let committed = if self.commit >= at { number } else { known.min(number) };
@@ -246,7 +246,7 @@ impl World {
     }
 
     fn elect(&mut self, i: usize) -> Result<(), String> {
-        let from = self.servers[i].standing();
+        let from = self.servers[i].position();
         let (configs, ..) = self.servers[i].members();
         let votes = configs.iter().flatten().any(|id| *id == from.me);
         if !self.servers[i].up || self.servers[i].leads || self.servers[i].gate.on_hold() || !votes {
@@ -259,7 +259,7 @@ impl World {
                 continue;
             }
             let other = &mut self.servers[j];
-            other.standing();
+            other.position();
             if other.gate.admit(RaftCallKind::Vote, from).is_ok() && other.term < term && last >= other.last()
             {
                 other.term = term;
@@ -281,11 +281,11 @@ impl World {
         if i == j || !self.reaches(i, j) || !self.servers[i].leads {
             return Ok(());
         }
-        let from = self.servers[i].standing();
+        let from = self.servers[i].position();
         if self.servers[i].gate.on_hold() {
             return Ok(());
         }
-        self.servers[j].standing();
+        self.servers[j].position();
         if self.servers[j].gate.admit(RaftCallKind::Append, from).is_err() {
             return Ok(());
         }
@@ -326,7 +326,7 @@ impl World {
     }
 
     /// The leader keeps voters and record in step.
-    fn look(&mut self, i: usize, wanted: u8) -> Result<(), String> {
+    fn reconcile_voters(&mut self, i: usize, wanted: u8) -> Result<(), String> {
         let record = self.record.clone();
         let server = &mut self.servers[i];
         let settled = server.commit > 0 && server.log[server.commit - 1].term == server.term;
@@ -406,7 +406,7 @@ impl World {
         }
         self.claims += 1;
         if self.fault != Fault::FenceWhileTalking {
-            self.servers[i].standing();
+            self.servers[i].position();
             self.servers[i].gate.hold();
             self.servers[i].steps_down();
         }
@@ -436,7 +436,7 @@ impl World {
         let server = &mut self.servers[i];
         let Some(least) = server.won.take().filter(|_| server.up) else { return Ok(()) };
         let (configs, number, _) = server.members();
-        server.standing(); // the gate as of now
+        server.position(); // the gate as of now
         let heard_again = !self.has_record && (!server.gate.on_hold() || number + 1 != least);
         if !in_every_quorum(server.me, &configs) || heard_again && self.fault != Fault::FenceWhileTalking {
             return Ok(());
@@ -465,7 +465,7 @@ impl World {
             return;
         }
         server.up = true;
-        server.standing();
+        server.position();
         if other_of_two(&server.own()).is_some() {
             server.gate.hold();
         }
@@ -483,11 +483,11 @@ impl World {
                 }
             }
             Step::Replicate(i, j, acknowledged) => self.replicate(i, j, acknowledged)?,
-            Step::Look(i, wanted) => self.look(i, wanted)?,
+            Step::Look(i, wanted) => self.reconcile_voters(i, wanted)?,
             Step::Beat(i, j) => {
-                let from = self.servers[i].standing();
+                let from = self.servers[i].position();
                 if self.reaches(i, j) {
-                    self.servers[j].standing();
+                    self.servers[j].position();
                     self.servers[j].gate.heard(from);
                 }
             }

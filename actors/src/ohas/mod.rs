@@ -72,7 +72,7 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
                 .on(context.threads.sync_monitor.as_ref()),
             // Mirrors start before the resource services that use them, and stop after them.
             Child::supervisor("mirrors", move || mirrors::children(&g, &volumes)).on(work),
-            reconciler("mirrors_keeper", context, &parts.mirrors.keeper, move || {
+            reconciler("mirrors_keeper", context, &parts.mirrors.reconciler, move || {
                 let (context, mirrors) = (h.clone(), kept.clone());
                 move || mirrors::follow(&context, &mirrors)
             })

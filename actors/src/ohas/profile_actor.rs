@@ -25,7 +25,7 @@ pub struct ProfileActor;
 
 pub struct State {
     context: Arc<Context>,
-    kept: Revision,
+    stored: Revision,
     busy: bool,
     _follow: [TaskGuard; 2],
 }
@@ -46,7 +46,7 @@ impl Actor for ProfileActor {
         ];
         // The profile adopted at start-up is already saved, and an older registry must not replace it.
         let kept = context.ports.profile.adopted().map_or(Revision(0), |profile| profile.sequence);
-        Ok(State { context, kept, busy: false, _follow: follow })
+        Ok(State { context, stored: kept, busy: false, _follow: follow })
     }
 
     async fn handle(
@@ -61,7 +61,7 @@ impl Actor for ProfileActor {
                 state.busy = false;
                 match outcome {
                     Ok(()) => {
-                        state.kept = sequence;
+                        state.stored = sequence;
                         state.context.tell("profile", "cluster", format!("profile {sequence} was saved"));
                         state.reconcile(&me); // it may have changed meanwhile
                     }
@@ -76,15 +76,15 @@ impl Actor for ProfileActor {
 impl State {
     fn reconcile(&mut self, me: &ActorRef<ProfileMsg>) {
         let registry = self.context.state();
-        if self.busy || Profile::sequence_of(&registry) <= self.kept {
+        if self.busy || Profile::sequence_of(&registry) <= self.stored {
             return;
         }
         let Some(profile) = Profile::of(&registry) else { return };
         self.busy = true;
-        let (keeper, me) = (self.context.ports.profile.clone(), me.clone());
+        let (store, me) = (self.context.ports.profile.clone(), me.clone());
         tokio::spawn(async move {
             let sequence = profile.sequence;
-            let outcome = keeper.keep(profile).await;
+            let outcome = store.keep(profile).await;
             let _ = me.cast(ProfileMsg::Kept(sequence, outcome));
         });
     }

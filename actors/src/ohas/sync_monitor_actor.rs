@@ -35,11 +35,11 @@ pub struct State {
     groups: Slot<GroupsMsg>,
     /// When the groups' reconciler last responded, in nanoseconds. An atomic, so that a response causes no
     /// wake-up.
-    answered: Arc<AtomicU64>,
+    last_response: Arc<AtomicU64>,
     /// The configured lease duration.
     lease: Duration,
-    patience: HangTimeout,
-    beats: TaskGuard,
+    hang_timeout: HangTimeout,
+    ticker: TaskGuard,
 }
 
 impl Actor for SyncMonitorActor {
@@ -54,8 +54,15 @@ impl Actor for SyncMonitorActor {
     ) -> Result<State, ActorProcessingErr> {
         let answered = Arc::new(AtomicU64::new(context.ports.clock.now().0));
         let lease = context.timing().lease;
-        let beats = beats(&context, lease, me);
-        Ok(State { context, groups, answered, lease, patience: HangTimeout::new(lease), beats })
+        let beats = spawn_ticker(&context, lease, me);
+        Ok(State {
+            context,
+            groups,
+            last_response: answered,
+            lease,
+            hang_timeout: HangTimeout::new(lease),
+            ticker: beats,
+        })
     }
 
     async fn handle(
@@ -69,9 +76,9 @@ impl Actor for SyncMonitorActor {
             MonitorMsg::Moving => {}
             MonitorMsg::Beat => {
                 state.context.ports.guard.alive(WatchedComponent::Monitor);
-                state.keep_time(&me, now);
-                state.watch_sync(now);
-                let (context, answered) = (state.context.clone(), state.answered.clone());
+                state.update_timing(&me, now);
+                state.check_sync(now);
+                let (context, answered) = (state.context.clone(), state.last_response.clone());
                 let answer = move || {
                     answered.store(context.ports.clock.now().0, Ordering::Relaxed);
                     if !context.healthy.load(Ordering::Relaxed) {
@@ -79,34 +86,34 @@ impl Actor for SyncMonitorActor {
                     }
                 };
                 // A ping wakes several threads, so send one only every other tick while responses are prompt.
-                if state.silence(now) > state.lease / LOOKS_A_LEASE * 3 / 2 {
+                if state.since_last_response(now) > state.lease / LOOKS_A_LEASE * 3 / 2 {
                     state.groups.cast(GroupsMsg::Ping(Box::new(answer)));
                 }
             }
         }
-        state.watch_groups(now);
+        state.check_groups(now);
         Ok(())
     }
 }
 
-fn beats(context: &Context, lease: Duration, me: ActorRef<MonitorMsg>) -> TaskGuard {
+fn spawn_ticker(context: &Context, lease: Duration, me: ActorRef<MonitorMsg>) -> TaskGuard {
     TaskGuard::beats(context.born, lease / LOOKS_A_LEASE, me, || MonitorMsg::Beat)
 }
 
 impl State {
     /// Applies a change of the configured timing.
-    fn keep_time(&mut self, me: &ActorRef<MonitorMsg>, now: Timestamp) {
+    fn update_timing(&mut self, me: &ActorRef<MonitorMsg>, now: Timestamp) {
         let lease = self.context.timing().lease;
         if lease != self.lease {
             self.lease = lease;
-            self.patience.set(lease, now);
-            self.beats = beats(&self.context, lease, me.clone());
+            self.hang_timeout.set(lease, now);
+            self.ticker = spawn_ticker(&self.context, lease, me.clone());
         }
     }
 
-    fn watch_sync(&self, now: Timestamp) {
+    fn check_sync(&self, now: Timestamp) {
         let moved = self.context.sync_moved.load(Ordering::Relaxed);
-        let Some(silent) = hang(moved, now, self.patience.at(now)) else { return };
+        let Some(silent) = stall_duration(moved, now, self.hang_timeout.at(now)) else { return };
         let why = format!("made no progress for {} ms", silent.as_millis());
         self.context.ports.guard.hangs(WatchedComponent::Sync, &why);
         // Report only once: the guard acts on it.
@@ -115,12 +122,13 @@ impl State {
         self.context.tell("not-moving", object, format!("{} {why}", WatchedComponent::Sync));
     }
 
-    fn silence(&self, now: Timestamp) -> Duration {
-        now.since(Timestamp(self.answered.load(Ordering::Relaxed)))
+    fn since_last_response(&self, now: Timestamp) -> Duration {
+        now.since(Timestamp(self.last_response.load(Ordering::Relaxed)))
     }
 
-    fn watch_groups(&self, now: Timestamp) {
-        let healthy = self.silence(now) <= self.patience.at(now) + self.lease / LOOKS_A_LEASE / 2;
+    fn check_groups(&self, now: Timestamp) {
+        let healthy =
+            self.since_last_response(now) <= self.hang_timeout.at(now) + self.lease / LOOKS_A_LEASE / 2;
         if self.context.healthy.swap(healthy, Ordering::Relaxed) && !healthy {
             let object = format!("server/{}", self.context.me());
             self.context.tell(
@@ -133,7 +141,7 @@ impl State {
 }
 
 /// How long the sync service has stalled, if too long. `moved` is zero before it has started.
-fn hang(moved: u64, now: Timestamp, lease: Duration) -> Option<Duration> {
+fn stall_duration(moved: u64, now: Timestamp, lease: Duration) -> Option<Duration> {
     let silent = now.since(Timestamp(moved));
     (moved > 0 && silent >= lease).then_some(silent)
 }
@@ -198,16 +206,16 @@ mod tests {
         assert!(machine.done().is_empty(), "it has not begun yet");
         context.sync_moved.store(context.ports.clock.now().0, Ordering::Relaxed);
         tokio::time::sleep(lease * 3 / 2).await;
-        let told = machine.done();
-        assert!(told.len() == 1 && told[0].starts_with("hangs"), "{told:?}");
+        let calls = machine.done();
+        assert!(calls.len() == 1 && calls[0].starts_with("hangs"), "{calls:?}");
     }
 
     #[test]
     fn the_service_hangs_when_it_has_begun_and_not_moved_for_a_lease() {
         let lease = Duration::from_millis(800);
         let at = |millis: u64| Timestamp(millis * 1_000_000);
-        assert_eq!(hang(0, at(5000), lease), None);
-        assert_eq!(hang(at(100).0, at(899), lease), None);
-        assert_eq!(hang(at(100).0, at(900), lease), Some(lease));
+        assert_eq!(stall_duration(0, at(5000), lease), None);
+        assert_eq!(stall_duration(at(100).0, at(899), lease), None);
+        assert_eq!(stall_duration(at(100).0, at(900), lease), Some(lease));
     }
 }

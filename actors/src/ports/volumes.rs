@@ -129,10 +129,10 @@ pub struct NoVolumes;
 
 #[async_trait]
 impl Volumes for NoVolumes {
-    async fn open(&self, order: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
+    async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         Err(VolumeError::Area(format!(
             "cannot open {}: this node does not support mirrored volumes",
-            order.volume
+            spec.volume
         )))
     }
 }

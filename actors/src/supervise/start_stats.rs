@@ -17,7 +17,7 @@ pub struct StartStats {
 
 impl StartStats {
     /// Records a completed start that began at `began`.
-    pub(super) fn starts(&mut self, began: Timestamp, clock: &dyn Clock) {
+    pub(super) fn record_start(&mut self, began: Timestamp, clock: &dyn Clock) {
         *self = Self {
             since: clock.wall(),
             took: clock.now().since(began),
@@ -25,7 +25,7 @@ impl StartStats {
         };
     }
 
-    pub(super) fn ends(&mut self, clock: &dyn Clock) {
+    pub(super) fn record_stop(&mut self, clock: &dyn Clock) {
         self.since = clock.wall();
     }
 

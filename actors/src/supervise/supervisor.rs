@@ -74,7 +74,7 @@ pub struct State {
     limit: Intensity,
     window: Window,
     clock: Arc<dyn Clock>,
-    life: StartStats,
+    stats: StartStats,
     children: Vec<Row>,
 }
 
@@ -82,18 +82,18 @@ pub struct State {
 struct Row {
     child: Child,
     started: Option<Started>,
-    life: StartStats,
+    stats: StartStats,
 }
 
 impl Row {
     fn new(child: Child) -> Self {
-        Self { child, started: None, life: StartStats::default() }
+        Self { child, started: None, stats: StartStats::default() }
     }
 
     async fn start(&mut self, parent: ActorCell, clock: &dyn Clock) -> Result<(), SpawnErr> {
         let began = clock.now();
         self.started = Some((self.child.start)(parent).await?);
-        self.life.starts(began, clock);
+        self.stats.record_start(began, clock);
         Ok(())
     }
 }
@@ -122,14 +122,14 @@ impl Actor for Supervisor {
             row.start(me.get_cell(), &*spec.clock).await?;
             children.push(row);
         }
-        life.starts(began, &*spec.clock);
+        life.record_start(began, &*spec.clock);
         Ok(State {
             name: spec.name,
             strategy: spec.strategy,
             limit: spec.limit,
             window: Window::default(),
             clock: spec.clock,
-            life,
+            stats: life,
             children,
         })
     }
@@ -166,7 +166,7 @@ impl Actor for Supervisor {
                 for row in &state.children {
                     nodes.push(node_of(row).await);
                 }
-                let (name, life) = (state.name.clone(), state.life.clone());
+                let (name, life) = (state.name.clone(), state.stats.clone());
                 let node = TreeNode { name, running: true, life, children: nodes };
                 let _ = reply.send(node); // the caller may be gone
             }
@@ -201,7 +201,7 @@ impl State {
         // Ignore a child that was removed, or that this supervisor stopped itself.
         let Some(at) = self.children.iter().position(|row| is(&row.started)) else { return Ok(()) };
         self.children[at].started = None;
-        self.children[at].life.ends(&*self.clock);
+        self.children[at].stats.record_stop(&*self.clock);
         tracing::warn!(supervisor = %self.name, child = %self.children[at].child.name, why, "restarting a child");
         if !self.window.allows(self.limit, self.clock.now()) {
             let (restarts, within) = (self.limit.restarts, self.limit.within);
@@ -241,7 +241,7 @@ impl State {
 }
 
 async fn node_of(row: &Row) -> TreeNode {
-    let Row { child, started, life } = row;
+    let Row { child, started, stats: life } = row;
     let (name, life) = (child.name.clone(), life.clone());
     let leaf = TreeNode { name, running: started.is_some(), life, children: Vec::new() };
     let Some(supervisor) = started.as_ref().and_then(|started| started.supervisor.as_ref()) else {

@@ -77,10 +77,10 @@ struct Tree {
 }
 
 async fn tree(strategy: Strategy, restarts: usize) -> Tree {
-    let (tell, started) = mpsc::unbounded_channel();
+    let (tx, started) = mpsc::unbounded_channel();
     let workers: Vec<Arguments> = ["a", "b", "c"]
         .into_iter()
-        .map(|name| Arguments { name, slot: Slot::default(), started: tell.clone(), refuse: Arc::default() })
+        .map(|name| Arguments { name, slot: Slot::default(), started: tx.clone(), refuse: Arc::default() })
         .collect();
     let child = |arguments: &Arguments| {
         let arguments = arguments.clone();

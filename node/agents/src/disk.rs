@@ -26,7 +26,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Agent, Name, mirror_disk::CLOSE_WITHIN, not_mine, record_error};
+use super::{Agent, Name, mirror_disk::CLOSE_WITHIN, record_error, unsupported_type};
 use crate::mounted::{Mounts, failed, filesystem, mounts};
 
 /// Polling interval of the mount watch.
@@ -67,17 +67,17 @@ impl SharedDisks {
     }
 
     /// Resolves when the disk is unmounted outside the cluster.
-    fn watch(&self, order: &ResourceRequest, held: MountRecord) -> oneshot::Receiver<String> {
-        let (tell, ended) = oneshot::channel();
-        let looks = tokio::spawn(async move {
+    fn watch(&self, request: &ResourceRequest, held: MountRecord) -> oneshot::Receiver<String> {
+        let (tx, ended) = oneshot::channel();
+        let poller = tokio::spawn(async move {
             while is_mounted(&held).unwrap_or(true) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             let MountRecord { device, mount } = held;
             let _nobody_may_care =
-                tell.send(format!("{} is not mounted at {} any more", device.display(), mount.display()));
+                tx.send(format!("{} is not mounted at {} any more", device.display(), mount.display()));
         });
-        self.replace_watch(&order.group, &order.resource, Some(looks.abort_handle()));
+        self.replace_watch(&request.group, &request.resource, Some(poller.abort_handle()));
         ended
     }
 
@@ -93,23 +93,23 @@ impl SharedDisks {
 
     async fn bring_up(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         typed: &TypedConfig,
         held: &MountRecord,
     ) -> Result<(), AgentError> {
         let device = held.device.clone();
-        let is_device = tokio::task::spawn_blocking(move || is_block_device(&device));
+        let is_device = tokio::task::spawn_blocking(move || check_block_device(&device));
         is_device.await.map_err(|error| failed("TSK-1813", error))?.map_err(|why| failed("TSK-1813", why))?;
         let name = typed.text("filesystem");
         if typed.flag("fsck") {
             filesystem::check(name, &held.device).await.map_err(|why| failed("TSK-1812", why))?;
         }
         let options = typed.names("mount_options").map(str::to_owned).collect();
-        self.mounts.mount(&order.resource, &held.device, &held.mount, name, options).await
+        self.mounts.mount(&request.resource, &held.device, &held.mount, name, options).await
     }
 
     /// Unmounts the recorded mount.
-    async fn take_off(
+    async fn unmount(
         &self,
         group: &GroupName,
         resource: &ResourceName,
@@ -119,7 +119,7 @@ impl SharedDisks {
     ) -> Result<(), AgentError> {
         self.replace_watch(group, resource, None);
         let Some(MountRecord { device, mount }) = self.read_record(group, resource)? else { return Ok(()) };
-        let _not_mounted_meanwhile = self.mounts.settled(resource, &mount, until).await?;
+        let _not_mounted_meanwhile = self.mounts.wait_for_pending_mount(resource, &mount, until).await?;
         self.mounts.unmount(group, (&device, &mount), until, users, remarks).await?;
         self.records.remove(group, resource).map_err(record_error)
     }
@@ -129,52 +129,53 @@ impl SharedDisks {
 impl Agent for SharedDisks {
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        let (typed, wanted) = disk(order)?;
+        let (typed, wanted) = disk_config(request)?;
         let limit = typed.time("start_timeout");
         let until = Instant::now() + limit;
-        if let Some(held) = self.read_record(&order.group, &order.resource)? {
+        if let Some(held) = self.read_record(&request.group, &request.resource)? {
             if held == wanted && is_mounted(&held).map_err(|error| failed("TSK-1813", error))? {
-                return Ok(Some(self.watch(order, held)));
+                return Ok(Some(self.watch(request, held)));
             }
             // The configuration has changed, or an earlier start was cancelled.
-            self.take_off(&order.group, &order.resource, until, MountUsers::End, remarks).await?;
+            self.unmount(&request.group, &request.resource, until, MountUsers::End, remarks).await?;
         }
         self.records
-            .write(&order.group, &order.resource, order.epoch, wanted.clone())
+            .write(&request.group, &request.resource, request.epoch, wanted.clone())
             .map_err(record_error)?;
-        let up = timeout_at(until, self.bring_up(order, typed, &wanted)).await.unwrap_or_else(|_| {
+        let up = timeout_at(until, self.bring_up(request, typed, &wanted)).await.unwrap_or_else(|_| {
             Err(AgentError::Timeout {
-                what: format!("TSK-1813: check or mount of disk {}", order.resource),
+                what: format!("TSK-1813: check or mount of disk {}", request.resource),
                 limit,
             })
         });
         if let Err(error) = up {
             let until = Instant::now() + UNDO_WITHIN;
-            let undone = self.take_off(&order.group, &order.resource, until, MountUsers::End, remarks).await;
+            let undone =
+                self.unmount(&request.group, &request.resource, until, MountUsers::End, remarks).await;
             if let Err(error) = undone {
-                tracing::warn!(resource = %order.resource, %error, "the disk may still be mounted after its failed start");
+                tracing::warn!(resource = %request.resource, %error, "the disk may still be mounted after its failed start");
             }
             return Err(error);
         }
-        Ok(Some(self.watch(order, wanted)))
+        Ok(Some(self.watch(request, wanted)))
     }
 
-    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        let (typed, _) = disk(order)?;
+    async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        let (typed, _) = disk_config(request)?;
         let users = if typed.text("mount_users") == "wait" { MountUsers::Wait } else { MountUsers::End };
         let until = Instant::now() + typed.time("stop_timeout");
-        self.take_off(&order.group, &order.resource, until, users, remarks).await
+        self.unmount(&request.group, &request.resource, until, users, remarks).await
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let Some(held) = self.read_record(&order.group, &order.resource)? else {
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let Some(held) = self.read_record(&request.group, &request.resource)? else {
             return Ok(RunStatus::Stopped);
         };
         let up = is_mounted(&held).map_err(|error| failed("TSK-1813", error))?;
-        Ok(if up { RunStatus::Running(Some(self.watch(order, held))) } else { RunStatus::Stopped })
+        Ok(if up { RunStatus::Running(Some(self.watch(request, held))) } else { RunStatus::Stopped })
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
@@ -186,14 +187,14 @@ impl Agent for SharedDisks {
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         let until = Instant::now() + CLOSE_WITHIN;
-        self.take_off(group, resource, until, MountUsers::End, &mut Vec::new()).await
+        self.unmount(group, resource, until, MountUsers::End, &mut Vec::new()).await
     }
 }
 
-fn disk(order: &ResourceRequest) -> Result<(&TypedConfig, MountRecord), AgentError> {
-    let ResourceKind::Typed(typed) = &order.kind else { return Err(not_mine(order)) };
+fn disk_config(request: &ResourceRequest) -> Result<(&TypedConfig, MountRecord), AgentError> {
+    let ResourceKind::Typed(typed) = &request.kind else { return Err(unsupported_type(request)) };
     let (Some(device), Some(mount)) = (typed.path("device"), typed.path("mount")) else {
-        return Err(not_mine(order));
+        return Err(unsupported_type(request));
     };
     Ok((typed, MountRecord { device: device.to_owned(), mount: mount.to_owned() }))
 }
@@ -202,7 +203,7 @@ fn is_mounted(held: &MountRecord) -> io::Result<bool> {
     Ok(mounts::at(&held.mount)?.as_ref() == Some(&held.device))
 }
 
-fn is_block_device(device: &Path) -> Result<(), String> {
+fn check_block_device(device: &Path) -> Result<(), String> {
     match fs::metadata(device) {
         Ok(file) if file.file_type().is_block_device() => Ok(()),
         Ok(_) => Err(format!("{} is not a block device", device.display())),

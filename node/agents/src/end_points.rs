@@ -34,42 +34,46 @@ const READ_WITHIN: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct EndPoints {
     /// The directory with the content that each program last loaded.
-    read: PathBuf,
+    loaded_dir: PathBuf,
     base: PathBuf,
 }
 
 impl EndPoints {
     pub(super) fn new(layout: &Layout) -> Self {
-        Self { read: layout.run_dir().join("end-points"), base: layout.data_dir().to_owned() }
+        Self { loaded_dir: layout.run_dir().join("end-points"), base: layout.data_dir().to_owned() }
     }
 
     /// Writes the program's file, if it has one.
-    pub(super) async fn before_start(&self, order: &ResourceRequest) -> Result<(), AgentError> {
-        let Some(file) = EndPointsFile::told(&order.environment) else { return Ok(()) };
+    pub(super) async fn before_start(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        let Some(file) = EndPointsFile::told(&request.environment) else { return Ok(()) };
         // Another server may have a valid template.
-        let text = self.write(file, order).await.map_err(AgentError::Unfit)?;
-        self.has_read(order, text).await
+        let text = self.write(file, request).await.map_err(AgentError::Unfit)?;
+        self.record_loaded(request, text).await
     }
 
     /// Rewrites the file of a running program, and reloads the program if the content has changed.
     pub(super) async fn reload(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         exec: &ExecConfig,
     ) -> Result<Reload, AgentError> {
-        let Some(file) = EndPointsFile::told(&order.environment) else { return Ok(Reload::NotTaken) };
+        let Some(file) = EndPointsFile::told(&request.environment) else { return Ok(Reload::NotTaken) };
         let reload = file.reload.clone();
-        let text = self.write(file, order).await.map_err(AgentError::Failed)?;
-        let read = self.record_path(order);
+        let text = self.write(file, request).await.map_err(AgentError::Failed)?;
+        let read = self.record_path(request);
         let before = blocking(move || fs::read_to_string(read)).await;
         if before.is_ok_and(|before| before == text) {
             return Ok(Reload::Known);
         }
         let Some(line) = reload else { return Ok(Reload::ByAStart) };
         let command = ["/bin/sh".to_owned(), "-c".to_owned(), line];
-        let environment: BTreeMap<String, String> =
-            order.environment.iter().chain(&exec.environment).map(|(n, v)| (n.clone(), v.clone())).collect();
-        let look = CheckProgram {
+        let environment: BTreeMap<String, String> = request
+            .environment
+            .iter()
+            .chain(&exec.environment)
+            .map(|(n, v)| (n.clone(), v.clone()))
+            .collect();
+        let program = CheckProgram {
             command: &command,
             user: exec.user.as_deref(),
             directory: exec.directory.as_deref(),
@@ -77,49 +81,49 @@ impl EndPoints {
             limit: READ_WITHIN,
             environment: &environment,
         };
-        let seen = run_check(look, &self.base, ()).await.map_err(failed)?;
+        let seen = run_check(program, &self.base, ()).await.map_err(failed)?;
         if seen.code != 0 {
             let why = format!("its end_points_reload: exit code {} {}", seen.code, seen.first_line);
             return Err(AgentError::Failed(why.trim_end().to_owned()));
         }
-        self.has_read(order, text).await.map(|()| Reload::Taken)
+        self.record_loaded(request, text).await.map(|()| Reload::Taken)
     }
 
     /// Renders the template, writes the file if it differs, and returns the content.
-    async fn write(&self, file: EndPointsFile, order: &ResourceRequest) -> Result<String, String> {
-        let environment = order.environment.clone();
+    async fn write(&self, file: EndPointsFile, request: &ResourceRequest) -> Result<String, String> {
+        let environment = request.environment.clone();
         let made = blocking(move || {
             let (template, like) = read(&file.template)?;
-            let text = fill(&template, &environment).map_err(|fault| wrong(&file.template, &fault))?;
+            let text = fill(&template, &environment).map_err(|fault| file_error(&file.template, &fault))?;
             let path = Path::new(&file.file);
             if fs::read_to_string(path).is_ok_and(|before| before == text) {
                 return Ok(text);
             }
-            let written = put(path, &text, &like);
-            written.map_err(|error| wrong(&file.file, &format!("cannot be written: {error}")))?;
+            let written = write_atomically(path, &text, &like);
+            written.map_err(|error| file_error(&file.file, &format!("cannot be written: {error}")))?;
             Ok(text)
         });
         made.await.map_err(|error: io::Error| error.to_string())
     }
 
-    fn record_path(&self, order: &ResourceRequest) -> PathBuf {
-        self.read.join(format!("{}.{}", order.group, order.resource))
+    fn record_path(&self, request: &ResourceRequest) -> PathBuf {
+        self.loaded_dir.join(format!("{}.{}", request.group, request.resource))
     }
 
-    async fn has_read(&self, order: &ResourceRequest, text: String) -> Result<(), AgentError> {
-        let (folder, place) = (self.read.clone(), self.record_path(order));
-        let kept = blocking(move || fs::create_dir_all(folder).and_then(|()| fs::write(place, text))).await;
+    async fn record_loaded(&self, request: &ResourceRequest, text: String) -> Result<(), AgentError> {
+        let (dir, path) = (self.loaded_dir.clone(), self.record_path(request));
+        let kept = blocking(move || fs::create_dir_all(dir).and_then(|()| fs::write(path, text))).await;
         kept.map_err(super::record_error)
     }
 }
 
 /// Validates a resource's template on this server before the resource runs. Returns the problem, if any.
-pub(super) async fn unfit(name: &ResourceName, resource: &ResourceConfig) -> Option<String> {
+pub(super) async fn check_template(name: &ResourceName, resource: &ResourceConfig) -> Option<String> {
     let file = EndPointsFile::of(resource)?;
     let (name, resource) = (name.clone(), resource.clone());
     let checked = blocking(move || {
         let (template, _) = read(&file.template)?;
-        check(&template, &name, &resource).map_err(|fault| wrong(&file.template, &fault))
+        check(&template, &name, &resource).map_err(|fault| file_error(&file.template, &fault))
     });
     checked.await.err().map(|error| error.to_string())
 }
@@ -129,34 +133,34 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
     spawn_blocking(work).await.unwrap_or_else(|_| Err(io::Error::other("the node is shutting down")))
 }
 
-fn wrong(path: &str, why: &dyn std::fmt::Display) -> io::Error {
+fn file_error(path: &str, why: &dyn std::fmt::Display) -> io::Error {
     io::Error::other(format!("TSK-1345: {path}: {why}"))
 }
 
 fn read(template: &str) -> io::Result<(String, Metadata)> {
-    let unreadable = |error: io::Error| wrong(template, &format!("cannot be read: {error}"));
+    let unreadable = |error: io::Error| file_error(template, &format!("cannot be read: {error}"));
     // Opening anything but a regular file, such as a FIFO, could block.
     let is_file = fs::metadata(template).map_err(unreadable)?.is_file();
     if !is_file {
-        return Err(wrong(template, &"is not a regular file"));
+        return Err(file_error(template, &"is not a regular file"));
     }
     let file = File::open(template).map_err(unreadable)?;
     let like = file.metadata().map_err(unreadable)?;
     let mut text = String::new();
     file.take(LONGEST + 1).read_to_string(&mut text).map_err(unreadable)?;
     if text.len() as u64 > LONGEST {
-        return Err(wrong(template, &"is longer than 1 MiB"));
+        return Err(file_error(template, &"is longer than 1 MiB"));
     }
     Ok((text, like))
 }
 
 /// Replaces the file atomically, with the template's owner and mode.
-fn put(path: &Path, text: &str, like: &Metadata) -> io::Result<()> {
+fn write_atomically(path: &Path, text: &str, like: &Metadata) -> io::Result<()> {
     let name = path.file_name().ok_or_else(|| io::Error::other("not a file path"))?;
-    let folder = path.parent().ok_or_else(|| io::Error::other("not a file path"))?;
+    let dir = path.parent().ok_or_else(|| io::Error::other("not a file path"))?;
     // A directory under /run does not survive a reboot.
-    fs::create_dir_all(folder)?;
-    let beside = folder.join(format!(".{}.tasuki", name.to_string_lossy()));
+    fs::create_dir_all(dir)?;
+    let beside = dir.join(format!(".{}.tasuki", name.to_string_lossy()));
     match fs::remove_file(&beside) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

@@ -16,7 +16,7 @@ use tasuki_system::{
 };
 use tokio::sync::oneshot;
 
-use super::{Agent, Name, end_points::EndPoints, not_mine};
+use super::{Agent, Name, end_points::EndPoints, unsupported_type};
 
 #[derive(Debug)]
 pub(super) struct Programs {
@@ -40,15 +40,15 @@ impl Programs {
     }
 
     /// Whether the program already runs, in which case a start leaves it alone.
-    fn is_up(&self, order: &ResourceRequest, config: &ExecConfig) -> Result<bool, AgentError> {
-        Ok(match self.launcher.probe(program(order, config)).map_err(failed)? {
+    fn is_up(&self, request: &ResourceRequest, config: &ExecConfig) -> Result<bool, AgentError> {
+        Ok(match self.launcher.probe(program(request, config)).map_err(failed)? {
             ProgramStatus::Running(Some(mut ended)) => ended.try_recv().is_err(),
             ProgramStatus::Running(None) => true,
             ProgramStatus::Stopped => false,
         })
     }
 
-    pub(super) async fn printed(
+    pub(super) async fn recent_output(
         &self,
         group: &GroupName,
         resource: &ResourceName,
@@ -64,7 +64,7 @@ impl Programs {
         self.launcher.left_at_lease_end().map_err(failed)
     }
 
-    pub(super) async fn end_left(
+    pub(super) async fn stop_leftover(
         &self,
         group: &GroupName,
         resource: &ResourceName,
@@ -78,32 +78,32 @@ impl Programs {
 impl Agent for Programs {
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        let config = exec(order)?;
+        let config = exec_config(request)?;
         let handover = hands_over(&config.start).filter(|_| !config.only_configures);
-        remarks.extend(handover.as_ref().map(told));
-        if EndPointsFile::told(&order.environment).is_some() && !self.is_up(order, config)? {
-            self.end_points.before_start(order).await?;
+        remarks.extend(handover.as_ref().map(handover_message));
+        if EndPointsFile::told(&request.environment).is_some() && !self.is_up(request, config)? {
+            self.end_points.before_start(request).await?;
         }
-        let started = self.launcher.start(program(order, config)).await.map_err(failed)?;
+        let started = self.launcher.start(program(request, config)).await.map_err(failed)?;
         remarks.extend(started.remarks);
         Ok(started.ended)
     }
 
-    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        remarks.extend(self.launcher.stop(program(order, exec(order)?)).await.map_err(failed)?);
+    async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        remarks.extend(self.launcher.stop(program(request, exec_config(request)?)).await.map_err(failed)?);
         Ok(())
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        self.launcher.probe(program(order, exec(order)?)).map(found).map_err(failed)
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        self.launcher.probe(program(request, exec_config(request)?)).map(to_run_status).map_err(failed)
     }
 
     /// Only the end points can be reloaded.
-    async fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
-        self.end_points.reload(order, exec(order)?).await
+    async fn reload(&self, request: &ResourceRequest) -> Result<Reload, AgentError> {
+        self.end_points.reload(request, exec_config(request)?).await
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
@@ -115,36 +115,36 @@ impl Agent for Programs {
     }
 }
 
-fn exec(order: &ResourceRequest) -> Result<&ExecConfig, AgentError> {
-    match &order.kind {
+fn exec_config(request: &ResourceRequest) -> Result<&ExecConfig, AgentError> {
+    match &request.kind {
         ResourceKind::Exec(config) => Ok(config),
-        _ => Err(not_mine(order)),
+        _ => Err(unsupported_type(request)),
     }
 }
 
-fn program<'a>(order: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
+fn program<'a>(request: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
     Program {
-        group: &order.group,
-        resource: &order.resource,
-        epoch: order.epoch,
+        group: &request.group,
+        resource: &request.resource,
+        epoch: request.epoch,
         config,
-        environment: &order.environment,
-        at_lease_end: order.at_lease_end,
+        environment: &request.environment,
+        at_lease_end: request.at_lease_end,
         // An undeclared handover to another service manager comes from a configuration older than the check
         // that refuses it, and keeps working.
         may_live_elsewhere: config.only_configures || hands_over(&config.start).is_some(),
     }
 }
 
-fn told(handover: &Handover) -> String {
+fn handover_message(handover: &Handover) -> String {
     format!(
         "TSK-1027: `{}` hands the program to {}: an isolated server could not stop it",
         handover.command, handover.to
     )
 }
 
-pub(super) fn found(found: ProgramStatus) -> RunStatus {
-    match found {
+pub(super) fn to_run_status(to_run_status: ProgramStatus) -> RunStatus {
+    match to_run_status {
         ProgramStatus::Running(ended) => RunStatus::Running(ended),
         ProgramStatus::Stopped => RunStatus::Stopped,
     }

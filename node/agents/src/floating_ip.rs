@@ -24,7 +24,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Agent, Name, not_mine, record_error};
+use super::{Agent, Name, record_error, unsupported_type};
 
 /// Retry interval, in case a brief network change goes unnoticed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -63,16 +63,16 @@ impl Addresses {
     /// Adds an address, first waiting for the interface, link or own address that it needs.
     async fn add_address(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         config: &FloatingIpConfig,
     ) -> Result<oneshot::Receiver<String>, AgentError> {
         let spec = spec(config);
-        if let Some(held) = self.read_record(&order.group, &order.resource)? {
-            if is_same(&held, &spec) && address::is_present(&held).map_err(failed)? {
-                return Ok(self.watch(order, &held, WatchOptions::adopted()));
+        if let Some(held) = self.read_record(&request.group, &request.resource)? {
+            if matches_spec(&held, &spec) && address::is_present(&held).map_err(failed)? {
+                return Ok(self.watch(request, &held, WatchOptions::adopted()));
             }
             // The configuration has changed, or the address was removed externally.
-            self.let_go(&order.group, &order.resource)?;
+            self.release(&request.group, &request.resource)?;
         }
         let mut network = self.network.clone();
         loop {
@@ -81,7 +81,7 @@ impl Addresses {
                     let _looked_at_in_any_case = timeout(RETRY_INTERVAL, network.changed()).await;
                 }
                 Err(error) => return Err(failed(error)),
-                Ok(held) => match self.take_now(order, held).await {
+                Ok(held) => match self.acquire(request, held).await {
                     // The prerequisite disappeared again before the address was added.
                     Err(AcquireError::Address(error)) if error.may_pass() => {}
                     Err(AcquireError::Address(error)) => return Err(failed(error)),
@@ -93,50 +93,50 @@ impl Addresses {
     }
 
     /// Probes for a duplicate, then records, adds and announces the address.
-    async fn take_now(
+    async fn acquire(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         held: HeldAddress,
     ) -> Result<oneshot::Receiver<String>, AcquireError> {
         // After a server's loss the address is taken regardless, so the probe would only delay clients.
-        if !order.after_loss {
+        if !request.after_loss {
             address::probe_duplicate(&held).await?;
         }
-        let (group, resource) = (&order.group, &order.resource);
-        self.records.write(group, resource, order.epoch, held.clone())?;
+        let (group, resource) = (&request.group, &request.resource);
+        self.records.write(group, resource, request.epoch, held.clone())?;
         if let Err(error) = address::acquire(&held) {
             // Nothing was added, so the record must not make the guard remove a foreign address.
             self.records.remove(group, resource)?;
             return Err(error.into());
         }
         let two_leases = *self.two_leases.lock().unwrap_or_else(PoisonError::into_inner);
-        let options = match order.after_loss {
+        let options = match request.after_loss {
             true => WatchOptions::taken_over(two_leases),
             false => WatchOptions::acquired(two_leases),
         };
-        Ok(self.watch(order, &held, options))
+        Ok(self.watch(request, &held, options))
     }
 
     fn watch(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         held: &HeldAddress,
         options: WatchOptions,
     ) -> oneshot::Receiver<String> {
         let (watch, lost) = address::watch(&self.network, held, options);
-        self.watches().insert((order.group.clone(), order.resource.clone()), watch);
-        let (tell, ended) = oneshot::channel();
+        self.watches().insert((request.group.clone(), request.resource.clone()), watch);
+        let (tx, ended) = oneshot::channel();
         tokio::spawn(async move {
             // An error means that the watch was dropped: the address is being stopped.
             if let Ok(loss) = lost.await {
-                let _nobody_may_care = tell.send(loss.to_string());
+                let _nobody_may_care = tx.send(loss.to_string());
             }
         });
         ended
     }
 
     /// Removes exactly the recorded address; without a record there is nothing to remove.
-    fn let_go(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+    fn release(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         self.watches().remove(&(group.clone(), resource.clone()));
         if let Some(held) = self.read_record(group, resource)? {
             address::release(&held).map_err(failed)?;
@@ -162,28 +162,28 @@ impl Addresses {
 impl Agent for Addresses {
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        self.add_address(order, address_of(order)?).await.map(Some)
+        self.add_address(request, address_config(request)?).await.map(Some)
     }
 
-    async fn stop(&self, order: &ResourceRequest, _: &mut Vec<String>) -> Result<(), AgentError> {
-        self.let_go(&order.group, &order.resource)
+    async fn stop(&self, request: &ResourceRequest, _: &mut Vec<String>) -> Result<(), AgentError> {
+        self.release(&request.group, &request.resource)
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        match self.read_record(&order.group, &order.resource)? {
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        match self.read_record(&request.group, &request.resource)? {
             Some(held) if address::is_present(&held).map_err(failed)? => {
-                Ok(RunStatus::Running(Some(self.watch(order, &held, WatchOptions::adopted()))))
+                Ok(RunStatus::Running(Some(self.watch(request, &held, WatchOptions::adopted()))))
             }
             _ => Ok(RunStatus::Stopped),
         }
     }
 
-    fn missing(&self, order: &ResourceRequest) -> Option<watch::Receiver<Option<String>>> {
+    fn missing(&self, request: &ResourceRequest) -> Option<watch::Receiver<Option<String>>> {
         // If a `network` resource watches the subnet, that resource decides.
-        let address = address_of(order).ok().filter(|address| address.extras.network.is_none())?;
+        let address = address_config(request).ok().filter(|address| address.extras.network.is_none())?;
         Some(self.network.missing(&spec(address)))
     }
 
@@ -195,18 +195,18 @@ impl Agent for Addresses {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        self.let_go(group, resource)
+        self.release(group, resource)
     }
 }
 
-fn address_of(order: &ResourceRequest) -> Result<&FloatingIpConfig, AgentError> {
-    match &order.kind {
+fn address_config(request: &ResourceRequest) -> Result<&FloatingIpConfig, AgentError> {
+    match &request.kind {
         ResourceKind::FloatingIp(config) => Ok(config),
-        _ => Err(not_mine(order)),
+        _ => Err(unsupported_type(request)),
     }
 }
 
-fn is_same(held: &HeldAddress, spec: &AddressSpec) -> bool {
+fn matches_spec(held: &HeldAddress, spec: &AddressSpec) -> bool {
     held.address == spec.address
         && held.prefix == spec.prefix
         && spec.device.as_ref().is_none_or(|device| *device == held.device)

@@ -14,13 +14,13 @@ use tasuki_system::{
     layout::Layout,
 };
 
-use super::{exec::failed, not_mine};
-use crate::ocf_catalog::{AgentDirs, MAX_OUTPUT, complaint, look};
+use super::{exec::failed, unsupported_type};
+use crate::ocf_catalog::{AgentDirs, MAX_OUTPUT, check_program, error_message};
 
 /// The promotable instances on this server.
 #[derive(Debug)]
 pub(super) struct Instances {
-    notes: AgentDirs,
+    dirs: AgentDirs,
     base: PathBuf,
     launcher: Launcher,
 }
@@ -28,14 +28,14 @@ pub(super) struct Instances {
 impl Instances {
     pub(super) fn new(layout: &Layout, launcher: Launcher) -> Self {
         let (notes, base) = (AgentDirs::of(layout), layout.data_dir().to_owned());
-        Self { notes, base, launcher }
+        Self { dirs: notes, base, launcher }
     }
 
-    pub(super) fn programs(&self, order: &ResourceRequest, call: Call) -> Result<ExecConfig, AgentError> {
-        let programs = order.kind.programs(&order.resource, call).map(Cow::into_owned);
-        let mut programs = programs.ok_or_else(|| not_mine(order))?;
-        programs.environment.extend(order.environment.clone());
-        self.notes.add_to_environment(&mut programs.environment);
+    pub(super) fn programs(&self, request: &ResourceRequest, call: Call) -> Result<ExecConfig, AgentError> {
+        let programs = request.kind.programs(&request.resource, call).map(Cow::into_owned);
+        let mut programs = programs.ok_or_else(|| unsupported_type(request))?;
+        programs.environment.extend(request.environment.clone());
+        self.dirs.add_to_environment(&mut programs.environment);
         Ok(programs)
     }
 
@@ -46,22 +46,25 @@ impl Instances {
         limit: Duration,
         environment: &BTreeMap<String, String>,
     ) -> Result<(OcfCode, String), AgentError> {
-        let done = read_all(look(command, limit, environment), &self.base, MAX_OUTPUT).await;
-        let (code, said) = done.map_err(failed)?;
+        let done = read_all(check_program(command, limit, environment), &self.base, MAX_OUTPUT).await;
+        let (code, output) = done.map_err(failed)?;
         let action = command.last().map_or("", String::as_str);
-        let why =
-            format!("its {action}: {} (exit code {code}): {}", OcfCode::meaning(code), complaint(&said));
+        let why = format!(
+            "its {action}: {} (exit code {code}): {}",
+            OcfCode::meaning(code),
+            error_message(&output)
+        );
         Ok((OcfCode::of(code), why))
     }
 
     /// Runs an action that may start processes. They belong to the instance and end with it.
-    pub(super) async fn change(
+    pub(super) async fn run_in_instance(
         &self,
         command: &[String],
         limit: Duration,
         environment: &BTreeMap<String, String>,
     ) -> Result<(OcfCode, String), AgentError> {
-        let Some((group, resource)) = named(environment) else {
+        let Some((group, resource)) = resource_from_environment(environment) else {
             return self.run_action(command, limit, environment).await;
         };
         let programs = ExecConfig { environment: environment.clone(), ..ExecConfig::of(command.to_vec()) };
@@ -86,42 +89,43 @@ impl Instances {
     }
 
     /// Kills all processes of the instance.
-    pub(super) async fn end(&self, environment: &BTreeMap<String, String>) -> Result<(), AgentError> {
-        match named(environment) {
+    pub(super) async fn kill_all(&self, environment: &BTreeMap<String, String>) -> Result<(), AgentError> {
+        match resource_from_environment(environment) {
             Some((group, resource)) => self.launcher.clean(&group, &resource).await.map_err(failed),
             None => Ok(()),
         }
     }
 
     /// Implements [`tasuki_actors::ports::ResourceAgent::recover`].
-    pub(super) async fn recover(&self, order: &ResourceRequest) -> Result<bool, AgentError> {
-        let probe = self.programs(order, Call::Probe)?;
+    pub(super) async fn recover(&self, request: &ResourceRequest) -> Result<bool, AgentError> {
+        let probe = self.programs(request, Call::Probe)?;
         let Some(check) = &probe.check else { return Ok(false) };
         let state = async || self.run_action(&check.command, check.timeout, &probe.environment).await;
         if state().await?.0 != OcfCode::Failed {
             return Ok(false);
         }
-        let hears = self.programs(order, Call::Notify)?;
-        let Some(notify) = &hears.check else { return Ok(false) };
-        let mends = async || -> Result<bool, AgentError> {
+        let notify_programs = self.programs(request, Call::Notify)?;
+        let Some(notify) = &notify_programs.check else { return Ok(false) };
+        let try_recover = async || -> Result<bool, AgentError> {
             // Ignore the action's result: only the state afterwards counts.
-            let (_, why) = self.change(&notify.command, notify.timeout, &hears.environment).await?;
+            let (_, why) =
+                self.run_in_instance(&notify.command, notify.timeout, &notify_programs.environment).await?;
             let recovered = matches!(state().await?.0, OcfCode::Ok | OcfCode::Promoted);
-            tracing::info!(resource = %order.resource, recovered, why, "notified the agent of its recovery");
+            tracing::info!(resource = %request.resource, recovered, why, "notified the agent of its recovery");
             Ok(recovered)
         };
-        let recovered = mends().await?;
-        if recovered || !order.kind.has_only_programs() {
+        let recovered = try_recover().await?;
+        if recovered || !request.kind.has_only_programs() {
             return Ok(recovered);
         }
         // A process that survived the crash can keep a new database from starting.
-        self.end(&hears.environment).await?;
-        mends().await
+        self.kill_all(&notify_programs.environment).await?;
+        try_recover().await
     }
 }
 
 /// The group and resource that an agent's environment names.
-fn named(environment: &BTreeMap<String, String>) -> Option<(GroupName, ResourceName)> {
+fn resource_from_environment(environment: &BTreeMap<String, String>) -> Option<(GroupName, ResourceName)> {
     let of = |name: &str| environment.get(name).map(String::as_str);
     Some((of(INSTANCE)?.into(), of("OCF_RESOURCE_INSTANCE")?.into()))
 }

@@ -45,10 +45,10 @@ impl Blocked {
         self.groups.borrow().clone()
     }
 
-    fn change(&self, change: impl FnOnce(&mut Leftovers)) {
+    fn update(&self, update: impl FnOnce(&mut Leftovers)) {
         self.groups.send_modify(|groups| {
             let before = groups.len();
-            change(groups);
+            update(groups);
             if groups.len() != before
                 && let Err(error) = self.node_file.write(groups)
             {
@@ -90,7 +90,7 @@ impl SystemAgent {
             }
         }
         left.extend(of_guard.borrow().clone());
-        self.blocked.change(|groups| groups.clone_from(&left));
+        self.blocked.update(|groups| groups.clone_from(&left));
         let first_attempts = left.into_keys().map(|group| {
             let (attempting, attempted) = oneshot::channel();
             tokio::spawn(self.clone().unblock(group, of_guard.clone(), attempting));
@@ -111,7 +111,7 @@ impl SystemAgent {
         let mut attempting = Some(attempting);
         loop {
             let Some(left) = of_guard.borrow_and_update().get(&group).cloned() else { break };
-            self.blocked.change(|groups| drop(groups.insert(group.clone(), left)));
+            self.blocked.update(|groups| drop(groups.insert(group.clone(), left)));
             attempting.take();
             if of_guard.changed().await.is_err() {
                 return; // the runtime is shutting down
@@ -121,16 +121,16 @@ impl SystemAgent {
         while let Err((resource, error)) = self.clean_group(&group).await {
             tracing::error!(%group, %resource, %error, "TSK-1506: a leftover resource could not be stopped");
             let why = error.to_string().chars().take(200).collect();
-            self.blocked.change(|groups| drop(groups.insert(group.clone(), [(resource, why)].into())));
+            self.blocked.update(|groups| drop(groups.insert(group.clone(), [(resource, why)].into())));
             attempting.take();
             failures = failures.saturating_add(1);
             sleep(retry_interval(failures)).await;
         }
-        self.blocked.change(|groups| drop(groups.remove(&group)));
+        self.blocked.update(|groups| drop(groups.remove(&group)));
     }
 
     async fn clean_group(&self, group: &GroupName) -> Result<(), (ResourceName, AgentError)> {
-        for (kind, agent) in &self.by_table {
+        for (kind, agent) in &self.typed_agents {
             let recorded = agent.running().await.map_err(|error| ((*kind).into(), error))?;
             for (_, resource) in recorded.into_iter().filter(|(of, _)| of == group) {
                 tracing::warn!(%group, %resource, "stopping a resource that outlived its lease");
@@ -142,7 +142,7 @@ impl SystemAgent {
 
     async fn recorded(&self) -> Result<Vec<Name>, AgentError> {
         let mut all = Vec::new();
-        for agent in self.by_table.values() {
+        for agent in self.typed_agents.values() {
             all.extend(agent.running().await?);
         }
         Ok(all)

@@ -58,7 +58,7 @@ use self::{
 use crate::{mirror_mounts::MirrorDisks, ocf_catalog::OcfAgents};
 
 /// Timeout of the check for missing prerequisites; a start would find them too.
-const LACKS_WITHIN: Duration = Duration::from_secs(3);
+const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Identifies a resource on this server.
 type Name = (GroupName, ResourceName);
@@ -89,7 +89,7 @@ trait Agent: Send + Sync {
 }
 
 /// The agents of the table-defined types.
-fn by_table(
+fn typed_agents(
     layout: &Layout,
     boot: &BootId,
     launcher: &Launcher,
@@ -112,12 +112,12 @@ pub struct SystemAgent {
     addresses: Addresses,
     disks: MirrorDisks,
     network: Network,
-    by_table: BTreeMap<&'static str, Box<dyn Agent>>,
+    typed_agents: BTreeMap<&'static str, Box<dyn Agent>>,
     ocf: OcfAgents,
     instances: Instances,
     blocked: Blocked,
     /// Warnings from starts and stops, until they are collected.
-    remarks: Mutex<BTreeMap<Name, Vec<String>>>,
+    warnings: Mutex<BTreeMap<Name, Vec<String>>>,
 }
 
 impl fmt::Debug for SystemAgent {
@@ -134,7 +134,7 @@ impl SystemAgent {
         let programs = Programs::new(layout.clone(), boot.clone());
         let network = Network::follow();
         Self {
-            by_table: by_table(&layout, &boot, &programs.launcher(), &network).into(),
+            typed_agents: typed_agents(&layout, &boot, &programs.launcher(), &network).into(),
             addresses: Addresses::new(&layout, boot.clone(), network.clone(), two_leases),
             network,
             disks: MirrorDisks::new(&layout, boot.clone(), Confinement::inherited(&layout)),
@@ -142,7 +142,7 @@ impl SystemAgent {
             instances: Instances::new(&layout, programs.launcher()),
             blocked: Blocked::new(&layout, &boot),
             programs,
-            remarks: Mutex::default(),
+            warnings: Mutex::default(),
         }
     }
 
@@ -163,66 +163,69 @@ impl SystemAgent {
         self.addresses.set_two_leases(two_leases);
     }
 
-    fn agent_for(&self, order: &ResourceRequest) -> Result<&dyn Agent, AgentError> {
-        match &order.kind {
+    fn agent_for(&self, request: &ResourceRequest) -> Result<&dyn Agent, AgentError> {
+        match &request.kind {
             ResourceKind::Exec(_) => Ok(&self.programs),
             ResourceKind::FloatingIp(_) => Ok(&self.addresses),
             ResourceKind::MirrorDisk(_) => Ok(&self.disks),
             ResourceKind::Typed(_) => {
-                let agent = order.kind.resource_type().and_then(|of| self.by_table.get(of.name));
-                agent.map(|agent| &**agent).ok_or_else(|| not_mine(order))
+                let agent = request.kind.resource_type().and_then(|of| self.typed_agents.get(of.name));
+                agent.map(|agent| &**agent).ok_or_else(|| unsupported_type(request))
             }
         }
     }
 
     fn all_agents(&self) -> impl Iterator<Item = &dyn Agent> {
         let own: [&dyn Agent; 3] = [&self.addresses, &self.programs, &self.disks];
-        own.into_iter().chain(self.by_table.values().map(|agent| &**agent))
+        own.into_iter().chain(self.typed_agents.values().map(|agent| &**agent))
     }
 
-    fn remark(&self, order: &ResourceRequest, remarks: Vec<String>) {
+    fn record_warnings(&self, request: &ResourceRequest, remarks: Vec<String>) {
         if !remarks.is_empty() {
-            let mut all = self.remarks.lock().unwrap_or_else(PoisonError::into_inner);
-            all.entry((order.group.clone(), order.resource.clone())).or_default().extend(remarks);
+            let mut all = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+            all.entry((request.group.clone(), request.resource.clone())).or_default().extend(remarks);
         }
     }
 }
 
 #[async_trait]
 impl ResourceAgent for SystemAgent {
-    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+    async fn start(
+        &self,
+        request: &ResourceRequest,
+    ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let mut remarks = Vec::new();
-        let started = self.agent_for(order)?.start(order, &mut remarks).await;
-        self.remark(order, remarks);
+        let started = self.agent_for(request)?.start(request, &mut remarks).await;
+        self.record_warnings(request, remarks);
         started
     }
 
-    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
+    async fn stop(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         let mut remarks = Vec::new();
-        let stopped = self.agent_for(order)?.stop(order, &mut remarks).await;
-        self.remark(order, remarks);
+        let stopped = self.agent_for(request)?.stop(request, &mut remarks).await;
+        self.record_warnings(request, remarks);
         stopped
     }
 
     fn remarks(&self, group: &GroupName, resource: &ResourceName) -> Vec<String> {
-        let mut all = self.remarks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
         all.remove(&(group.clone(), resource.clone())).unwrap_or_default()
     }
 
-    fn missing(&self, order: &ResourceRequest) -> Option<watch::Receiver<Option<String>>> {
-        self.agent_for(order).ok()?.missing(order)
+    fn missing(&self, request: &ResourceRequest) -> Option<watch::Receiver<Option<String>>> {
+        self.agent_for(request).ok()?.missing(request)
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        self.agent_for(order)?.probe(order).await
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        self.agent_for(request)?.probe(request).await
     }
 
-    async fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
-        self.agent_for(order)?.reload(order).await
+    async fn reload(&self, request: &ResourceRequest) -> Result<Reload, AgentError> {
+        self.agent_for(request)?.reload(request).await
     }
 
-    async fn recover(&self, order: &ResourceRequest) -> Result<bool, AgentError> {
-        self.instances.recover(order).await
+    async fn recover(&self, request: &ResourceRequest) -> Result<bool, AgentError> {
+        self.instances.recover(request).await
     }
 
     async fn running(&self) -> Result<BTreeSet<Name>, AgentError> {
@@ -247,7 +250,7 @@ impl ResourceAgent for SystemAgent {
         resource: &ResourceName,
         epoch: Epoch,
     ) -> Result<(), AgentError> {
-        self.programs.end_left(group, resource, epoch).await
+        self.programs.stop_leftover(group, resource, epoch).await
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
@@ -265,14 +268,14 @@ impl ResourceCheck for SystemAgent {
         for (group, unit) in groups {
             for (name, resource) in &unit.resources {
                 let agent = match &resource.kind {
-                    ResourceKind::Typed(typed) => self.by_table.get(typed.name.as_str()).zip(Some(typed)),
+                    ResourceKind::Typed(typed) => self.typed_agents.get(typed.name.as_str()).zip(Some(typed)),
                     _ => None,
                 };
                 let mut unfit = match agent {
                     Some((agent, typed)) => agent.unfit(typed).await,
                     None => Vec::new(),
                 };
-                unfit.extend(end_points::unfit(name, resource).await);
+                unfit.extend(end_points::check_template(name, resource).await);
                 found.extend(unfit.into_iter().map(|why| format!("resource {name} (group {group}): {why}")));
             }
         }
@@ -282,8 +285,8 @@ impl ResourceCheck for SystemAgent {
     async fn lacks(&self, brought: NewRequirements) -> Vec<String> {
         let ours = self.addresses.all_held();
         // User lookups may block on a directory service.
-        let looked = tokio::task::spawn_blocking(move || preflight::lacks(&brought, &ours));
-        timeout(LACKS_WITHIN, looked).await.ok().and_then(Result::ok).unwrap_or_default()
+        let check = tokio::task::spawn_blocking(move || preflight::missing_requirements(&brought, &ours));
+        timeout(PREFLIGHT_TIMEOUT, check).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String> {
@@ -297,17 +300,17 @@ impl ResourceCheck for SystemAgent {
         most: usize,
         since: WallTime,
     ) -> Result<Vec<(WallTime, String)>, String> {
-        self.programs.printed(unit, resource, most, since).await
+        self.programs.recent_output(unit, resource, most, since).await
     }
 
     async fn takes(&self, name: &TypeName, parameters: &BTreeSet<String>) -> bool {
-        self.ocf.takes(name, parameters).await
+        self.ocf.can_reload(name, parameters).await
     }
 }
 
 /// The error for a type that only a later version knows.
-fn not_mine(order: &ResourceRequest) -> AgentError {
-    let (resource, of) = (&order.resource, order.kind.type_name());
+fn unsupported_type(request: &ResourceRequest) -> AgentError {
+    let (resource, of) = (&request.resource, request.kind.type_name());
     AgentError::Failed(format!("TSK-1307: this version cannot run {resource}: it has no type {of}"))
 }
 
@@ -323,11 +326,11 @@ mod tests {
 
     #[tokio::test]
     async fn every_type_that_is_a_table_has_an_agent() -> io::Result<()> {
-        let folder = tempfile::tempdir()?;
-        let layout = Layout::open(&folder.path().join("lib"), &folder.path().join("run"))?;
+        let dir = tempfile::tempdir()?;
+        let layout = Layout::open(&dir.path().join("lib"), &dir.path().join("run"))?;
         let boot = BootId::new("this");
         let launcher = Programs::new(layout.clone(), boot.clone()).launcher();
-        let agents = by_table(&layout, &boot, &launcher, &Network::follow()).map(|(name, _)| name);
+        let agents = typed_agents(&layout, &boot, &launcher, &Network::follow()).map(|(name, _)| name);
         let types = TYPES.into_iter().filter(|of| of.facts.by_table).map(|of| of.name);
         assert_eq!(types.collect::<Vec<_>>(), agents);
         Ok(())

@@ -10,7 +10,7 @@ use tasuki_core::{
 };
 use tokio::sync::oneshot;
 
-use super::{Agent, MirrorDisks, Name, not_mine};
+use super::{Agent, MirrorDisks, Name, unsupported_type};
 
 /// Timeout for closing a disk that is no longer configured.
 pub(super) const CLOSE_WITHIN: Duration = Duration::from_secs(60);
@@ -19,20 +19,20 @@ pub(super) const CLOSE_WITHIN: Duration = Duration::from_secs(60);
 impl Agent for MirrorDisks {
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        Self::start(self, order, disk(order)?).await.map(Some)
+        Self::start(self, request, disk_config(request)?).await.map(Some)
     }
 
-    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        let (ended, stopped) = Self::stop(self, order, disk(order)?).await;
+    async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        let (ended, stopped) = Self::stop(self, request, disk_config(request)?).await;
         remarks.extend(ended);
         stopped
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let up = Self::probe(self, order, disk(order)?)?;
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let up = Self::probe(self, request, disk_config(request)?)?;
         Ok(up.map_or(RunStatus::Stopped, |ended| RunStatus::Running(Some(ended))))
     }
 
@@ -45,9 +45,9 @@ impl Agent for MirrorDisks {
     }
 }
 
-fn disk(order: &ResourceRequest) -> Result<&MirrorDiskConfig, AgentError> {
-    match &order.kind {
+fn disk_config(request: &ResourceRequest) -> Result<&MirrorDiskConfig, AgentError> {
+    match &request.kind {
         ResourceKind::MirrorDisk(config) => Ok(config),
-        _ => Err(not_mine(order)),
+        _ => Err(unsupported_type(request)),
     }
 }

@@ -87,9 +87,9 @@ pub struct MirrorDisks {
     records: Records<DiskRecord>,
     mounts: Mounts,
     /// The directory with a marker for each file system whose `mkfs` may not have finished.
-    unmade: PathBuf,
+    mkfs_marker_dir: PathBuf,
     /// Serialises changes to mounts.
-    changing: Mutex<()>,
+    mount_lock: Mutex<()>,
 }
 
 impl std::fmt::Debug for MirrorDisks {
@@ -106,8 +106,8 @@ impl MirrorDisks {
             disks: OnceLock::new(),
             records: Records::new(layout.disk_records(), boot),
             mounts: Mounts::new(confinement),
-            unmade: layout.data_dir().join("unmade"),
-            changing: Mutex::default(),
+            mkfs_marker_dir: layout.data_dir().join("unmade"),
+            mount_lock: Mutex::default(),
         }
     }
 
@@ -124,51 +124,51 @@ impl MirrorDisks {
     /// Promotes, checks and mounts the disk.
     pub async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         config: &MirrorDiskConfig,
     ) -> Result<oneshot::Receiver<String>, AgentError> {
-        let volume = VolumeName::new(order.resource.as_str());
+        let volume = VolumeName::new(request.resource.as_str());
         let disks = self.disks()?;
         let until = Instant::now() + config.start_timeout;
         let late = |what: &str| AgentError::Timeout {
             what: format!("TSK-1819: {what} of mirrored disk {volume}"),
             limit: config.start_timeout,
         };
-        if let Some(ended) = self.already_up(order, config, disks, &volume)? {
+        if let Some(ended) = self.already_up(request, config, disks, &volume)? {
             return Ok(ended);
         }
         // A mount left by an earlier node is dead.
-        self.take_off_dead(&order.group, &order.resource)?;
-        let is_new = !disks.is_formed(&volume) || self.is_unmade(&volume);
+        self.detach_dead_mount(&request.group, &request.resource)?;
+        let is_new = !disks.is_formed(&volume) || self.is_mkfs_pending(&volume);
         let mkfs = is_new && config.mount.is_some();
-        if mkfs && config.initial == InitialCopy::Mkfs && !self.is_unmade(&volume) {
-            self.refuse_found(config)?;
+        if mkfs && config.initial == InitialCopy::Mkfs && !self.is_mkfs_pending(&volume) {
+            self.refuse_existing_content(config)?;
         }
         let mkfs = mkfs && matches!(config.initial, InitialCopy::Mkfs | InitialCopy::MkfsAnyway);
         if mkfs {
-            self.note_unmade(&volume).map_err(record_error)?;
+            self.mark_mkfs_pending(&volume).map_err(record_error)?;
         }
-        self.write(order, None, None)?;
-        let promoted = match timeout_at(until, disks.promote(&volume, order.epoch)).await {
+        self.write(request, None, None)?;
+        let promoted = match timeout_at(until, disks.promote(&volume, request.epoch)).await {
             Ok(Ok(promoted)) => promoted,
             Ok(Err(error)) => {
-                self.undo(order, disks, &volume, until).await;
+                self.undo(request, disks, &volume, until).await;
                 return Err(failed("TSK-1819", error.to_string()));
             }
             Err(_) => {
-                self.undo(order, disks, &volume, until).await;
+                self.undo(request, disks, &volume, until).await;
                 return Err(late("opening"));
             }
         };
         let Some(mount) = &config.mount else {
-            self.write(order, Some(promoted.device), None)?;
+            self.write(request, Some(promoted.device), None)?;
             return Ok(promoted.ended);
         };
-        self.write(order, Some(promoted.device.clone()), Some(mount.clone()))?;
+        self.write(request, Some(promoted.device.clone()), Some(mount.clone()))?;
         let mounting = self.bring_up(&volume, config, mount, &promoted.device, mkfs);
         let up = timeout_at(until, mounting).await.unwrap_or_else(|_| Err(late("the check or mount")));
         if let Err(error) = up {
-            self.undo(order, disks, &volume, until).await;
+            self.undo(request, disks, &volume, until).await;
             return Err(error);
         }
         Ok(promoted.ended)
@@ -185,7 +185,7 @@ impl MirrorDisks {
     ) -> Result<(), AgentError> {
         if mkfs {
             filesystem::make(&config.filesystem, device).await.map_err(|why| failed("TSK-1813", why))?;
-            self.note_made(volume).map_err(record_error)?;
+            self.clear_mkfs_pending(volume).map_err(record_error)?;
         } else if config.check {
             filesystem::check(&config.filesystem, device).await.map_err(|why| failed("TSK-1812", why))?;
         }
@@ -196,13 +196,13 @@ impl MirrorDisks {
     /// The exit watch, if the disk is already up in this epoch and mounted correctly.
     fn already_up(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         config: &MirrorDiskConfig,
         disks: &dyn Disks,
         volume: &VolumeName,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let Some((epoch, device)) = disks.device(volume) else { return Ok(None) };
-        if epoch != order.epoch || self.read_record(&order.group, &order.resource)?.is_none() {
+        if epoch != request.epoch || self.read_record(&request.group, &request.resource)?.is_none() {
             return Ok(None);
         }
         if let Some(mount) = &config.mount
@@ -215,16 +215,16 @@ impl MirrorDisks {
     }
 
     /// Undoes a failed start. If that fails, the record stays for the following stop.
-    async fn undo(&self, order: &ResourceRequest, disks: &dyn Disks, volume: &VolumeName, until: Instant) {
+    async fn undo(&self, request: &ResourceRequest, disks: &dyn Disks, volume: &VolumeName, until: Instant) {
         // Allow time beyond the start's timeout, so that a promotion in progress is undone cleanly.
         let until = until.max(Instant::now() + Duration::from_secs(10));
         let undone = async {
-            self.unmount(&order.group, &order.resource, until, MountUsers::End, &mut Vec::new()).await?;
+            self.unmount(&request.group, &request.resource, until, MountUsers::End, &mut Vec::new()).await?;
             disks.demote(volume).await.map_err(|error| failed("TSK-1819", error.to_string()))
         };
         match timeout_at(until, undone).await {
             Ok(Ok(())) => {
-                if let Err(error) = self.records.remove(&order.group, &order.resource) {
+                if let Err(error) = self.records.remove(&request.group, &request.resource) {
                     tracing::warn!(%volume, %error, "cannot remove the record of a disk");
                 }
             }
@@ -238,12 +238,12 @@ impl MirrorDisks {
     /// Unmounts and demotes the disk. Also returns warnings about the processes that had to be killed.
     pub async fn stop(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         config: &MirrorDiskConfig,
     ) -> (Vec<String>, Result<(), AgentError>) {
         let mut ended = Vec::new();
         let limit = config.stop_timeout;
-        let closing = self.close(&order.group, &order.resource, limit, config.mount_users, &mut ended);
+        let closing = self.close(&request.group, &request.resource, limit, config.mount_users, &mut ended);
         let closed = closing.await;
         (ended, closed)
     }
@@ -297,9 +297,9 @@ impl MirrorDisks {
         let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
         let (Some(device), Some(mount)) = (held.device, held.mount) else { return Ok(()) };
         let volume = VolumeName::new(resource.as_str());
-        let _not_mounted_meanwhile = self.mounts.settled(resource, &mount, until).await?;
+        let _not_mounted_meanwhile = self.mounts.wait_for_pending_mount(resource, &mount, until).await?;
         if self.disks.get().is_none_or(|disks| disks.device(&volume).is_none()) {
-            return self.take_off_dead(group, resource);
+            return self.detach_dead_mount(group, resource);
         }
         self.mounts.unmount(group, (&device, &mount), until, users, ended).await
     }
@@ -307,18 +307,18 @@ impl MirrorDisks {
     /// Checks whether the disk is up here. A mount without its device is detached and does not count.
     pub fn probe(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         config: &MirrorDiskConfig,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        let volume = VolumeName::new(order.resource.as_str());
+        let volume = VolumeName::new(request.resource.as_str());
         if let Some(disks) = self.disks.get()
-            && let Some(ended) = self.already_up(order, config, &**disks, &volume)?
+            && let Some(ended) = self.already_up(request, config, &**disks, &volume)?
         {
             return Ok(Some(ended));
         }
         if self.disks.get().is_none_or(|disks| disks.device(&volume).is_none()) {
-            self.take_off_dead(&order.group, &order.resource)?;
-            self.records.remove(&order.group, &order.resource).map_err(record_error)?;
+            self.detach_dead_mount(&request.group, &request.resource)?;
+            self.records.remove(&request.group, &request.resource).map_err(record_error)?;
         }
         Ok(None)
     }
@@ -344,8 +344,8 @@ impl MirrorDisks {
     }
 
     /// Detaches a mount whose device ended with the node that served it, and so accepts no writes.
-    fn take_off_dead(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        let _one = self.change();
+    fn detach_dead_mount(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        let _one = self.lock_mounts();
         let Some(held) = self.read_record(group, resource)? else { return Ok(()) };
         if let (Some(device), Some(mount)) = (held.device, held.mount) {
             mounts::take_off(&device, &mount).map_err(|error| failed("TSK-1814", error.to_string()))?;
@@ -355,7 +355,7 @@ impl MirrorDisks {
 
     /// Refuses to overwrite existing content unless `initial_mkfs` is `"force"`. Runs before the promotion,
     /// so that a refusal leaves no state.
-    fn refuse_found(&self, config: &MirrorDiskConfig) -> Result<(), AgentError> {
+    fn refuse_existing_content(&self, config: &MirrorDiskConfig) -> Result<(), AgentError> {
         let Some(server) = self.server.get() else { return Ok(()) };
         let data = config.areas(server).data;
         let found = filesystem::found(&data)
@@ -372,22 +372,22 @@ impl MirrorDisks {
         }
     }
 
-    fn unmade(&self, volume: &VolumeName) -> PathBuf {
-        self.unmade.join(volume.as_str())
+    fn mkfs_marker(&self, volume: &VolumeName) -> PathBuf {
+        self.mkfs_marker_dir.join(volume.as_str())
     }
 
-    fn is_unmade(&self, volume: &VolumeName) -> bool {
-        self.unmade(volume).exists()
+    fn is_mkfs_pending(&self, volume: &VolumeName) -> bool {
+        self.mkfs_marker(volume).exists()
     }
 
-    fn note_unmade(&self, volume: &VolumeName) -> io::Result<()> {
-        fs::create_dir_all(&self.unmade)?;
-        fs::File::create(self.unmade(volume))?.sync_all()?;
-        fs::File::open(&self.unmade)?.sync_all()
+    fn mark_mkfs_pending(&self, volume: &VolumeName) -> io::Result<()> {
+        fs::create_dir_all(&self.mkfs_marker_dir)?;
+        fs::File::create(self.mkfs_marker(volume))?.sync_all()?;
+        fs::File::open(&self.mkfs_marker_dir)?.sync_all()
     }
 
-    fn note_made(&self, volume: &VolumeName) -> io::Result<()> {
-        match fs::remove_file(self.unmade(volume)) {
+    fn clear_mkfs_pending(&self, volume: &VolumeName) -> io::Result<()> {
+        match fs::remove_file(self.mkfs_marker(volume)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
@@ -395,12 +395,12 @@ impl MirrorDisks {
 
     fn write(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         device: Option<PathBuf>,
         mount: Option<PathBuf>,
     ) -> Result<(), AgentError> {
         let held = DiskRecord { device, mount };
-        self.records.write(&order.group, &order.resource, order.epoch, held).map_err(record_error)
+        self.records.write(&request.group, &request.resource, request.epoch, held).map_err(record_error)
     }
 
     fn read_record(
@@ -416,8 +416,8 @@ impl MirrorDisks {
         self.records.all().map_err(record_error)
     }
 
-    fn change(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_mounts(&self) -> MutexGuard<'_, ()> {
+        self.mount_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Agent, Name, not_mine};
+use super::{Agent, Name, unsupported_type};
 
 /// Watches for the subnet's missing interface or link.
 type Missing = watch::Receiver<Option<String>>;
@@ -28,10 +28,10 @@ impl Networks {
         Self(network)
     }
 
-    fn follow(&self, order: &ResourceRequest) -> Result<(Missing, Duration), AgentError> {
-        let typed = order.kind.typed(NETWORK).ok_or_else(|| not_mine(order))?;
+    fn watch_subnet(&self, request: &ResourceRequest) -> Result<(Missing, Duration), AgentError> {
+        let typed = request.kind.typed(NETWORK).ok_or_else(|| unsupported_type(request))?;
         let spec = subnet(typed).ok_or_else(|| {
-            let (subnet, name) = (typed.text("subnet"), &order.resource);
+            let (subnet, name) = (typed.text("subnet"), &request.resource);
             AgentError::Unfit(format!("TSK-1307: `{subnet}`, the subnet of {name}, is not a valid subnet"))
         })?;
         Ok((self.0.missing(&spec), typed.time("patience")))
@@ -43,26 +43,30 @@ impl Agent for Networks {
     /// Waits for the link.
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        let (mut missing, patience) = self.follow(order)?;
-        back(&mut missing).await;
-        Ok(Some(until_lost(missing, patience)))
+        let (mut missing, grace_period) = self.watch_subnet(request)?;
+        wait_until_available(&mut missing).await;
+        Ok(Some(until_lost(missing, grace_period)))
     }
 
     async fn stop(&self, _: &ResourceRequest, _: &mut Vec<String>) -> Result<(), AgentError> {
         Ok(())
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let (missing, patience) = self.follow(order)?;
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let (missing, grace_period) = self.watch_subnet(request)?;
         let there = missing.borrow().is_none();
-        Ok(if there { RunStatus::Running(Some(until_lost(missing, patience))) } else { RunStatus::Stopped })
+        Ok(if there {
+            RunStatus::Running(Some(until_lost(missing, grace_period)))
+        } else {
+            RunStatus::Stopped
+        })
     }
 
-    fn missing(&self, order: &ResourceRequest) -> Option<Missing> {
-        self.follow(order).ok().map(|(missing, _)| missing)
+    fn missing(&self, request: &ResourceRequest) -> Option<Missing> {
+        self.watch_subnet(request).ok().map(|(missing, _)| missing)
     }
 
     /// There is never anything to stop.
@@ -87,7 +91,7 @@ fn subnet(typed: &TypedConfig) -> Option<AddressSpec> {
 }
 
 /// Resolves when nothing is missing.
-async fn back(missing: &mut Missing) {
+async fn wait_until_available(missing: &mut Missing) {
     while missing.borrow_and_update().is_some() {
         if missing.changed().await.is_err() {
             std::future::pending::<()>().await; // the runtime ends
@@ -95,15 +99,15 @@ async fn back(missing: &mut Missing) {
     }
 }
 
-/// Resolves when the subnet has been unavailable for longer than `patience`.
-fn until_lost(mut missing: Missing, patience: Duration) -> oneshot::Receiver<String> {
-    let (mut tell, lost) = oneshot::channel();
+/// Resolves when the subnet has been unavailable for longer than `grace_period`.
+fn until_lost(mut missing: Missing, grace_period: Duration) -> oneshot::Receiver<String> {
+    let (mut tx, lost) = oneshot::channel();
     tokio::spawn(async move {
         let found = async {
             loop {
                 let what = missing.borrow_and_update().clone();
                 if let Some(what) = what
-                    && timeout(patience, back(&mut missing)).await.is_err()
+                    && timeout(grace_period, wait_until_available(&mut missing)).await.is_err()
                 {
                     return what;
                 }
@@ -113,8 +117,8 @@ fn until_lost(mut missing: Missing, patience: Duration) -> oneshot::Receiver<Str
             }
         };
         tokio::select! {
-            what = found => drop(tell.send(what)),
-            () = tell.closed() => {} // the receiver is gone
+            what = found => drop(tx.send(what)),
+            () = tx.closed() => {} // the receiver is gone
         }
     });
     lost
@@ -126,15 +130,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_link_that_is_back_in_time_was_not_lost() {
-        let (say, missing) = watch::channel(None);
+        let (tx, missing) = watch::channel(None);
         let mut lost = until_lost(missing, Duration::from_secs(1));
         let wait = |millis| tokio::time::sleep(Duration::from_millis(millis));
-        say.send_replace(Some("no carrier".to_owned()));
+        tx.send_replace(Some("no carrier".to_owned()));
         wait(900).await;
-        say.send_replace(None);
+        tx.send_replace(None);
         wait(5000).await;
         assert!(lost.try_recv().is_err(), "it was away for less than a second");
-        say.send_replace(Some("no interface".to_owned()));
+        tx.send_replace(Some("no interface".to_owned()));
         wait(900).await;
         assert!(lost.try_recv().is_err(), "it may still be back");
         wait(200).await;
@@ -143,8 +147,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_watcher_that_stopped_is_not_notified() {
-        let (say, missing) = watch::channel(None);
+        let (tx, missing) = watch::channel(None);
         drop(until_lost(missing, Duration::ZERO));
-        tokio::time::timeout(Duration::from_secs(1), say.closed()).await.expect("nobody looks any more");
+        tokio::time::timeout(Duration::from_secs(1), tx.closed()).await.expect("nobody looks any more");
     }
 }

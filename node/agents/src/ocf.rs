@@ -26,16 +26,16 @@ use tasuki_system::{
 };
 use tokio::sync::oneshot;
 
-use super::{Agent, Name, exec::failed, not_mine, record_error};
-use crate::ocf_catalog::{AgentDirs, MAX_OUTPUT, OcfAgents, ask, complaint, look};
+use super::{Agent, Name, exec::failed, record_error, unsupported_type};
+use crate::ocf_catalog::{AgentDirs, MAX_OUTPUT, OcfAgents, check_program, error_message, run_action};
 
 /// The OCF resources on this server.
 #[derive(Debug)]
 pub(super) struct Agents {
     launcher: Launcher,
-    set_up: Records<Undo>,
-    notes: AgentDirs,
-    said: OcfAgents,
+    records: Records<Undo>,
+    dirs: AgentDirs,
+    catalog: OcfAgents,
     base: PathBuf,
 }
 
@@ -51,36 +51,36 @@ enum MonitorResult {
 impl Agents {
     pub(super) fn new(layout: &Layout, boot: &BootId, launcher: Launcher) -> Self {
         let notes = AgentDirs::of(layout);
-        if let Err(error) = notes.begin(boot) {
+        if let Err(error) = notes.init(boot) {
             tracing::error!(%error, "TSK-1307: cannot create the state directory for OCF agents");
         }
         let set_up = Records::new(layout.records_of(OCF), boot.clone());
-        let said = OcfAgents::new(layout);
-        Self { launcher, set_up, notes, said, base: layout.data_dir().to_owned() }
+        let catalog = OcfAgents::new(layout);
+        Self { launcher, records: set_up, dirs: notes, catalog, base: layout.data_dir().to_owned() }
     }
 
-    fn programs(&self, order: &ResourceRequest, call: Call) -> Result<ExecConfig, AgentError> {
-        let programs = order.kind.programs(&order.resource, call).map(Cow::into_owned);
-        let mut programs = programs.ok_or_else(|| not_mine(order))?;
+    fn programs(&self, request: &ResourceRequest, call: Call) -> Result<ExecConfig, AgentError> {
+        let programs = request.kind.programs(&request.resource, call).map(Cow::into_owned);
+        let mut programs = programs.ok_or_else(|| unsupported_type(request))?;
         // The state of the other instances of a promotable resource.
-        let of_roles = order.environment.iter().filter(|(name, _)| name.starts_with("OCF_"));
+        let of_roles = request.environment.iter().filter(|(name, _)| name.starts_with("OCF_"));
         programs.environment.extend(of_roles.map(|(name, value)| (name.clone(), value.clone())));
-        self.notes.add_to_environment(&mut programs.environment);
+        self.dirs.add_to_environment(&mut programs.environment);
         Ok(programs)
     }
 
-    async fn state(&self, order: &ResourceRequest) -> Result<MonitorResult, AgentError> {
-        let programs = self.programs(order, Call::Probe)?;
-        let Some(check) = &programs.check else { return Err(not_mine(order)) };
-        let look = look(&check.command, check.timeout, &programs.environment);
-        let (code, said) = match read_all(look, &self.base, MAX_OUTPUT).await {
+    async fn run_monitor(&self, request: &ResourceRequest) -> Result<MonitorResult, AgentError> {
+        let programs = self.programs(request, Call::Probe)?;
+        let Some(check) = &programs.check else { return Err(unsupported_type(request)) };
+        let probe = check_program(&check.command, check.timeout, &programs.environment);
+        let (code, output) = match read_all(probe, &self.base, MAX_OUTPUT).await {
             Ok(answer) => answer,
             Err(error @ (ExecError::Missing { .. } | ExecError::NotExecutable { .. })) => {
                 return Ok(MonitorResult::Unfit(error.to_string()));
             }
             Err(error) => return Err(failed(error)),
         };
-        let why = || format!("{} (exit code {code}): {}", OcfCode::meaning(code), complaint(&said));
+        let why = || format!("{} (exit code {code}): {}", OcfCode::meaning(code), error_message(&output));
         Ok(match OcfCode::of(code) {
             OcfCode::Ok | OcfCode::Promoted => MonitorResult::Up,
             OcfCode::NotRunning => MonitorResult::Down,
@@ -89,61 +89,65 @@ impl Agents {
         })
     }
 
-    fn has_set_up(&self, order: &ResourceRequest) -> Result<bool, AgentError> {
-        let record = self.set_up.read(&order.group, &order.resource).map_err(record_error)?;
+    fn has_record(&self, request: &ResourceRequest) -> Result<bool, AgentError> {
+        let record = self.records.read(&request.group, &request.resource).map_err(record_error)?;
         Ok(record.is_some())
     }
 
-    fn record(&self, order: &ResourceRequest) -> Result<(), AgentError> {
-        let mut programs = self.programs(order, Call::Stop)?;
+    fn record(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        let mut programs = self.programs(request, Call::Stop)?;
         // The guard runs this command without access to the cluster.
-        if order.kind.is_promotable() {
+        if request.kind.is_promotable() {
             programs.environment.insert(ALONE.to_owned(), "1".to_owned());
         }
         let undo = Undo {
             command: programs.stop.unwrap_or_default(),
             environment: programs.environment,
-            only_programs: order.kind.has_only_programs(),
+            only_programs: request.kind.has_only_programs(),
         };
-        self.set_up.write(&order.group, &order.resource, order.epoch, undo).map_err(record_error)
+        self.records.write(&request.group, &request.resource, request.epoch, undo).map_err(record_error)
     }
 
     /// Kills the resource's remaining processes and removes its record.
     async fn forget(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         self.launcher.clean(group, resource).await.map_err(failed)?;
-        self.set_up.remove(group, resource).map_err(record_error)
+        self.records.remove(group, resource).map_err(record_error)
     }
 
-    async fn end(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        if !self.has_set_up(order)?
-            && matches!(self.state(order).await?, MonitorResult::Down | MonitorResult::Unfit(_))
+    async fn stop_resource(
+        &self,
+        request: &ResourceRequest,
+        remarks: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
+        if !self.has_record(request)?
+            && matches!(self.run_monitor(request).await?, MonitorResult::Down | MonitorResult::Unfit(_))
         {
-            return self.forget(&order.group, &order.resource).await;
+            return self.forget(&request.group, &request.resource).await;
         }
-        let programs = self.programs(order, Call::Stop)?;
-        let complaint = match self.launcher.stop(program(order, &programs)).await {
+        let programs = self.programs(request, Call::Stop)?;
+        let complaint = match self.launcher.stop(program(request, &programs)).await {
             Ok(complaint) => complaint.map(AgentError::Failed),
             Err(error @ ExecError::NotEnded { .. }) => return Err(failed(error)),
             Err(error) => Some(failed(error)),
         };
         if let Some(error) = complaint {
             // After any failed stop, verify that the resource is down.
-            let says = match self.state(order).await {
+            let problem = match self.run_monitor(request).await {
                 Ok(MonitorResult::Down) => None,
                 // Its remaining processes are killed, like any program that does not stop.
-                _ if order.kind.has_only_programs() => None,
+                _ if request.kind.has_only_programs() => None,
                 Ok(MonitorResult::Up) => Some("running".to_owned()),
                 Ok(MonitorResult::Unfit(why) | MonitorResult::Broken(why)) => Some(why),
                 Err(error) => Some(error.to_string()),
             };
-            if let Some(says) = says {
+            if let Some(problem) = problem {
                 return Err(AgentError::Failed(format!(
-                    "after the stop, its monitor reports: {says}; {error}"
+                    "after the stop, its monitor reports: {problem}; {error}"
                 )));
             }
             remarks.push(format!("it is not running, although its stop failed: {error}"));
         }
-        self.forget(&order.group, &order.resource).await
+        self.forget(&request.group, &request.resource).await
     }
 }
 
@@ -151,91 +155,92 @@ impl Agents {
 impl Agent for Agents {
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        match self.state(order).await? {
-            MonitorResult::Up => return self.record(order).map(|()| None),
+        match self.run_monitor(request).await? {
+            MonitorResult::Up => return self.record(request).map(|()| None),
             // An earlier start may have half completed.
             MonitorResult::Broken(_) => {
-                self.record(order)?;
-                self.end(order, remarks).await?;
+                self.record(request)?;
+                self.stop_resource(request, remarks).await?;
                 // The start would fail too, with a less useful message.
-                if order.kind.has_only_programs()
-                    && let MonitorResult::Broken(why) = self.state(order).await?
+                if request.kind.has_only_programs()
+                    && let MonitorResult::Broken(why) = self.run_monitor(request).await?
                 {
                     return Err(AgentError::Unfit(why));
                 }
             }
             MonitorResult::Down | MonitorResult::Unfit(_) => {
-                self.launcher.clean(&order.group, &order.resource).await.map_err(failed)?
+                self.launcher.clean(&request.group, &request.resource).await.map_err(failed)?
             }
         }
-        self.record(order)?;
-        let programs = self.programs(order, Call::Start)?;
-        let error = match self.launcher.start(program(order, &programs)).await {
+        self.record(request)?;
+        let programs = self.programs(request, Call::Start)?;
+        let error = match self.launcher.start(program(request, &programs)).await {
             Ok(started) => {
                 remarks.extend(started.remarks);
                 return Ok(None);
             }
             Err(error) => error,
         };
-        if let Some(refused) = refused(&error) {
+        if let Some(refused) = permanent_error(&error) {
             // The agent refused before it changed anything.
-            self.forget(&order.group, &order.resource).await?;
+            self.forget(&request.group, &request.resource).await?;
             return Err(refused);
         }
-        if let Err(error) = self.end(order, remarks).await {
-            tracing::warn!(resource = %order.resource, %error, "the failed start may have left partial state");
+        if let Err(error) = self.stop_resource(request, remarks).await {
+            tracing::warn!(resource = %request.resource, %error, "the failed start may have left partial state");
         }
         Err(failed(error))
     }
 
-    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        self.end(order, remarks).await
+    async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        self.stop_resource(request, remarks).await
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let why = match self.state(order).await? {
-            MonitorResult::Up => return self.record(order).map(|()| RunStatus::Running(None)),
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let why = match self.run_monitor(request).await? {
+            MonitorResult::Up => return self.record(request).map(|()| RunStatus::Running(None)),
             MonitorResult::Down => return Ok(RunStatus::Stopped),
-            MonitorResult::Unfit(_) if !self.has_set_up(order)? => return Ok(RunStatus::Stopped),
+            MonitorResult::Unfit(_) if !self.has_record(request)? => return Ok(RunStatus::Stopped),
             MonitorResult::Unfit(why) | MonitorResult::Broken(why) => why,
         };
-        let (tell, ended) = oneshot::channel();
-        let _received = tell.send(why);
+        let (tx, ended) = oneshot::channel();
+        let _received = tx.send(why);
         Ok(RunStatus::Running(Some(ended)))
     }
 
     /// Also updates the recorded parameters, which the stop uses.
-    async fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
-        let record = self.set_up.read(&order.group, &order.resource).map_err(record_error)?;
+    async fn reload(&self, request: &ResourceRequest) -> Result<Reload, AgentError> {
+        let record = self.records.read(&request.group, &request.resource).map_err(record_error)?;
         let Some(record) = record else { return Ok(Reload::NotTaken) };
-        let programs = self.programs(order, Call::Reload)?;
-        let changed = changed(&record.content.environment, &programs.environment);
-        if !self.said.takes(&order.kind.type_name().into(), &changed).await {
+        let programs = self.programs(request, Call::Reload)?;
+        let changed = changed_parameters(&record.content.environment, &programs.environment);
+        if !self.catalog.can_reload(&request.kind.type_name().into(), &changed).await {
             return Ok(Reload::NotTaken);
         }
-        let seen = ask(&programs, &self.base).await.map_err(failed)?;
+        let seen = run_action(&programs, &self.base).await.map_err(failed)?;
         if seen.code != 0 {
             let why =
                 format!("{} (exit code {}) {}", OcfCode::meaning(seen.code), seen.code, seen.first_line);
             return Err(AgentError::Failed(format!("its reload-agent: {}", why.trim_end())));
         }
-        self.record(order).map(|()| Reload::Taken)
+        self.record(request).map(|()| Reload::Taken)
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
-        let all = self.set_up.all().map_err(record_error)?;
+        let all = self.records.all().map_err(record_error)?;
         Ok(all.into_iter().map(|record| (record.group, record.resource)).collect())
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        let Some(record) = self.set_up.read(group, resource).map_err(record_error)? else { return Ok(()) };
+        let Some(record) = self.records.read(group, resource).map_err(record_error)? else { return Ok(()) };
         let Undo { command, environment, only_programs } = record.content;
         let limit = AgentStop::recorded(&environment).timeout;
-        let call =
-            async |command: &[String]| run_check(look(command, limit, &environment), &self.base, ()).await;
+        let call = async |command: &[String]| {
+            run_check(check_program(command, limit, &environment), &self.base, ()).await
+        };
         let failure = match call(&command).await {
             Ok(seen) if seen.code == 0 => None,
             Ok(seen) => Some(format!("exit code {}: {}", seen.code, seen.first_line)),
@@ -254,27 +259,30 @@ impl Agent for Agents {
     }
 }
 
-fn program<'a>(order: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
+fn program<'a>(request: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
     Program {
-        group: &order.group,
-        resource: &order.resource,
-        epoch: order.epoch,
+        group: &request.group,
+        resource: &request.resource,
+        epoch: request.epoch,
         config,
-        environment: &order.environment,
+        environment: &request.environment,
         at_lease_end: AtLeaseEnd::Stop,
         may_live_elsewhere: true,
     }
 }
 
 /// The agent parameters that differ between two environments.
-fn changed(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> BTreeSet<String> {
+fn changed_parameters(
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> BTreeSet<String> {
     let names = before.keys().chain(after.keys()).filter(|name| before.get(*name) != after.get(*name));
     let parameters = names.filter_map(|name| name.strip_prefix("OCF_RESKEY_"));
     parameters.filter(|name| !name.starts_with("CRM_meta_")).map(str::to_owned).collect()
 }
 
 /// Classifies a start error that no retry can fix, here or anywhere.
-fn refused(error: &ExecError) -> Option<AgentError> {
+fn permanent_error(error: &ExecError) -> Option<AgentError> {
     let code = match error {
         ExecError::Missing { .. } | ExecError::NotExecutable { .. } => {
             return Some(AgentError::Unfit(error.to_string()));

@@ -12,31 +12,32 @@ use tasuki_system::address::{self, AddressError, DeviceState};
 use super::floating_ip::spec;
 
 /// One message per problem. `ours` are the floating addresses that this server holds.
-pub(super) fn lacks(brought: &NewRequirements, ours: &[IpAddr]) -> Vec<String> {
-    let mut found: Vec<String> = brought.addresses.iter().filter_map(|own| lacks_own(*own)).collect();
-    found.extend(brought.lines.iter().filter_map(|line| lacks_line(line)));
+pub(super) fn missing_requirements(brought: &NewRequirements, ours: &[IpAddr]) -> Vec<String> {
+    let mut found: Vec<String> =
+        brought.addresses.iter().filter_map(|own| missing_own_address(*own)).collect();
+    found.extend(brought.lines.iter().filter_map(|line| missing_serial_line(line)));
     let mut users = BTreeMap::new();
     for (group, unit) in &brought.groups {
         for (name, resource) in &unit.resources {
-            let lack = match &resource.kind {
+            let problem = match &resource.kind {
                 ResourceKind::FloatingIp(config) if !ours.contains(&config.address) => {
-                    address::plan(&spec(config)).err().filter(stays).map(|error| error.with_remedy())
+                    address::plan(&spec(config)).err().filter(is_permanent).map(|error| error.with_remedy())
                 }
                 kind => kind.program_user().flatten().and_then(|user| {
-                    let known = users.entry(user).or_insert_with(|| is_known(user));
+                    let known = users.entry(user).or_insert_with(|| user_exists(user));
                     (!*known).then(|| {
                         format!("there is no user {user} (TSK-1016); create it here too, or correct `user`")
                     })
                 }),
             };
-            found.extend(lack.map(|why| format!("resource {name} (group {group}): {why}")));
+            found.extend(problem.map(|why| format!("resource {name} (group {group}): {why}")));
         }
     }
     found
 }
 
 /// Whether the error is permanent on this server as it is configured.
-fn stays(error: &AddressError) -> bool {
+fn is_permanent(error: &AddressError) -> bool {
     match error {
         AddressError::NoInterface { .. }
         | AddressError::AlreadyConfigured { .. }
@@ -48,7 +49,7 @@ fn stays(error: &AddressError) -> bool {
     }
 }
 
-fn lacks_own(own: IpAddr) -> Option<String> {
+fn missing_own_address(own: IpAddr) -> Option<String> {
     matches!(address::interface_of(own), Ok(None)).then(|| {
         format!(
             "no interface has {own}, which is configured as this server's own address (TSK-1116); add it there first, or \
@@ -57,7 +58,7 @@ fn lacks_own(own: IpAddr) -> Option<String> {
     })
 }
 
-fn lacks_line(line: &Path) -> Option<String> {
+fn missing_serial_line(line: &Path) -> Option<String> {
     (!line.exists()).then(|| {
         format!(
             "there is no {}, which is configured for heartbeats (TSK-1117); correct `device`",
@@ -67,7 +68,7 @@ fn lacks_line(line: &Path) -> Option<String> {
 }
 
 /// A failed lookup does not count as a missing user.
-fn is_known(user: &str) -> bool {
+fn user_exists(user: &str) -> bool {
     !matches!(User::from_name(user), Ok(None))
 }
 
@@ -102,21 +103,21 @@ mod tests {
     #[test]
     fn available_prerequisites_are_accepted() {
         for kind in [program("root"), floating("127.0.0.77", None)] {
-            assert_eq!(lacks(&brought(kind), &[]), [""; 0]);
+            assert_eq!(missing_requirements(&brought(kind), &[]), [""; 0]);
         }
         let own = NewRequirements {
             addresses: vec!["127.0.0.1".parse().unwrap()],
             lines: vec!["/dev/null".into()],
             ..NewRequirements::default()
         };
-        assert_eq!(lacks(&own, &[]), [""; 0]);
+        assert_eq!(missing_requirements(&own, &[]), [""; 0]);
     }
 
     #[test]
     fn missing_prerequisites_are_named_with_a_remedy() {
-        let said = lacks(&brought(program("nobody-of-that-name")), &[]);
+        let problems = missing_requirements(&brought(program("nobody-of-that-name")), &[]);
         assert_eq!(
-            said,
+            problems,
             [
                 "resource it (group web): there is no user nobody-of-that-name (TSK-1016); create it here too, or \
               correct `user`"
@@ -124,15 +125,25 @@ mod tests {
         );
         // TEST-NET-3: no machine has it.
         let away = floating("203.0.113.77", Some("no-such-if"));
-        let said = lacks(&brought(away.clone()), &[]);
-        assert!(said[0].contains("TSK-1404") && said[0].contains("no-such-if does not exist"), "{said:?}");
-        assert_eq!(lacks(&brought(away), &["203.0.113.77".parse().unwrap()]), [""; 0], "it is held here");
+        let problems = missing_requirements(&brought(away.clone()), &[]);
+        assert!(
+            problems[0].contains("TSK-1404") && problems[0].contains("no-such-if does not exist"),
+            "{problems:?}"
+        );
+        assert_eq!(
+            missing_requirements(&brought(away), &["203.0.113.77".parse().unwrap()]),
+            [""; 0],
+            "it is held here"
+        );
         let own = NewRequirements {
             addresses: vec!["203.0.113.1".parse().unwrap()],
             lines: vec!["/dev/ttyNone".into()],
             ..NewRequirements::default()
         };
-        let said = lacks(&own, &[]).join("\n");
-        assert!(said.contains("no interface has 203.0.113.1") && said.contains("no /dev/ttyNone"), "{said}");
+        let problems = missing_requirements(&own, &[]).join("\n");
+        assert!(
+            problems.contains("no interface has 203.0.113.1") && problems.contains("no /dev/ttyNone"),
+            "{problems}"
+        );
     }
 }

@@ -18,7 +18,7 @@ use tasuki_system::{
 };
 use tokio::sync::oneshot;
 
-use super::{Agent, Name, instance::Instances, not_mine, record_error};
+use super::{Agent, Name, instance::Instances, record_error, unsupported_type};
 
 /// Timeout for demoting a resource that is no longer configured.
 const DEMOTE_WITHIN: Duration = Duration::from_secs(120);
@@ -36,16 +36,16 @@ impl Promotions {
         Self { promoted, instances: Instances::new(layout, launcher) }
     }
 
-    async fn role(&self, order: &ResourceRequest) -> Result<(OcfCode, String), AgentError> {
-        let programs = self.instances.programs(order, Call::Probe)?;
-        let Some(check) = programs.check else { return Err(not_mine(order)) };
+    async fn role(&self, request: &ResourceRequest) -> Result<(OcfCode, String), AgentError> {
+        let programs = self.instances.programs(request, Call::Probe)?;
+        let Some(check) = programs.check else { return Err(unsupported_type(request)) };
         self.instances.run_action(&check.command, check.timeout, &programs.environment).await
     }
 
-    fn record(&self, order: &ResourceRequest) -> Result<(), AgentError> {
-        let programs = self.instances.programs(order, Call::Stop)?;
-        let undo = undo(order, programs);
-        self.promoted.write(&order.group, &order.resource, order.epoch, undo).map_err(record_error)
+    fn record(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        let programs = self.instances.programs(request, Call::Stop)?;
+        let undo = undo(request, programs);
+        self.promoted.write(&request.group, &request.resource, request.epoch, undo).map_err(record_error)
     }
 
     fn forget(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
@@ -54,19 +54,19 @@ impl Promotions {
 
     /// Demotes the instance, or stops it if that fails. Its own group then restarts it.
     async fn demote(&self, undo: &Undo, limit: Duration) -> Result<Option<String>, AgentError> {
-        match self.ask_to_demote(undo, limit).await {
+        match self.try_demote(undo, limit).await {
             Err(error) if undo.only_programs => {
-                self.instances.end(&undo.environment).await?;
+                self.instances.kill_all(&undo.environment).await?;
                 Ok(Some(format!("its instance was killed because the demotion failed: {error}")))
             }
             demoted => demoted,
         }
     }
 
-    async fn ask_to_demote(&self, undo: &Undo, limit: Duration) -> Result<Option<String>, AgentError> {
+    async fn try_demote(&self, undo: &Undo, limit: Duration) -> Result<Option<String>, AgentError> {
         let Undo { command: demote, environment, .. } = undo;
         let action =
-            |word: &str| -> Vec<String> { demote.iter().take(1).cloned().chain([word.to_owned()]).collect() };
+            |verb: &str| -> Vec<String> { demote.iter().take(1).cloned().chain([verb.to_owned()]).collect() };
         let still = async || -> Result<bool, AgentError> {
             let (role, _) = self.instances.run_action(&action("monitor"), limit, environment).await?;
             Ok(!matches!(role, OcfCode::Ok | OcfCode::NotRunning))
@@ -74,7 +74,7 @@ impl Promotions {
         if !still().await? {
             return Ok(None);
         }
-        let demoted = self.instances.change(demote, limit, environment).await;
+        let demoted = self.instances.run_in_instance(demote, limit, environment).await;
         if matches!(demoted, Ok((OcfCode::Ok, _))) && !still().await? {
             return Ok(None);
         }
@@ -94,30 +94,34 @@ impl Promotions {
 impl Agent for Promotions {
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         _remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        self.record(order)?;
-        if self.role(order).await?.0 == OcfCode::Promoted {
+        self.record(request)?;
+        if self.role(request).await?.0 == OcfCode::Promoted {
             return Ok(None);
         }
-        let programs = self.instances.programs(order, Call::Start)?;
-        match self.instances.change(&programs.start, programs.start_timeout, &programs.environment).await? {
+        let programs = self.instances.programs(request, Call::Start)?;
+        match self
+            .instances
+            .run_in_instance(&programs.start, programs.start_timeout, &programs.environment)
+            .await?
+        {
             (OcfCode::Ok | OcfCode::Promoted, _) => Ok(None),
             (_, why) => Err(AgentError::Failed(why)),
         }
     }
 
-    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        let programs = self.instances.programs(order, Call::Stop)?;
-        let undo = undo(order, programs);
-        remarks.extend(self.demote(&undo, order.kind.limits().1).await?);
-        self.forget(&order.group, &order.resource)
+    async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        let programs = self.instances.programs(request, Call::Stop)?;
+        let undo = undo(request, programs);
+        remarks.extend(self.demote(&undo, request.kind.limits().1).await?);
+        self.forget(&request.group, &request.resource)
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        match self.role(order).await?.0 {
-            OcfCode::Promoted => self.record(order).map(|()| RunStatus::Running(None)),
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        match self.role(request).await?.0 {
+            OcfCode::Promoted => self.record(request).map(|()| RunStatus::Running(None)),
             _ => Ok(RunStatus::Stopped),
         }
     }
@@ -134,10 +138,10 @@ impl Agent for Promotions {
     }
 }
 
-fn undo(order: &ResourceRequest, programs: ExecConfig) -> Undo {
+fn undo(request: &ResourceRequest, programs: ExecConfig) -> Undo {
     Undo {
         command: programs.stop.unwrap_or_default(),
         environment: programs.environment,
-        only_programs: order.kind.has_only_programs(),
+        only_programs: request.kind.has_only_programs(),
     }
 }

@@ -12,7 +12,7 @@ use tasuki_core::{
 use tasuki_system::address::{Network, Route};
 use tokio::{sync::oneshot, time::timeout};
 
-use super::{Agent, Name, floating_ip::failed, not_mine};
+use super::{Agent, Name, floating_ip::failed, unsupported_type};
 
 /// Polling interval, because route changes alone trigger no notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ impl Routes {
 
     /// Resolves when the route disappears.
     fn watch(&self, route: Route) -> oneshot::Receiver<String> {
-        let (mut tell, lost) = oneshot::channel();
+        let (mut tx, lost) = oneshot::channel();
         let mut network = self.0.clone();
         tokio::spawn(async move {
             let gone = async {
@@ -38,8 +38,8 @@ impl Routes {
                 }
             };
             tokio::select! {
-                what = gone => drop(tell.send(what)),
-                () = tell.closed() => {} // the receiver is gone
+                what = gone => drop(tx.send(what)),
+                () = tx.closed() => {} // the receiver is gone
             }
         });
         lost
@@ -51,10 +51,10 @@ impl Agent for Routes {
     /// Waits for the source address, which starts concurrently.
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         _: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        let route = route(order)?;
+        let route = route(request)?;
         let mut network = self.0.clone();
         while !route.is_present().map_err(failed)? && !route.add().map_err(failed)? {
             let _looked_at_in_any_case = timeout(POLL_INTERVAL, network.changed()).await;
@@ -62,12 +62,12 @@ impl Agent for Routes {
         Ok(Some(self.watch(route)))
     }
 
-    async fn stop(&self, order: &ResourceRequest, _: &mut Vec<String>) -> Result<(), AgentError> {
-        route(order)?.remove().map_err(failed)
+    async fn stop(&self, request: &ResourceRequest, _: &mut Vec<String>) -> Result<(), AgentError> {
+        route(request)?.remove().map_err(failed)
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let route = route(order)?;
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let route = route(request)?;
         Ok(match route.is_present().map_err(failed)? {
             true => RunStatus::Running(Some(self.watch(route))),
             false => RunStatus::Stopped,
@@ -83,11 +83,11 @@ impl Agent for Routes {
     }
 }
 
-fn route(order: &ResourceRequest) -> Result<Route, AgentError> {
-    let typed = order.kind.typed(ROUTE).ok_or_else(|| not_mine(order))?;
+fn route(request: &ResourceRequest) -> Result<Route, AgentError> {
+    let typed = request.kind.typed(ROUTE).ok_or_else(|| unsupported_type(request))?;
     let RouteConfig { to, source, via, metric } =
         RouteConfig::of(typed).map_err(|(attribute, expected)| {
-            let (name, found) = (&order.resource, typed.text(attribute));
+            let (name, found) = (&request.resource, typed.text(attribute));
             AgentError::Unfit(format!(
                 "TSK-1307: `{attribute}` of {name} is `{found}`, and should be {expected}"
             ))

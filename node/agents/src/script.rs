@@ -18,8 +18,8 @@ use tokio::{sync::oneshot, time::timeout};
 
 use super::{
     Agent, Name,
-    exec::{failed, found},
-    not_mine,
+    exec::{failed, to_run_status},
+    unsupported_type,
 };
 
 /// Added to the launcher's timeout, so that `abort` runs before the launcher kills the script.
@@ -39,21 +39,21 @@ impl ActionScripts {
     }
 
     /// Runs one of the script's short actions.
-    async fn call(&self, order: &ResourceRequest, word: &str) -> Result<CheckOutput, ExecError> {
-        let ResourceKind::Typed(typed) = &order.kind else {
+    async fn run_action(&self, request: &ResourceRequest, verb: &str) -> Result<CheckOutput, ExecError> {
+        let ResourceKind::Typed(typed) = &request.kind else {
             return Err(ExecError::Missing { path: PathBuf::new() });
         };
         let user = Some(typed.text("user")).filter(|user| !user.is_empty());
-        let limit = typed.time(if word == "check" { "check_timeout" } else { "clean_timeout" });
-        let (command, environment) = (action(typed, word), &order.environment);
-        let look = CheckProgram { command: &command, user, directory: None, nice: 0, limit, environment };
-        run_check(look, &self.base, ()).await
+        let limit = typed.time(if verb == "check" { "check_timeout" } else { "clean_timeout" });
+        let (command, environment) = (action(typed, verb), &request.environment);
+        let program = CheckProgram { command: &command, user, directory: None, nice: 0, limit, environment };
+        run_check(program, &self.base, ()).await
     }
 
     /// Runs `work` with a timeout. On expiry, calls `abort` and kills all of the script's processes.
-    async fn in_time<T>(
+    async fn with_timeout<T>(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         (what, limit): (&str, Duration),
         work: impl Future<Output = Result<T, ExecError>>,
     ) -> Result<T, AgentError> {
@@ -62,24 +62,25 @@ impl ActionScripts {
             if let Ok(done) = timeout(limit, &mut work).await {
                 return done.map_err(failed);
             }
-            if let Err(error) = self.call(order, "abort").await {
-                tracing::warn!(resource = %order.resource, %error, "the abort action failed");
+            if let Err(error) = self.run_action(request, "abort").await {
+                tracing::warn!(resource = %request.resource, %error, "the abort action failed");
             }
         }
-        self.launcher.clean(&order.group, &order.resource).await.map_err(failed)?;
-        Err(AgentError::Timeout { what: format!("TSK-1304: {what} of {}", order.resource), limit })
+        self.launcher.clean(&request.group, &request.resource).await.map_err(failed)?;
+        Err(AgentError::Timeout { what: format!("TSK-1304: {what} of {}", request.resource), limit })
     }
 
     /// Runs `clean` and verifies that the resource is down.
-    async fn cleaned(&self, order: &ResourceRequest) -> Result<(), String> {
-        let said = |action: &str, seen: &CheckOutput| format!("{action} ended with exit code {}", seen.code);
-        match self.call(order, "clean").await {
+    async fn clean_and_verify(&self, request: &ResourceRequest) -> Result<(), String> {
+        let exit_message =
+            |action: &str, seen: &CheckOutput| format!("{action} ended with exit code {}", seen.code);
+        match self.run_action(request, "clean").await {
             Ok(seen) if seen.code == 0 => {}
-            Ok(seen) => return Err(said("its clean", &seen)),
+            Ok(seen) => return Err(exit_message("its clean", &seen)),
             Err(error) => return Err(error.to_string()),
         }
-        match self.call(order, "check").await {
-            Ok(seen) if RUNS.contains(&seen.code) => Err(said("it still runs: its check", &seen)),
+        match self.run_action(request, "check").await {
+            Ok(seen) if RUNS.contains(&seen.code) => Err(exit_message("it still runs: its check", &seen)),
             Ok(_) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
@@ -90,45 +91,45 @@ impl ActionScripts {
 impl Agent for ActionScripts {
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        let (mut config, limit) = programs(order, Call::Start)?;
-        config.start_timeout = limit + limit_of(order) + AFTER_ABORT;
-        let start = self.launcher.start(program(order, &config));
-        match self.in_time(order, ("start", limit), start).await {
+        let (mut config, limit) = programs(request, Call::Start)?;
+        config.start_timeout = limit + clean_timeout(request) + AFTER_ABORT;
+        let start = self.launcher.start(program(request, &config));
+        match self.with_timeout(request, ("start", limit), start).await {
             Ok(started) => {
                 remarks.extend(started.remarks);
                 Ok(started.ended)
             }
             Err(error) => {
-                if let Err(why) = self.cleaned(order).await {
-                    tracing::warn!(resource = %order.resource, why, "the failed start may have left partial state");
+                if let Err(why) = self.clean_and_verify(request).await {
+                    tracing::warn!(resource = %request.resource, why, "the failed start may have left partial state");
                 }
                 Err(error)
             }
         }
     }
 
-    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        let (mut config, limit) = programs(order, Call::Stop)?;
-        config.stop_timeout = limit + limit_of(order) + AFTER_ABORT;
-        let stop = self.launcher.stop(program(order, &config));
-        let complaint = match self.in_time(order, ("stop", limit), stop).await {
+    async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        let (mut config, limit) = programs(request, Call::Stop)?;
+        config.stop_timeout = limit + clean_timeout(request) + AFTER_ABORT;
+        let stop = self.launcher.stop(program(request, &config));
+        let complaint = match self.with_timeout(request, ("stop", limit), stop).await {
             Ok(None) => return Ok(()),
             Ok(Some(complaint)) => AgentError::Failed(complaint),
             Err(error) => error,
         };
-        match self.cleaned(order).await {
+        match self.clean_and_verify(request).await {
             Ok(()) => remarks.push(format!("stopped by its clean action: {complaint}")),
             Err(why) => return Err(AgentError::Failed(format!("{complaint}; {why}"))),
         }
-        self.launcher.clean(&order.group, &order.resource).await.map_err(failed)
+        self.launcher.clean(&request.group, &request.resource).await.map_err(failed)
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let (config, _) = programs(order, Call::Probe)?;
-        self.launcher.probe(program(order, &config)).map(found).map_err(failed)
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let (config, _) = programs(request, Call::Probe)?;
+        self.launcher.probe(program(request, &config)).map(to_run_status).map_err(failed)
     }
 
     /// Scripts are in the launcher's records, which the `exec` agent lists.
@@ -141,34 +142,35 @@ impl Agent for ActionScripts {
     }
 }
 
-fn script(order: &ResourceRequest) -> Option<&TypedConfig> {
-    match &order.kind {
+fn script_config(request: &ResourceRequest) -> Option<&TypedConfig> {
+    match &request.kind {
         ResourceKind::Typed(typed) if typed.name.as_str() == SCRIPT => Some(typed),
         _ => None,
     }
 }
 
 /// The timeout of `abort` and `clean`.
-fn limit_of(order: &ResourceRequest) -> Duration {
-    script(order).map_or(Duration::ZERO, |typed| typed.time("clean_timeout"))
+fn clean_timeout(request: &ResourceRequest) -> Duration {
+    script_config(request).map_or(Duration::ZERO, |typed| typed.time("clean_timeout"))
 }
 
 /// The script as a program, and the call's timeout.
-fn programs(order: &ResourceRequest, call: Call) -> Result<(ExecConfig, Duration), AgentError> {
-    script(order).ok_or_else(|| not_mine(order))?;
-    let config = order.kind.programs(&order.resource, call).ok_or_else(|| not_mine(order))?.into_owned();
+fn programs(request: &ResourceRequest, call: Call) -> Result<(ExecConfig, Duration), AgentError> {
+    script_config(request).ok_or_else(|| unsupported_type(request))?;
+    let config =
+        request.kind.programs(&request.resource, call).ok_or_else(|| unsupported_type(request))?.into_owned();
     let limit = if call == Call::Stop { config.stop_timeout } else { config.start_timeout };
     Ok((config, limit))
 }
 
-fn program<'a>(order: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
+fn program<'a>(request: &'a ResourceRequest, config: &'a ExecConfig) -> Program<'a> {
     Program {
-        group: &order.group,
-        resource: &order.resource,
-        epoch: order.epoch,
+        group: &request.group,
+        resource: &request.resource,
+        epoch: request.epoch,
         config,
-        environment: &order.environment,
-        at_lease_end: order.at_lease_end,
+        environment: &request.environment,
+        at_lease_end: request.at_lease_end,
         may_live_elsewhere: config.only_configures,
     }
 }

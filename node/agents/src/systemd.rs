@@ -39,7 +39,7 @@ use self::{
     connection::BusError,
     drop_in::{AtShutdown, DropIns},
 };
-use super::{Agent, Name, not_mine, record_error};
+use super::{Agent, Name, record_error, unsupported_type};
 use crate::mounted::failed;
 
 /// systemd's runtime unit directory.
@@ -68,17 +68,17 @@ pub(super) struct Services {
 
 impl Services {
     pub(super) fn new(layout: &Layout, boot: BootId) -> Self {
-        Self::of(layout, boot, UNITS.into(), Bus::new(BUS.into(), ANSWERS_WITHIN))
+        Self::with_bus(layout, boot, UNITS.into(), Bus::new(BUS.into(), ANSWERS_WITHIN))
     }
 
-    fn of(layout: &Layout, boot: BootId, units: PathBuf, bus: Bus) -> Self {
+    fn with_bus(layout: &Layout, boot: BootId, units: PathBuf, bus: Bus) -> Self {
         let records = Records::new(layout.unit_records(), boot);
         let drop_ins = DropIns::new(units, layout.unit_permit());
         Self { records, drop_ins, bus: Arc::new(bus), watches: Mutex::default() }
     }
 
     /// Checks that systemd is running and that the guard can kill its units.
-    fn usable(&self) -> Result<(), String> {
+    fn check_usable(&self) -> Result<(), String> {
         if !self.drop_ins.systemd_runs() {
             return Err(format!(
                 "TSK-1341: systemd does not run this server: there is no {}",
@@ -103,14 +103,14 @@ impl Services {
     }
 
     /// Resolves when the unit stops outside the cluster's control.
-    fn watch(&self, order: &ResourceRequest, unit: String) -> oneshot::Receiver<String> {
-        let (tell, ended) = oneshot::channel();
+    fn watch(&self, request: &ResourceRequest, unit: String) -> oneshot::Receiver<String> {
+        let (tx, ended) = oneshot::channel();
         let bus = self.bus.clone();
         let waits = tokio::spawn(async move {
-            let how = bus.end_of(&unit).await;
-            let _nobody_may_care = tell.send(format!("{unit}: {how}; see `journalctl -u {unit}`"));
+            let how = bus.wait_for_exit(&unit).await;
+            let _nobody_may_care = tx.send(format!("{unit}: {how}; see `journalctl -u {unit}`"));
         });
-        self.replace_watch(&order.group, &order.resource, Some(waits.abort_handle()));
+        self.replace_watch(&request.group, &request.resource, Some(waits.abort_handle()));
         ended
     }
 
@@ -132,49 +132,49 @@ impl Services {
         let path = self.drop_ins.path(unit).display().to_string();
         // An earlier node may have written the drop-in without reloading.
         let holds = |seen: UnitStatus| !seen.is_stale && seen.drop_ins.contains(&path);
-        if changed || !holds(self.bus.read_state(unit).await.map_err(unasked)?) {
-            self.bus.reload().await.map_err(unasked)?;
+        if changed || !holds(self.bus.read_state(unit).await.map_err(bus_error)?) {
+            self.bus.reload().await.map_err(bus_error)?;
         }
         Ok(())
     }
 
-    async fn bring_up(&self, order: &ResourceRequest, seen: &UnitStatus) -> Result<(), AgentError> {
+    async fn bring_up(&self, request: &ResourceRequest, seen: &UnitStatus) -> Result<(), AgentError> {
         let unit = &seen.unit.id;
-        let root = self.bus.control_group().await.map_err(unasked)?;
-        let place = UnitGroup::of(&root, &seen.slice, unit).ok_or_else(|| {
+        let root = self.bus.cgroup().await.map_err(bus_error)?;
+        let cgroup = UnitGroup::of(&root, &seen.slice, unit).ok_or_else(|| {
             let why = "cgroup v2 is required, so that the guard can stop systemd units";
             failed("TSK-1341", why)
         })?;
-        let held = HeldUnit { unit: unit.clone(), group: place };
+        let held = HeldUnit { unit: unit.clone(), group: cgroup };
         let record = |held| {
-            let written = self.records.write(&order.group, &order.resource, order.epoch, held);
+            let written = self.records.write(&request.group, &request.resource, request.epoch, held);
             written.map_err(record_error)
         };
         record(held.clone())?;
         self.write_drop_in(unit, AtShutdown::Waits).await?;
         self.drop_ins.permit().map_err(record_error)?;
-        let result = self.bus.job(Verb::Start, unit).await.map_err(|error| failed("TSK-1343", error))?;
-        let now = self.bus.read_state(unit).await.map_err(unasked)?;
+        let result = self.bus.run_job(Verb::Start, unit).await.map_err(|error| failed("TSK-1343", error))?;
+        let now = self.bus.read_state(unit).await.map_err(bus_error)?;
         if now.unit.activity() != Activity::Running {
             let why = match result.as_str() {
                 "dependency" => "a unit that it needs did not start".to_owned(),
                 "timeout" => "it was not ready within its TimeoutStartSec".to_owned(),
                 "skipped" => "a Condition of its unit is not met here".to_owned(),
                 "assert" => "an Assert of its unit failed here, or the lease has just expired".to_owned(),
-                _ => now.ended,
+                _ => now.last_exit,
             };
-            let told = format!("{unit} did not start: {why}; see `journalctl -u {unit}`");
-            return Err(failed("TSK-1343", told));
+            let message = format!("{unit} did not start: {why}; see `journalctl -u {unit}`");
+            return Err(failed("TSK-1343", message));
         }
         // The guard needs the actual cgroup if it differs from the predicted one.
-        match UnitGroup::at(&now.control_group).filter(|_| !now.control_group.is_empty()) {
+        match UnitGroup::at(&now.cgroup).filter(|_| !now.cgroup.is_empty()) {
             Some(group) if group != held.group => record(HeldUnit { group, ..held }),
             _ => Ok(()),
         }
     }
 
     /// Stops the recorded unit and removes its drop-in.
-    async fn let_go(
+    async fn release(
         &self,
         group: &GroupName,
         resource: &ResourceName,
@@ -214,16 +214,16 @@ impl Services {
 
     async fn stop_unit(&self, held: &HeldUnit) -> Result<(), AgentError> {
         let unit = &held.unit;
-        let seen = self.bus.read_state(unit).await.map_err(unasked)?;
+        let seen = self.bus.read_state(unit).await.map_err(bus_error)?;
         if seen.unit.activity() == Activity::Stopped {
             return Ok(());
         }
         self.write_drop_in(unit, AtShutdown::Goes).await?;
-        match self.bus.job(Verb::Stop, unit).await {
+        match self.bus.run_job(Verb::Stop, unit).await {
             Ok(_) => Ok(()),
             // The unit's files were removed, and the unit with them.
             Err(BusError::Refused { name, .. }) if name.ends_with(".NoSuchUnit") => Ok(()),
-            Err(error) => Err(unasked(error)),
+            Err(error) => Err(bus_error(error)),
         }
     }
 
@@ -252,52 +252,52 @@ impl Services {
 impl Agent for Services {
     async fn start(
         &self,
-        order: &ResourceRequest,
+        request: &ResourceRequest,
         remarks: &mut Vec<String>,
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        let typed = service(order)?;
+        let typed = service_config(request)?;
         let limit = typed.time("start_timeout");
         let until = Instant::now() + limit;
-        self.usable().map_err(AgentError::Failed)?;
-        let seen = self.bus.read_state(typed.text("unit")).await.map_err(unasked)?;
+        self.check_usable().map_err(AgentError::Failed)?;
+        let seen = self.bus.read_state(typed.text("unit")).await.map_err(bus_error)?;
         if let Some(why) = seen.unit.unfit() {
             return Err(failed("TSK-1342", why));
         }
         let unit = &seen.unit.id;
-        if self.read_record(&order.group, &order.resource)?.is_some_and(|held| held.unit != *unit) {
+        if self.read_record(&request.group, &request.resource)?.is_some_and(|held| held.unit != *unit) {
             // The configuration has changed.
-            self.let_go(&order.group, &order.resource, until, remarks).await?;
+            self.release(&request.group, &request.resource, until, remarks).await?;
         }
-        let up = timeout_at(until, self.bring_up(order, &seen)).await;
+        let up = timeout_at(until, self.bring_up(request, &seen)).await;
         let up = up.unwrap_or_else(|_| {
             Err(AgentError::Timeout { what: format!("TSK-1343: the start of {unit}"), limit })
         });
         if let Err(error) = up {
             let until = Instant::now() + UNDO_WITHIN;
-            if let Err(error) = self.let_go(&order.group, &order.resource, until, remarks).await {
-                tracing::warn!(resource = %order.resource, %error, "the service may be running after its failed start");
+            if let Err(error) = self.release(&request.group, &request.resource, until, remarks).await {
+                tracing::warn!(resource = %request.resource, %error, "the service may be running after its failed start");
             }
             return Err(error);
         }
-        Ok(Some(self.watch(order, unit.clone())))
+        Ok(Some(self.watch(request, unit.clone())))
     }
 
-    async fn stop(&self, order: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
-        let until = Instant::now() + service(order)?.time("stop_timeout");
-        self.let_go(&order.group, &order.resource, until, remarks).await
+    async fn stop(&self, request: &ResourceRequest, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        let until = Instant::now() + service_config(request)?.time("stop_timeout");
+        self.release(&request.group, &request.resource, until, remarks).await
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let Some(held) = self.read_record(&order.group, &order.resource)? else {
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let Some(held) = self.read_record(&request.group, &request.resource)? else {
             return Ok(RunStatus::Stopped);
         };
         let runs = match self.bus.read_state(&held.unit).await {
             Ok(seen) => seen.unit.activity() != Activity::Stopped,
             // Its processes exist, even if systemd does not respond.
             Err(_) if held.group.members().is_ok_and(|all| !all.is_empty()) => true,
-            Err(error) => return Err(unasked(error)),
+            Err(error) => return Err(bus_error(error)),
         };
-        Ok(if runs { RunStatus::Running(Some(self.watch(order, held.unit))) } else { RunStatus::Stopped })
+        Ok(if runs { RunStatus::Running(Some(self.watch(request, held.unit))) } else { RunStatus::Stopped })
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
@@ -307,29 +307,29 @@ impl Agent for Services {
     }
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
-        self.let_go(group, resource, Instant::now() + CLEAN_WITHIN, &mut Vec::new()).await
+        self.release(group, resource, Instant::now() + CLEAN_WITHIN, &mut Vec::new()).await
     }
 
     async fn unfit(&self, typed: &TypedConfig) -> Vec<String> {
-        if let Err(why) = self.usable() {
+        if let Err(why) = self.check_usable() {
             return vec![why];
         }
-        let looked = timeout(CHECK_WITHIN, self.check_unit(typed)).await;
-        match looked.unwrap_or_else(|_| Err("systemd is not responding".to_owned())) {
+        let result = timeout(CHECK_WITHIN, self.check_unit(typed)).await;
+        match result.unwrap_or_else(|_| Err("systemd is not responding".to_owned())) {
             Ok(faults) => faults.into_iter().map(|fault| format!("TSK-1342: {fault}")).collect(),
             Err(why) => vec![format!("TSK-1341: {why}")],
         }
     }
 }
 
-fn service(order: &ResourceRequest) -> Result<&TypedConfig, AgentError> {
-    match &order.kind {
+fn service_config(request: &ResourceRequest) -> Result<&TypedConfig, AgentError> {
+    match &request.kind {
         ResourceKind::Typed(typed) => Ok(typed),
-        _ => Err(not_mine(order)),
+        _ => Err(unsupported_type(request)),
     }
 }
 
-fn unasked(error: BusError) -> AgentError {
+fn bus_error(error: BusError) -> AgentError {
     failed("TSK-1341", error)
 }
 

@@ -18,7 +18,7 @@ use tasuki_core::{
 };
 use tasuki_identity::key_sent;
 
-use super::{App, AppError, Caller, Role, fences::not_acknowledged, wall_now};
+use super::{App, AppError, Caller, Role, fences::confirmation_required, wall_now};
 
 /// Bounds the unlisted certificates that are remembered, since any number of them can be issued.
 const MOST_SEEN: usize = 500;
@@ -88,7 +88,7 @@ impl App {
     /// Not allowed, no quorum.
     pub async fn access_list(&self, by: &Caller) -> Result<Vec<Certificate>, AppError> {
         by.must_be(Role::Viewer)?;
-        Ok(listed(&*self.read().await?, self.unlisted.snapshot(), wall_now()))
+        Ok(list_certificates(&*self.read().await?, self.unlisted.snapshot(), wall_now()))
     }
 
     /// Registers a certificate that was issued on this server.
@@ -105,7 +105,11 @@ impl App {
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Admin)?;
         let role = Holds::parse(&role).ok_or_else(|| AppError::Invalid(format!("`{role}` is not a role")))?;
-        self.propose(by, Command::IssueCertificate { key: checked(fingerprint)?, name, role, until }).await
+        self.propose(
+            by,
+            Command::IssueCertificate { key: normalise_fingerprint(fingerprint)?, name, role, until },
+        )
+        .await
     }
 
     /// Revokes client certificates: one by key, all of one holder, or all unlisted ones. The local socket
@@ -123,7 +127,7 @@ impl App {
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Admin)?;
         let which = match (fingerprint, name, unlisted) {
-            (Some(key), None, false) => RevocationScope::One(checked(key)?),
+            (Some(key), None, false) => RevocationScope::One(normalise_fingerprint(key)?),
             (None, Some(name), false) => RevocationScope::Of(name),
             (None, None, true) => RevocationScope::Unlisted,
             _ => {
@@ -135,7 +139,7 @@ impl App {
         if state.level() < Level::ACCESS {
             return Err(state.not_yet(Level::ACCESS).into());
         }
-        let all = listed(&state, self.unlisted.snapshot(), wall_now());
+        let all = list_certificates(&state, self.unlisted.snapshot(), wall_now());
         if let RevocationScope::Of(name) = &which
             && state.servers.contains_key(&ServerName::new(name.as_str()))
             && !all.iter().any(|one| one.name == *name && !is_member(one))
@@ -143,7 +147,7 @@ impl App {
             return Err(tasuki_core::registry::Refusal::KeyOfMember(ServerName::new(name.as_str())).into());
         }
         if !acknowledged {
-            return Err(not_acknowledged(ends(&which, &all)));
+            return Err(confirmation_required(describe_revocation(&which, &all)));
         }
         self.propose(by, Command::Revoke { which }).await
     }
@@ -185,7 +189,7 @@ impl App {
 }
 
 /// Normalises a fingerprint, which may have colons and upper-case digits.
-fn checked(fingerprint: Fingerprint) -> Result<Fingerprint, AppError> {
+fn normalise_fingerprint(fingerprint: Fingerprint) -> Result<Fingerprint, AppError> {
     let digits: String = fingerprint.as_str().chars().filter(|one| *one != ':').collect();
     if digits.len() == 64 && digits.bytes().all(|one| one.is_ascii_hexdigit()) {
         return Ok(Fingerprint::new(digits.to_lowercase()));
@@ -198,7 +202,7 @@ fn is_member(one: &Certificate) -> bool {
 }
 
 /// Describes the effect of a revocation, for the confirmation.
-fn ends(which: &RevocationScope, all: &[Certificate]) -> String {
+fn describe_revocation(which: &RevocationScope, all: &[Certificate]) -> String {
     let is_meant = |one: &&Certificate| match which {
         RevocationScope::One(key) => one.fingerprint.as_ref() == Some(key),
         RevocationScope::Of(name) => one.name == *name,
@@ -216,7 +220,11 @@ fn ends(which: &RevocationScope, all: &[Certificate]) -> String {
 }
 
 /// Members first, then people by name.
-fn listed(state: &State, seen: BTreeMap<Fingerprint, (String, Holds)>, now: WallTime) -> Vec<Certificate> {
+fn list_certificates(
+    state: &State,
+    seen: BTreeMap<Fingerprint, (String, Holds)>,
+    now: WallTime,
+) -> Vec<Certificate> {
     let access = state.access.as_ref().map(|item| item.value.clone()).unwrap_or_default();
     let members = state.servers.iter().filter(|(_, entry)| entry.presence.is_some());
     let mut all: Vec<Certificate> = members
@@ -303,9 +311,12 @@ mod tests {
     fn a_fingerprint_is_read_as_people_write_it() {
         let digits = "0a".repeat(32);
         let with_colons = vec!["0A"; 32].join(":");
-        assert_eq!(checked(Fingerprint::new(with_colons)).unwrap().as_str(), digits);
+        assert_eq!(normalise_fingerprint(Fingerprint::new(with_colons)).unwrap().as_str(), digits);
         for wrong in ["", "mei", &digits[1..]] {
-            assert!(matches!(checked(Fingerprint::new(wrong)), Err(AppError::Invalid(_))), "{wrong}");
+            assert!(
+                matches!(normalise_fingerprint(Fingerprint::new(wrong)), Err(AppError::Invalid(_))),
+                "{wrong}"
+            );
         }
     }
 

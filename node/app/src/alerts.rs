@@ -33,7 +33,7 @@ pub struct AlertFilter {
 }
 
 impl AlertFilter {
-    fn takes(&self, alert: &Alert) -> bool {
+    fn matches(&self, alert: &Alert) -> bool {
         let text = self.text.to_lowercase();
         let has = |part: &String| part.to_lowercase().contains(&text);
         let about = self.about.trim();
@@ -75,11 +75,11 @@ impl App {
         let own = self.node.own_alerts().into_iter().map(Arc::new);
         let all = state.alerts.kept.iter().cloned().chain(own);
         // The index keeps alerts with the same timestamp in their order.
-        let wanted = all.enumerate().filter(|(_, alert)| filter.takes(alert));
-        let in_order: BTreeMap<(WallTime, usize), Arc<Alert>> =
+        let wanted = all.enumerate().filter(|(_, alert)| filter.matches(alert));
+        let sorted: BTreeMap<(WallTime, usize), Arc<Alert>> =
             wanted.map(|(number, alert)| ((alert.at, number), alert)).collect();
-        let left_out = in_order.len().saturating_sub(limit.unwrap_or(HISTORY_SHOWN));
-        Ok(in_order.into_values().skip(left_out).map(|alert| Alert::clone(&alert)).collect())
+        let left_out = sorted.len().saturating_sub(limit.unwrap_or(HISTORY_SHOWN));
+        Ok(sorted.into_values().skip(left_out).map(|alert| Alert::clone(&alert)).collect())
     }
 
     /// Acknowledges alerts for the whole cluster.

@@ -8,7 +8,7 @@ use super::{
     App, AppError, Caller, Role,
     config::{parse, text::ConfigSource},
     plan::PlanScenario,
-    versions::{Rollback, difference, present},
+    versions::{Rollback, current_config, diff_configs},
     votes, wall_now,
 };
 use crate::local::backups::Backup;
@@ -40,11 +40,11 @@ impl App {
         by: &Caller,
         text: &str,
         file: &str,
-        wishes: Option<DesiredState>,
+        desired_state: Option<DesiredState>,
         confirmed: bool,
     ) -> Result<Rollback, AppError> {
         by.must_be(Role::Admin)?;
-        let wishes = wishes.ok_or_else(|| {
+        let desired_state = desired_state.ok_or_else(|| {
             AppError::Invalid("`wishes` is missing: it specifies which groups are online".to_owned())
         })?;
         let (config, warnings) = parse(text, file)?;
@@ -56,16 +56,16 @@ impl App {
             let _ = tokio::time::timeout(LEVEL_WITHIN, risen).await;
             state = self.node.read().await?;
         }
-        votes::same_files(&state, &config)?;
-        let diff = difference(&present(&state)?, &config, "now", file);
+        votes::ensure_same_files(&state, &config)?;
+        let diff = diff_configs(&current_config(&state)?, &config, "now", file);
         let supposed = PlanScenario {
             config: Some(config.clone()),
-            wishes: Some(wishes.clone()),
+            wishes: Some(desired_state.clone()),
             ..PlanScenario::default()
         };
         let plan = self.plan_forecast(by, &supposed).await?;
         let read = vec![(Key::Configuration, state.revision_of(&Key::Configuration))];
-        let wanted = ConfigSource::Again(text, &wishes);
+        let wanted = ConfigSource::Again(text, &desired_state);
         let push = self.adopt_from(by, &state, config, warnings, !confirmed, read, wanted).await?;
         Ok(Rollback { diff, plan, push })
     }

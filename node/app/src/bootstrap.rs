@@ -118,24 +118,24 @@ mod tests {
 
     #[test]
     fn files_of_older_programs_open_and_newer_ones_are_named() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let text = include_str!("../../config/tests/three_servers.toml");
         let config = tasuki_config::parse(text, "three-servers.toml").unwrap().config;
         let made = Bootstrap::Found { config, text: Some(text.to_owned()) };
-        made.save(folder.path()).unwrap();
-        let place = Bootstrap::path(folder.path());
-        assert_eq!(fs::metadata(&place).unwrap().permissions().mode() & 0o777, 0o600);
-        let mut written: Value = serde_json::from_slice(&fs::read(&place).unwrap()).unwrap();
+        made.save(dir.path()).unwrap();
+        let path = Bootstrap::path(dir.path());
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        let mut written: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
         assert_eq!((&written["format"], &written["kind"]), (&json!(1), &json!("found")));
-        assert_eq!(Bootstrap::load(folder.path()).unwrap().as_ref(), Some(&made));
+        assert_eq!(Bootstrap::load(dir.path()).unwrap().as_ref(), Some(&made));
         // Versions that predate the format marker must still parse it.
         assert_eq!(serde_json::from_value::<Bootstrap>(written.clone()).unwrap(), made);
         written.as_object_mut().unwrap().remove("format");
-        fs::write(&place, written.to_string()).unwrap();
-        assert_eq!(Bootstrap::load(folder.path()).unwrap(), Some(made));
+        fs::write(&path, written.to_string()).unwrap();
+        assert_eq!(Bootstrap::load(dir.path()).unwrap(), Some(made));
         written["format"] = json!(2);
-        fs::write(&place, written.to_string()).unwrap();
-        let refused = Bootstrap::load(folder.path()).unwrap_err().to_string();
+        fs::write(&path, written.to_string()).unwrap();
+        let refused = Bootstrap::load(dir.path()).unwrap_err().to_string();
         assert!(refused.contains("a newer version of Tasuki wrote it, in format 2"), "{refused}");
     }
 }

@@ -99,7 +99,7 @@ mod tests {
                 assert_eq!(caller.must_be(needs).is_ok(), has_at >= needs_at, "{has:?} for {needs:?}");
             }
         }
-        let nobody = Caller { name: "?".into(), role: Role::Nobody };
-        assert!(matches!(nobody.must_be(Role::Viewer), Err(AppError::Unauthenticated(_))));
+        let anonymous = Caller { name: "?".into(), role: Role::Nobody };
+        assert!(matches!(anonymous.must_be(Role::Viewer), Err(AppError::Unauthenticated(_))));
     }
 }

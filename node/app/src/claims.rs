@@ -71,15 +71,15 @@ impl App {
         &self,
         by: &Caller,
         near: bool,
-        (name, says): (String, String),
+        (name, payload): (String, String),
         wait: Option<Duration>,
     ) -> Result<impl Stream<Item = Result<LockState, AppError>> + Send + 'static, AppError> {
-        let (place, until) = (ClaimTarget::Lock(name), wait.map(|wait| Instant::now() + wait));
-        let told = self.claimed(by, near, place, says, until)?;
-        Ok(told.map(|told| {
-            let (id, ClaimUpdate { word, all }) = told?;
-            let (token, for_ms) = yours(word);
-            Ok(LockState { claim: id.to_string(), token, for_ms, programs: programs(&all) })
+        let (target, until) = (ClaimTarget::Lock(name), wait.map(|wait| Instant::now() + wait));
+        let updates = self.claim_updates(by, near, target, payload, until)?;
+        Ok(updates.map(|updates| {
+            let (id, ClaimUpdate { word, all }) = updates?;
+            let (token, for_ms) = token_and_validity(word);
+            Ok(LockState { claim: id.to_string(), token, for_ms, programs: claimants(&all) })
         }))
     }
 
@@ -91,45 +91,50 @@ impl App {
         &self,
         by: &Caller,
         near: bool,
-        (name, says): (String, String),
+        (name, payload): (String, String),
     ) -> Result<impl Stream<Item = Result<CrewState, AppError>> + Send + 'static, AppError> {
-        let told = self.claimed(by, near, ClaimTarget::Crew(name), says, None)?;
-        Ok(told.map(|told| {
-            let (id, ClaimUpdate { word, all }) = told?;
-            Ok(CrewState { claim: id.to_string(), for_ms: yours(word).1, programs: programs(&all) })
+        let updates = self.claim_updates(by, near, ClaimTarget::Crew(name), payload, None)?;
+        Ok(updates.map(|updates| {
+            let (id, ClaimUpdate { word, all }) = updates?;
+            Ok(CrewState {
+                claim: id.to_string(),
+                for_ms: token_and_validity(word).1,
+                programs: claimants(&all),
+            })
         }))
     }
 
     /// Streams the updates of a claim until it is lost.
-    fn claimed(
+    fn claim_updates(
         &self,
         by: &Caller,
         near: bool,
-        place: ClaimTarget,
-        says: String,
+        target: ClaimTarget,
+        payload: String,
         until: Option<Instant>,
     ) -> Result<impl Stream<Item = Result<(ClaimId, ClaimUpdate), AppError>> + Send + 'static, AppError> {
         by.must_be(Role::Operator)?;
-        check(&place, &says).map_err(Refusal::Claim)?;
+        check(&target, &payload).map_err(Refusal::Claim)?;
         let (node, author) = (self.node.clone(), Author::Operator(by.name.clone()));
         Ok(try_unfold((None::<ClaimSession>, until), move |(stay, until)| {
-            let (node, author, place, says) = (node.clone(), author.clone(), place.clone(), says.clone());
+            let (node, author, target, payload) =
+                (node.clone(), author.clone(), target.clone(), payload.clone());
             async move {
                 let mut stay = match stay {
                     Some(stay) => stay,
-                    None => node.claim(author.clone(), place.clone(), says, near).await?,
+                    None => node.claim(author.clone(), target.clone(), payload, near).await?,
                 };
                 let claimed = match until {
                     None => stay.next().await,
-                    Some(until) => in_time(&mut stay, until).await,
+                    Some(until) => next_update_until(&mut stay, until).await,
                 };
                 let is_late = until.is_some_and(|until| until <= Instant::now());
                 match claimed.word {
-                    ClaimStatus::Lost => Err(lost(&place)),
+                    ClaimStatus::Lost => Err(lost_error(&target)),
                     ClaimStatus::Waits(_) if is_late => {
                         // If this fails, the claim is released later, because nothing owns it any more.
                         let _either_way = node.give_back(author, stay.id()).await;
-                        Err(not_free(&place, &claimed.all))
+                        Err(busy_error(&target, &claimed.all))
                     }
                     ClaimStatus::Waits(_) => Ok(Some(((stay.id(), claimed), (Some(stay), until)))),
                     ClaimStatus::Yours { .. } => Ok(Some(((stay.id(), claimed), (Some(stay), None)))),
@@ -170,7 +175,7 @@ impl App {
     /// # Errors
     /// Not allowed, no quorum, or it was lost before.
     pub async fn lock_release(&self, by: &Caller, claim: &str) -> Result<Accepted, AppError> {
-        self.give_back(by, claim).await
+        self.release_claim(by, claim).await
     }
 
     /// Leaves a crew.
@@ -178,10 +183,10 @@ impl App {
     /// # Errors
     /// Not allowed, no quorum, or it was lost before.
     pub async fn crew_leave(&self, by: &Caller, claim: &str) -> Result<Accepted, AppError> {
-        self.give_back(by, claim).await
+        self.release_claim(by, claim).await
     }
 
-    async fn give_back(&self, by: &Caller, claim: &str) -> Result<Accepted, AppError> {
+    async fn release_claim(&self, by: &Caller, claim: &str) -> Result<Accepted, AppError> {
         let (author, id) = self.own_claim(by, claim)?;
         Ok(self.node.give_back(author, id).await?)
     }
@@ -205,7 +210,7 @@ impl App {
     /// Not allowed, or no quorum.
     pub async fn lock_list(&self, by: &Caller) -> Result<Vec<LockOrCrew>, AppError> {
         by.must_be(Role::Viewer)?;
-        Ok(shared(&self.read().await?.claims.locks))
+        Ok(list_locks_or_crews(&self.read().await?.claims.locks))
     }
 
     /// Every crew that has members.
@@ -214,20 +219,20 @@ impl App {
     /// Not allowed, or no quorum.
     pub async fn crew_list(&self, by: &Caller) -> Result<Vec<LockOrCrew>, AppError> {
         by.must_be(Role::Viewer)?;
-        Ok(shared(&self.read().await?.claims.crews))
+        Ok(list_locks_or_crews(&self.read().await?.claims.crews))
     }
 }
 
 /// The next update, or the current state on timeout.
-async fn in_time(stay: &mut ClaimSession, until: Instant) -> ClaimUpdate {
+async fn next_update_until(stay: &mut ClaimSession, until: Instant) -> ClaimUpdate {
     match timeout_at(until, stay.next()).await {
         Ok(claimed) => claimed,
         Err(_) => stay.now(),
     }
 }
 
-fn yours(word: ClaimStatus) -> (Option<Epoch>, u64) {
-    match word {
+fn token_and_validity(status: ClaimStatus) -> (Option<Epoch>, u64) {
+    match status {
         ClaimStatus::Yours { token, span } => (token, millis(span)),
         ClaimStatus::Waits(_) | ClaimStatus::Lost => (None, 0),
     }
@@ -237,11 +242,14 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn shared(places: &BTreeMap<String, Vec<Claim>>) -> Vec<LockOrCrew> {
-    places.iter().map(|(name, all)| LockOrCrew { name: name.clone(), programs: programs(all) }).collect()
+fn list_locks_or_crews(claims_by_name: &BTreeMap<String, Vec<Claim>>) -> Vec<LockOrCrew> {
+    claims_by_name
+        .iter()
+        .map(|(name, all)| LockOrCrew { name: name.clone(), programs: claimants(all) })
+        .collect()
 }
 
-fn programs(claims: &[Claim]) -> Vec<Claimant> {
+fn claimants(claims: &[Claim]) -> Vec<Claimant> {
     let program = |claim: &Claim| Claimant {
         claim: claim.id.to_string(),
         server: claim.server.clone(),
@@ -253,14 +261,14 @@ fn programs(claims: &[Claim]) -> Vec<Claimant> {
     claims.iter().map(program).collect()
 }
 
-fn not_free(place: &ClaimTarget, all: &[Claim]) -> AppError {
+fn busy_error(target: &ClaimTarget, all: &[Claim]) -> AppError {
     let holder = all.first().filter(|first| first.token.is_some());
     let message = match holder {
         Some(Claim { server, by, says, .. }) if says.is_empty() => {
-            format!("{place} is held on {server} by {by}")
+            format!("{target} is held on {server} by {by}")
         }
-        Some(Claim { server, by, says, .. }) => format!("{place} is held on {server} by {by}: {says}"),
-        None => format!("{place} was not free in time"),
+        Some(Claim { server, by, says, .. }) => format!("{target} is held on {server} by {by}: {says}"),
+        None => format!("{target} was not free in time"),
     };
     AppError::Coded {
         code: "TSK-1853".to_owned(),
@@ -270,10 +278,10 @@ fn not_free(place: &ClaimTarget, all: &[Claim]) -> AppError {
     }
 }
 
-fn lost(place: &ClaimTarget) -> AppError {
+fn lost_error(target: &ClaimTarget) -> AppError {
     AppError::Coded {
         code: "TSK-1854".to_owned(),
-        message: format!("{place} is lost: this server's lease expired, or the server was declared dead"),
+        message: format!("{target} is lost: this server's lease expired, or the server was declared dead"),
         remedy: "`tasuki cluster status` shows which servers are up; retry when this server is up".to_owned(),
         exit: Exit::Unreachable,
     }

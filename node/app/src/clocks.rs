@@ -65,11 +65,11 @@ impl ClockSample {
     /// Estimates the offset from a reply and the times of request and reply.
     #[must_use]
     pub fn of(there: LocalClockReading, asked: u64, came: u64) -> Self {
-        let way = came.saturating_sub(asked);
-        let ahead = i128::from(there.now_us) - i128::from(asked) - i128::from(way / 2);
+        let round_trip = came.saturating_sub(asked);
+        let ahead = i128::from(there.now_us) - i128::from(asked) - i128::from(round_trip / 2);
         let ahead_us = i64::try_from(ahead).unwrap_or(if ahead < 0 { i64::MIN } else { i64::MAX });
         let LocalClockReading { kept_by, follows, right_in_s, .. } = there;
-        Self { ahead_us, error_us: way.div_ceil(2), kept_by, follows, right_in_s }
+        Self { ahead_us, error_us: round_trip.div_ceil(2), kept_by, follows, right_in_s }
     }
 }
 
@@ -81,7 +81,7 @@ pub fn now_us() -> u64 {
 }
 
 /// Uses the first clock that was measured as the reference.
-fn compared(seen: Vec<(ServerName, Result<ClockSample, String>)>) -> Vec<ServerClock> {
+fn compare_clocks(seen: Vec<(ServerName, Result<ClockSample, String>)>) -> Vec<ServerClock> {
     let first = seen.iter().find_map(|(name, clock)| Some((name.clone(), clock.as_ref().ok()?.clone())));
     let (reference, base) = first.unzip();
     let base = base.unwrap_or_default();
@@ -113,18 +113,18 @@ impl App {
     /// Not allowed.
     pub async fn cluster_clocks(&self, by: &Caller) -> Result<Vec<ServerClock>, AppError> {
         by.must_be(Role::Viewer)?;
-        Ok(compared(self.seen_clocks().await))
+        Ok(compare_clocks(self.measure_clocks().await))
     }
 
     /// Measures every server's clock, in order of server number.
-    async fn seen_clocks(&self) -> Vec<(ServerName, Result<ClockSample, String>)> {
+    async fn measure_clocks(&self) -> Vec<(ServerName, Result<ClockSample, String>)> {
         let (state, me) = (self.applied(), self.node.status().server);
         let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
         let mut servers: Vec<_> = state.servers.iter().collect();
         servers.retain(|(_, entry)| entry.config.value.role.runs_groups() && entry.presence.is_some());
         servers.sort_by_key(|(_, entry)| entry.config.value.number);
         let (state, me) = (&state, &me);
-        let look = |name: ServerName| async move {
+        let measure = |name: ServerName| async move {
             let seen = if name == *me {
                 let LocalClockReading { kept_by, follows, right_in_s, .. } = self.own_clock();
                 Ok(ClockSample { kept_by, follows, right_in_s, ..ClockSample::default() })
@@ -133,7 +133,7 @@ impl App {
             };
             (name, seen)
         };
-        join_all(servers.into_iter().map(|(name, _)| look(name.clone()))).await
+        join_all(servers.into_iter().map(|(name, _)| measure(name.clone()))).await
     }
 
     /// This server's clock.
@@ -149,13 +149,13 @@ impl App {
         // Do the slow part before reading the clock.
         let mut kept_by = self.other_time_service().unwrap_or_default();
         let (mut follows, mut right_in_s) = (String::new(), 0);
-        if let Some(standing) = self.clock.as_ref().map(|stands| stands.borrow().clone())
+        if let Some(state) = self.clock.as_ref().map(|rx| rx.borrow().clone())
             && kept_by.is_empty()
         {
-            follows = standing.follows().map(ToString::to_string).unwrap_or_default();
-            right_in_s = standing.takes().as_secs();
-            kept_by = match standing {
-                ClockSyncState::Kept(keeper) => keeper,
+            follows = state.follows().map(ToString::to_string).unwrap_or_default();
+            right_in_s = state.takes().as_secs();
+            kept_by = match state {
+                ClockSyncState::Kept(time_service) => time_service,
                 _ if follows.is_empty() => String::new(),
                 _ => "Tasuki".to_owned(),
             };
@@ -197,10 +197,12 @@ mod tests {
             ("lala".into(), seen(2000, 50)),
             ("mimi".into(), seen(0, 0)),
         ];
-        let clocks = compared(all);
+        let clocks = compare_clocks(all);
         let short: Vec<_> =
             clocks.iter().map(|c| (c.reference, c.ahead_us, c.error_us, c.problem.as_str())).collect();
         assert_eq!(short, [(false, 0, 0, "it is off"), (true, 0, 0, ""), (false, -2000, 50, "")]);
-        assert!(compared(vec![("kiki".into(), Err(String::new()))]).iter().all(|clock| !clock.reference));
+        assert!(
+            compare_clocks(vec![("kiki".into(), Err(String::new()))]).iter().all(|clock| !clock.reference)
+        );
     }
 }

@@ -53,7 +53,7 @@ impl App {
             Ok(Err(_)) | Err(_) => (self.state_for_display(), false),
         };
         let last = confirmed.then_some(&*self.stranded);
-        Ok(status::cluster_after(&state, &self.node.view(), &self.node.status(), last))
+        Ok(status::cluster_with_cache(&state, &self.node.view(), &self.node.status(), last))
     }
 
     /// Enters maintenance mode: groups keep running, unmanaged.

@@ -118,8 +118,8 @@ impl App {
         by.must_be(Role::Admin)?;
         let (config, warnings) = parse(text, file)?;
         let state = self.node.read().await?;
-        super::votes::same_files(&state, &config)?;
-        let read = text::undoes_nothing(&state, text, &config)?;
+        super::votes::ensure_same_files(&state, &config)?;
+        let read = text::check_no_lost_update(&state, text, &config)?;
         self.adopt_from(by, &state, config, warnings, dry_run, read, text::ConfigSource::File(text)).await
     }
 
@@ -149,19 +149,20 @@ impl App {
         read: Vec<(Key, Revision)>,
         wanted: text::ConfigSource<'_>,
     ) -> Result<Push, AppError> {
-        let mut wishes = vec![(level::of_config(&config), APPLY_WITHIN)];
+        let mut wanted_levels = vec![(level::of_config(&config), APPLY_WITHIN)];
         if state.highest_spoken() >= Level::ROLES {
-            wishes.push((Level::ROLES, TEXT_WITHIN));
+            wanted_levels.push((Level::ROLES, TEXT_WITHIN));
         }
-        wishes.retain(|(level, _)| state.is_soon_at(*level));
+        wanted_levels.retain(|(level, _)| state.is_soon_at(*level));
         let newer;
-        let state = if wishes.is_empty() {
+        let state = if wanted_levels.is_empty() {
             state
         } else {
-            for (wish, within) in wishes {
+            for (wanted_level, within) in wanted_levels {
                 let mut states = self.node.watch();
                 // After a timeout, the refusal names the members that have not reported.
-                let _ = tokio::time::timeout(within, states.wait_for(|state| state.level() >= wish)).await;
+                let _ = tokio::time::timeout(within, states.wait_for(|state| state.level() >= wanted_level))
+                    .await;
             }
             newer = self.node.read().await?;
             &newer
@@ -170,17 +171,17 @@ impl App {
         would_accept(state, by, command.clone())?;
         let consequences = consequences(state, &config, self.resources.as_deref()).await;
         let text = tasuki_config::to_toml(&config);
-        let checked = self.ask_all(state, &config, &text, Revision(0)).await;
-        if let Some(why) = refused_by(&checked) {
+        let checked = self.check_on_all_servers(state, &config, &text, Revision(0)).await;
+        if let Some(why) = refusal_reasons(&checked) {
             return Err(AppError::ConfigElsewhere(why));
         }
         if dry_run {
             return Ok(Push { revision: None, servers: checked, warnings, consequences });
         }
-        let accepted = self.propose_on(by, command, read).await?;
+        let accepted = self.propose_if_unchanged(by, command, read).await?;
         // Use the old endpoints: a server whose endpoint changes opens the new one at once, and closes the
         // old one only at its next start.
-        let servers = self.ask_all(state, &config, "", accepted.revision).await;
+        let servers = self.check_on_all_servers(state, &config, "", accepted.revision).await;
         Ok(Push { revision: Some(accepted.revision), servers, warnings, consequences })
     }
 
@@ -197,7 +198,11 @@ impl App {
         let config_json = serde_json::to_string(&secrets::shown_to(by, &config)).map_err(|error| {
             AppError::Failed(format!("cannot serialise the configuration as JSON: {error}"))
         })?;
-        Ok(ShownConfig { text: text::shown(&state, by, &config), revision: state.revision, config_json })
+        Ok(ShownConfig {
+            text: text::render_for_caller(&state, by, &config),
+            revision: state.revision,
+            config_json,
+        })
     }
 
     /// Runs the checks that only this server can run, then waits a few seconds at most for revision
@@ -217,7 +222,7 @@ impl App {
             by.must_be(Role::Admin)?;
         }
         let problems =
-            if text.is_empty() { Vec::new() } else { self.problems_here(&parse(text, "")?.0).await };
+            if text.is_empty() { Vec::new() } else { self.local_problems(&parse(text, "")?.0).await };
         let mut states = self.node.watch();
         // A timeout is not an error: the reply carries this server's revision.
         let _ = tokio::time::timeout(APPLY_WITHIN, states.wait_for(|s| s.revision >= wait_for)).await;
@@ -226,7 +231,7 @@ impl App {
     }
 
     /// The requirements of this server's groups and resources that it does not meet.
-    async fn problems_here(&self, config: &ClusterConfig) -> Vec<String> {
+    async fn local_problems(&self, config: &ClusterConfig) -> Vec<String> {
         let here = self.node.status().server;
         let mut mine = config.clone();
         mine.groups = units(config);
@@ -238,7 +243,7 @@ impl App {
         for resource in mine.groups.values_mut().flat_map(|unit| unit.resources.values_mut()) {
             resource.kind = resource.kind.on(&here);
         }
-        let mut problems = scripts_missing(&mine, &self.scripts);
+        let mut problems = missing_scripts(&mine, &self.scripts);
         if let Some(check) = &self.resources {
             problems.extend(check.unfit(&mine.groups).await);
             problems.extend(check.lacks(new_requirements(&self.applied(), mine, &here)).await);
@@ -246,7 +251,7 @@ impl App {
         problems
     }
 
-    async fn ask_all(
+    async fn check_on_all_servers(
         &self,
         state: &State,
         config: &ClusterConfig,
@@ -258,7 +263,7 @@ impl App {
             let here = here.clone();
             async move {
                 let answer = if *server == here {
-                    Some(self.check_this(config, text, wait_for).await)
+                    Some(self.check_locally(config, text, wait_for).await)
                 } else if state.presence(server).is_none() {
                     None
                 } else {
@@ -266,19 +271,19 @@ impl App {
                     let addresses = addresses_of(state, server);
                     Some(self.fleet.check_there(server, &addresses, port, text, wait_for).await)
                 };
-                answer_of(server, answer, wait_for)
+                to_server_push(server, answer, wait_for)
             }
         });
         futures::future::join_all(questions).await
     }
 
-    async fn check_this(
+    async fn check_locally(
         &self,
         config: &ClusterConfig,
         text: &str,
         wait_for: Revision,
     ) -> Result<LocalCheck, String> {
-        let problems = if text.is_empty() { Vec::new() } else { self.problems_here(config).await };
+        let problems = if text.is_empty() { Vec::new() } else { self.local_problems(config).await };
         let mut states = self.node.watch();
         let _ = tokio::time::timeout(APPLY_WITHIN, states.wait_for(|s| s.revision >= wait_for)).await;
         let revision = states.borrow().revision;
@@ -310,7 +315,7 @@ fn new_requirements(state: &State, mine: ClusterConfig, here: &ServerName) -> Ne
 }
 
 /// The first few problems, and the number of the rest.
-fn listed(problems: &[String]) -> String {
+fn summarise_problems(problems: &[String]) -> String {
     let mut length = 0;
     let fits = |problem: &&String| {
         length += problem.len();
@@ -325,19 +330,20 @@ fn listed(problems: &[String]) -> String {
 }
 
 /// The reasons for a refusal. Servers with the same reason are listed together.
-fn refused_by(servers: &[ServerPush]) -> Option<String> {
-    let mut said: Vec<(&str, Vec<&str>)> = Vec::new();
+fn refusal_reasons(servers: &[ServerPush]) -> Option<String> {
+    let mut reasons: Vec<(&str, Vec<&str>)> = Vec::new();
     for push in servers.iter().filter(|push| push.result == PushResult::Refused) {
-        match said.iter_mut().find(|(why, _)| *why == push.detail) {
+        match reasons.iter_mut().find(|(why, _)| *why == push.detail) {
             Some((_, who)) => who.push(push.server.as_str()),
-            None => said.push((&push.detail, vec![push.server.as_str()])),
+            None => reasons.push((&push.detail, vec![push.server.as_str()])),
         }
     }
-    let said: Vec<String> = said.iter().map(|(why, who)| format!("{}: {why}", who.join(", "))).collect();
-    (!said.is_empty()).then(|| listed(&said))
+    let reasons: Vec<String> =
+        reasons.iter().map(|(why, who)| format!("{}: {why}", who.join(", "))).collect();
+    (!reasons.is_empty()).then(|| summarise_problems(&reasons))
 }
 
-fn answer_of(
+fn to_server_push(
     server: &ServerName,
     answer: Option<Result<LocalCheck, String>>,
     wait_for: Revision,
@@ -347,7 +353,9 @@ fn answer_of(
         Some(Err(why)) => {
             (PushResult::Unreachable, format!("{why}; it applies the configuration when it returns"))
         }
-        Some(Ok(check)) if !check.problems.is_empty() => (PushResult::Refused, listed(&check.problems)),
+        Some(Ok(check)) if !check.problems.is_empty() => {
+            (PushResult::Refused, summarise_problems(&check.problems))
+        }
         Some(Ok(_)) if wait_for == Revision(0) => (PushResult::Checked, "validation passed".to_owned()),
         Some(Ok(check)) if check.revision >= wait_for => {
             (PushResult::Applied, format!("applied, revision {}", check.revision))
@@ -399,12 +407,12 @@ pub fn parse(text: &str, file: &str) -> Result<(ClusterConfig, Vec<Problem>), Ap
 /// Converts a problem of the configuration crate for the front ends.
 #[must_use]
 pub fn problem(from: &tasuki_config::Problem) -> Problem {
-    let place = |place: Option<usize>| place.and_then(|n| u32::try_from(n).ok()).unwrap_or(0);
+    let position = |position: Option<usize>| position.and_then(|n| u32::try_from(n).ok()).unwrap_or(0);
     Problem {
         code: from.code.to_string(),
         file: from.file.clone(),
-        line: place(from.line),
-        column: place(from.column),
+        line: position(from.line),
+        column: position(from.column),
         message: from.message.clone(),
         remedy: from.remedy.clone(),
         warning: from.code.is_warning(),
@@ -412,15 +420,15 @@ pub fn problem(from: &tasuki_config::Problem) -> Problem {
     }
 }
 
-fn scripts_missing(config: &ClusterConfig, base: &std::path::Path) -> Vec<String> {
+fn missing_scripts(config: &ClusterConfig, base: &std::path::Path) -> Vec<String> {
     match tasuki_config::check_scripts(config, base) {
         Ok(()) => Vec::new(),
-        Err(errors) => errors.problems().iter().map(in_one_line).collect(),
+        Err(errors) => errors.problems().iter().map(format_problem).collect(),
     }
 }
 
 /// Formats a problem on this server, with the value found and the remedy.
-fn in_one_line(problem: &tasuki_config::Problem) -> String {
+fn format_problem(problem: &tasuki_config::Problem) -> String {
     let found = problem.found.as_ref().map(|found| format!(": {found}")).unwrap_or_default();
     format!("{}{found} ({}); {}", problem.message, problem.code, problem.remedy)
 }
@@ -435,16 +443,16 @@ mod tests {
 
     #[test]
     fn a_common_message_is_reported_once_and_bounded() {
-        let said = |server: &str, problems: &[String]| ServerPush {
+        let refused = |server: &str, problems: &[String]| ServerPush {
             server: server.into(),
             result: PushResult::Refused,
-            detail: listed(problems),
+            detail: summarise_problems(problems),
         };
         let (one, many) = (vec!["x is missing".to_owned()], vec!["y is missing".to_owned(); 5000]);
-        let fine = ServerPush { result: PushResult::Checked, ..said("nana", &one) };
-        assert_eq!(refused_by(std::slice::from_ref(&fine)), None);
-        let all = [said("kiki", &one), said("lala", &many), said("mimi", &one), fine];
-        let text = refused_by(&all).unwrap_or_default();
+        let fine = ServerPush { result: PushResult::Checked, ..refused("nana", &one) };
+        assert_eq!(refusal_reasons(std::slice::from_ref(&fine)), None);
+        let all = [refused("kiki", &one), refused("lala", &many), refused("mimi", &one), fine];
+        let text = refusal_reasons(&all).unwrap_or_default();
         assert!(text.starts_with("kiki, mimi: x is missing; lala: y is missing; y is missing"), "{text}");
         assert!(text.ends_with("; and 4980 more") && text.len() < 500, "{text}");
     }

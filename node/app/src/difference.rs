@@ -66,13 +66,13 @@ fn compare<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<Line<'a>> {
         lines.extend(old_middle.iter().map(|line| Line::Old(line)));
         lines.extend(new_middle.iter().map(|line| Line::New(line)));
     } else {
-        middle(old_middle, new_middle, &mut lines);
+        align_lcs(old_middle, new_middle, &mut lines);
     }
     lines.extend(old[old.len() - tail..].iter().map(|line| Line::Same(line)));
     lines
 }
 
-fn middle<'a>(old: &[&'a str], new: &[&'a str], lines: &mut Vec<Line<'a>>) {
+fn align_lcs<'a>(old: &[&'a str], new: &[&'a str], lines: &mut Vec<Line<'a>>) {
     // common[i][j]: how many lines old[i..] and new[j..] have in common, in order.
     let width = new.len() + 1;
     let mut common = vec![0u32; (old.len() + 1) * width];

@@ -20,7 +20,7 @@ use super::{
     config::{Push, problem},
     pools::no_such_pool,
     resources::{ResourceError, no_such_resource},
-    types::{no_such_type, tree_of},
+    types::{build_type_tree, no_such_type},
 };
 
 impl App {
@@ -54,7 +54,7 @@ impl App {
         self.edit(
             by,
             dry_run,
-            |state| resource_is_there(state, name),
+            |state| check_resource_exists(state, name),
             |config| tasuki_config::edit_modify(config, Kind::Resource, name.as_str(), &changes),
         )
         .await
@@ -73,7 +73,7 @@ impl App {
         self.edit(
             by,
             dry_run,
-            |state| resource_is_there(state, name),
+            |state| check_resource_exists(state, name),
             |config| tasuki_config::edit_delete(config, Kind::Resource, name.as_str()),
         )
         .await
@@ -96,7 +96,7 @@ impl App {
             false => Err(no_such_resource(state, name).into()),
         };
         by.must_be(Role::Operator)?;
-        self.edited(by, false, there, |config| {
+        self.apply_edit(by, false, there, |config| {
             tasuki_config::edit_modify(config, Kind::Resource, name.as_str(), &changes)
         })
         .await
@@ -126,7 +126,7 @@ impl App {
     /// Not allowed, no such type, a built-in one, still in use, no quorum.
     pub async fn type_delete(&self, by: &Caller, name: &TypeName, dry_run: bool) -> Result<Push, AppError> {
         let there = |state: &State| {
-            let tree: TypeTree = tree_of(state)?;
+            let tree: TypeTree = build_type_tree(state)?;
             match () {
                 () if !tree.contains(name) => Err(no_such_type(&tree, name).into()),
                 () if tree.is_built_in(name) => Err(ResourceError::BuiltIn(format!("type {name}")).into()),
@@ -161,7 +161,7 @@ impl App {
         self.edit(
             by,
             dry_run,
-            |state| pool_is_there(state, name),
+            |state| check_pool_exists(state, name),
             |config| tasuki_config::edit_modify(config, Kind::Pool, name.as_str(), &changes),
         )
         .await
@@ -175,7 +175,7 @@ impl App {
         self.edit(
             by,
             dry_run,
-            |state| pool_is_there(state, name),
+            |state| check_pool_exists(state, name),
             |config| tasuki_config::edit_delete(config, Kind::Pool, name.as_str()),
         )
         .await
@@ -190,10 +190,10 @@ impl App {
         change: impl FnOnce(&ClusterConfig) -> Result<ClusterConfig, ConfigErrors>,
     ) -> Result<Push, AppError> {
         by.must_be(Role::Admin)?;
-        self.edited(by, dry_run, may, change).await
+        self.apply_edit(by, dry_run, may, change).await
     }
 
-    async fn edited(
+    async fn apply_edit(
         &self,
         by: &Caller,
         dry_run: bool,
@@ -213,7 +213,7 @@ impl App {
 }
 
 /// Accepts a standalone resource or a member of a group.
-fn resource_is_there(state: &State, name: &ResourceName) -> Result<(), AppError> {
+fn check_resource_exists(state: &State, name: &ResourceName) -> Result<(), AppError> {
     if state.definitions.contains_key(name) {
         return Ok(());
     }
@@ -223,7 +223,7 @@ fn resource_is_there(state: &State, name: &ResourceName) -> Result<(), AppError>
     }
 }
 
-fn pool_is_there(state: &State, name: &PoolName) -> Result<(), AppError> {
+fn check_pool_exists(state: &State, name: &PoolName) -> Result<(), AppError> {
     match state.pools.contains_key(name) {
         true => Ok(()),
         false if [FREE, GENERIC].contains(&name.as_str()) => {

@@ -30,13 +30,13 @@ pub enum AppError {
     #[error("the outcome is unknown: {0}")]
     Unclear(String),
     /// The caller's role is insufficient.
-    #[error("{}; this needs {}", standing(who, *has), needs.word())]
+    #[error("{}; this needs {}", describe_caller(who, *has), needs.word())]
     PermissionDenied { who: String, has: Role, needs: Role },
     /// The caller has no valid credentials.
     #[error("{0}")]
     Unauthenticated(String),
     /// The configuration is invalid.
-    #[error("the configuration has {} error{}", mistakes(.0), if mistakes(.0) == 1 { "" } else { "s" })]
+    #[error("the configuration has {} error{}", count_errors(.0), if count_errors(.0) == 1 { "" } else { "s" })]
     Config(Vec<Problem>),
     /// The configuration failed validation on a server.
     #[error("{0}")]
@@ -102,7 +102,7 @@ pub struct Problem {
 }
 
 /// Describes a caller and its role.
-fn standing(who: &str, has: Role) -> String {
+fn describe_caller(who: &str, has: Role) -> String {
     let who = if who.starts_with("server ") { who.to_owned() } else { format!("user {who}") };
     match has {
         Role::Nobody => format!("{who} has no role here"),
@@ -110,7 +110,7 @@ fn standing(who: &str, has: Role) -> String {
     }
 }
 
-fn mistakes(problems: &[Problem]) -> usize {
+fn count_errors(problems: &[Problem]) -> usize {
     problems.iter().filter(|problem| !problem.warning).count()
 }
 

@@ -46,7 +46,7 @@ impl App {
                     Ok(event) => Some((event, events)),
                     Err(RecvError::Closed) => None,
                     Err(RecvError::Lagged(lost)) => Some((
-                        app.gap(format!("{lost} events were lost: the subscriber is too slow")),
+                        app.gap_event(format!("{lost} events were lost: the subscriber is too slow")),
                         events,
                     )),
                 }
@@ -64,14 +64,15 @@ impl App {
         Ok(self.registry_watch(by, after, String::new())?.flat_map(move |WatchedChange { change, gap }| {
             let status = app.node.status();
             let event = Event::of(&change, &status.server, status.now);
-            let lost = gap
-                .then(|| app.gap(format!("changes before revision {} are no longer kept", change.revision)));
+            let lost = gap.then(|| {
+                app.gap_event(format!("changes before revision {} are no longer kept", change.revision))
+            });
             stream::iter(lost.into_iter().chain([event]))
         }))
     }
 
     /// An event that reports lost events.
-    fn gap(&self, text: String) -> Event {
+    fn gap_event(&self, text: String) -> Event {
         let status = self.node.status();
         Event {
             at: wall_now(),

@@ -20,7 +20,7 @@ use tasuki_core::{
 use super::{
     AppError,
     error::Kind,
-    history::{units_named, unknown},
+    history::{units_named, unknown_name},
     monitors,
     status::{self, GroupStatus},
 };
@@ -64,7 +64,7 @@ pub struct OtherServer {
 pub fn explain_named(state: &State, name: &str) -> Result<Vec<Explanation>, AppError> {
     let units = units_named(state, name);
     if units.is_empty() {
-        return Err(unknown(name));
+        return Err(unknown_name(name));
     }
     units.iter().map(|unit| explain(state, unit)).collect()
 }
@@ -84,11 +84,11 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let input = Input { state, fit: &fit, since_start: Duration::MAX };
     let report = report(&input, name);
     let standings = report.iter().flat_map(|report| &report.servers);
-    let others = standings.filter(|(_, standing)| *standing != CandidateStatus::Owner);
-    let lack = state.lacking.get(name).map(|lack| &lack.value);
-    let not_there = others.map(|(server, standing)| {
-        let mut other = not_there(state, entry, server, standing);
-        if let Some(Some(what)) = lack.and_then(|lack| lack.servers.get(server)) {
+    let others = standings.filter(|(_, status)| *status != CandidateStatus::Owner);
+    let missing = state.lacking.get(name).map(|missing| &missing.value);
+    let not_there = others.map(|(server, status)| {
+        let mut other = explain_other_server(state, entry, server, status);
+        if let Some(Some(what)) = missing.and_then(|missing| missing.servers.get(server)) {
             other.because.push(format!("it also lacks something that the group needs: {what}"));
         }
         other
@@ -102,7 +102,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
         .collect();
     Ok(Explanation {
         group: status::group_in(state, name, entry),
-        because: because(state, name, entry, report.as_ref()),
+        because: placement_reasons(state, name, entry, report.as_ref()),
         not_there,
         failures: failures(state, entry),
         history: touched[touched.len().saturating_sub(HISTORY_SHOWN)..].to_vec(),
@@ -119,108 +119,113 @@ fn is_about(key: &Key, group: &GroupName) -> bool {
     }
 }
 
-fn because(state: &State, name: &GroupName, entry: &GroupEntry, report: Option<&Report>) -> Vec<String> {
+fn placement_reasons(
+    state: &State,
+    name: &GroupName,
+    entry: &GroupEntry,
+    report: Option<&Report>,
+) -> Vec<String> {
     let ownership = &entry.ownership.value;
-    let mut said = Vec::new();
+    let mut reasons = Vec::new();
     match (&ownership.owner, &ownership.assigned) {
-        (Some(owner), Some(assigned)) => said.push(format!(
+        (Some(owner), Some(assigned)) => reasons.push(format!(
             "{owner} owns it since {} (epoch {}): {}",
             assigned.at, ownership.epoch, assigned.reason
         )),
-        (Some(owner), None) => said.push(format!("{owner} owns it (epoch {})", ownership.epoch)),
+        (Some(owner), None) => reasons.push(format!("{owner} owns it (epoch {})", ownership.epoch)),
         (None, _) => match &ownership.previous {
-            Some(previous) => said.push(format!("it has no owner; the last one was {previous}")),
-            None => said.push("it has never had an owner".to_owned()),
+            Some(previous) => reasons.push(format!("it has no owner; the last one was {previous}")),
+            None => reasons.push("it has never had an owner".to_owned()),
         },
     }
     match report.map(|report| &report.place) {
         Some(UnitLocation::Leaves { because, .. }) if ownership.release.is_none() => {
-            said.push(format!("it is about to leave: {because}"));
+            reasons.push(format!("it is about to leave: {because}"));
         }
-        Some(UnitLocation::Goes { server }) => said.push(format!("{server} is about to get it")),
-        Some(UnitLocation::Nowhere { because }) => said.push(because.to_string()),
+        Some(UnitLocation::Goes { server }) => reasons.push(format!("{server} is about to get it")),
+        Some(UnitLocation::Nowhere { because }) => reasons.push(because.to_string()),
         Some(UnitLocation::Owned { .. } | UnitLocation::Leaves { .. }) | None => {}
     }
     let mut others = report.into_iter().flat_map(|report| &report.servers);
-    let could = |(_, standing): &(ServerName, CandidateStatus)| {
-        !matches!(standing, CandidateStatus::Owner | CandidateStatus::Rejected { .. })
+    let could = |(_, status): &(ServerName, CandidateStatus)| {
+        !matches!(status, CandidateStatus::Owner | CandidateStatus::Rejected { .. })
     };
     if ownership.owner.is_some() && !others.any(could) {
-        said.push("no other server could take it now".to_owned());
+        reasons.push("no other server could take it now".to_owned());
     }
     if let (Some(owner), Some(UnitLocation::Owned { .. })) =
         (&ownership.owner, report.map(|report| &report.place))
         && state.standby(owner).is_some()
     {
-        said.push(format!(
+        reasons.push(format!(
             "{owner} is on standby: the group moves once it can run elsewhere with everything colocated with it"
         ));
     }
-    let aside = monitors::of_group(state, name, entry).into_iter().filter_map(|monitor| {
+    let inactive_monitors = monitors::of_group(state, name, entry).into_iter().filter_map(|monitor| {
         Some(format!("monitor {} is {}: its failures trigger no recovery", monitor.name, monitor.aside()?))
     });
-    said.extend(aside);
+    reasons.extend(inactive_monitors);
     if let Some(release) = &ownership.release {
         let next = release.to.as_ref().map_or_else(String::new, |to| format!(", to go to {to}"));
-        said.push(format!("its owner is asked to stop it{next}: {}", release.reason));
+        reasons.push(format!("its owner is asked to stop it{next}: {}", release.reason));
     }
     if let Some(vacated) = &ownership.vacated {
-        said.push(format!("it was given up: {}", vacated.reason));
+        reasons.push(format!("it was given up: {}", vacated.reason));
         if let Some(to) = &vacated.to {
-            said.push(format!("{to} is chosen as the next owner"));
+            reasons.push(format!("{to} is chosen as the next owner"));
         }
     }
     if entry.target.value == Target::Offline && ownership.owner.is_some() {
-        said.push("its desired state is offline".to_owned());
+        reasons.push("its desired state is offline".to_owned());
     }
     if let Some(report) = status::current_report(entry) {
         if let Some(failed) = &report.failed {
-            let what = failed_how(failed.kind);
-            said.push(format!("resource {} {what}", failed.resource));
+            let what = describe_failure(failed.kind);
+            reasons.push(format!("resource {} {what}", failed.resource));
         }
         for (resource, report) in report.resources.iter().filter(|(_, r)| !r.detail.is_empty()) {
-            said.push(format!("resource {resource}: {}", report.detail));
+            reasons.push(format!("resource {resource}: {}", report.detail));
         }
     }
-    said.extend(report.and_then(|report| report.withheld.as_ref()).map(ToString::to_string));
-    if let Some((resource, what)) = status::lack(state, name, entry) {
-        said.push(format!("{resource} waits: {what}; it moves once another server is known to have it"));
+    reasons.extend(report.and_then(|report| report.withheld.as_ref()).map(ToString::to_string));
+    if let Some((resource, what)) = status::unmet_requirement(state, name, entry) {
+        reasons.push(format!("{resource} waits: {what}; it moves once another server is known to have it"));
     }
     match state.cluster_mode() {
         ClusterMode::Running => {}
         ClusterMode::Suspended => {
-            said.push("the cluster is suspended: nothing starts, stops or moves automatically".to_owned());
+            reasons.push("the cluster is suspended: nothing starts, stops or moves automatically".to_owned());
         }
-        ClusterMode::Stopping(_) => said.push("the cluster is shutting down".to_owned()),
+        ClusterMode::Stopping(_) => reasons.push("the cluster is shutting down".to_owned()),
     }
     match &entry.config {
-        None => said.push("the configuration no longer has it".to_owned()),
+        None => reasons.push("the configuration no longer has it".to_owned()),
         Some(config) if config.value.failover == Automatic::Manual => {
-            said.push("its failover is manual: after a failure it waits for an operator".to_owned());
+            reasons.push("its failover is manual: after a failure it waits for an operator".to_owned());
         }
         Some(_) => {}
     }
-    said
+    reasons
 }
 
-fn not_there(
+fn explain_other_server(
     state: &State,
     entry: &GroupEntry,
     server: &ServerName,
-    standing: &CandidateStatus,
+    status: &CandidateStatus,
 ) -> OtherServer {
-    let (available, mut because) = match standing {
+    let (available, mut because) = match status {
         // Not reached: the owner is filtered out.
         CandidateStatus::Owner => (true, Vec::new()),
         CandidateStatus::Rejected { why } => (false, vec![why.to_string()]),
         CandidateStatus::Best { by } => {
-            let words = "it is the best eligible server";
-            (true, vec![by.map_or_else(|| words.to_owned(), |by| format!("{words}: {by}"))])
+            let text = "it is the best eligible server";
+            (true, vec![by.map_or_else(|| text.to_owned(), |by| format!("{text}: {by}"))])
         }
         CandidateStatus::Worse { than, by } => (true, vec![format!("{than} is better: {by}")]),
         CandidateStatus::Stays { by } => {
             let leaves = entry.ownership.value.release.is_some();
-            let but = if leaves { String::new() } else { format!(", but {}", stays(entry, server)) };
+            let but = if leaves { String::new() } else { format!(", but {}", why_not_moved(entry, server)) };
             (true, vec![format!("it would be better: {by}{but}")])
         }
     };
@@ -252,7 +257,7 @@ fn not_there(
 }
 
 /// Why a running group does not move to a better server.
-fn stays(entry: &GroupEntry, server: &ServerName) -> &'static str {
+fn why_not_moved(entry: &GroupEntry, server: &ServerName) -> &'static str {
     let config = entry.config.as_ref().map(|config| &config.value);
     let automatic = config.is_some_and(|config| config.failback == Automatic::Auto);
     let home = config.is_some_and(|config| config.servers.first() == Some(server));
@@ -269,28 +274,33 @@ fn failures(state: &State, entry: &GroupEntry) -> Vec<String> {
     let mut all: Vec<(&FailureRecord, String)> = kept
         .flat_map(|(resource, records)| {
             records.iter().map(move |one| {
-                let how = failed_how(one.kind);
-                let said =
-                    said_then(state, resource, one).map(|said| format!(": {said}")).unwrap_or_default();
-                (one, format!("{}: resource {resource} {how} on {}{said}", one.at, one.server))
+                let how = describe_failure(one.kind);
+                let message = failure_message(state, resource, one)
+                    .map(|message| format!(": {message}"))
+                    .unwrap_or_default();
+                (one, format!("{}: resource {resource} {how} on {}{message}", one.at, one.server))
             })
         })
         .collect();
     all.sort_by_key(|(one, _)| one.at);
     let shown = all.len().saturating_sub(FAILURES_SHOWN);
-    all.into_iter().skip(shown).map(|(_, words)| words).collect()
+    all.into_iter().skip(shown).map(|(_, text)| text).collect()
 }
 
 /// The resource's message at a failure, if the history still has it. It is recorded just after the failure.
-fn said_then<'a>(state: &'a State, resource: &ResourceName, failure: &FailureRecord) -> Option<&'a str> {
+fn failure_message<'a>(
+    state: &'a State,
+    resource: &ResourceName,
+    failure: &FailureRecord,
+) -> Option<&'a str> {
     let by = Author::Server(failure.server.clone());
     let noted = state.history.iter().filter(|change| change.author == by && change.at >= failure.at);
     let within = noted.take_while(|change| change.at.0 <= failure.at.0.saturating_add(NOTED_WITHIN));
-    let mut said = within.filter_map(|change| change.reason.as_deref());
-    said.find_map(|said| said.strip_prefix(resource.as_str())?.strip_prefix(": "))
+    let mut reasons = within.filter_map(|change| change.reason.as_deref());
+    reasons.find_map(|reasons| reasons.strip_prefix(resource.as_str())?.strip_prefix(": "))
 }
 
-fn failed_how(kind: FailureKind) -> &'static str {
+fn describe_failure(kind: FailureKind) -> &'static str {
     match kind {
         FailureKind::Start => "did not start",
         FailureKind::Ended => "exited unexpectedly",

@@ -57,7 +57,7 @@ impl App {
         by.must_be(Role::Viewer)?;
         let state = self.applied();
         let fences = state.settings.as_ref().map(|settings| &settings.value.fences);
-        Ok(fences.into_iter().flatten().map(|(name, config)| device(&state, name, config)).collect())
+        Ok(fences.into_iter().flatten().map(|(name, config)| device_view(&state, name, config)).collect())
     }
 
     /// The fencing levels and the state of the last fencing, for one server or all.
@@ -75,7 +75,7 @@ impl App {
             .filter(|(server, entry)| {
                 wanted(server) && (name.is_some() || entry.config.value.role.runs_groups())
             })
-            .map(|(server, _)| fencing(&state, server))
+            .map(|(server, _)| fencing_view(&state, server))
             .collect();
         match name {
             Some(name) if views.is_empty() => Err(no_server(name)),
@@ -116,12 +116,12 @@ impl App {
     ) -> Result<Revision, AppError> {
         by.must_be(Role::Admin)?;
         let state = self.node.read().await?;
-        let presence = joined(&state, server)?;
-        if fencing(&state, server).levels.is_empty() {
+        let presence = joined_presence(&state, server)?;
+        if fencing_view(&state, server).levels.is_empty() {
             return Err(no_device(server));
         }
         if !acknowledged {
-            return Err(not_acknowledged(format!(
+            return Err(confirmation_required(format!(
                 "fencing {server} abruptly stops everything that runs there"
             )));
         }
@@ -144,7 +144,7 @@ impl App {
     ) -> Result<Revision, AppError> {
         by.must_be(Role::Admin)?;
         let state = self.node.read().await?;
-        let incarnation = joined(&state, server)?.incarnation;
+        let incarnation = joined_presence(&state, server)?.incarnation;
         let heard = self.node.view().peers.get(server).is_some_and(|peer| !peer.is_silent());
         if heard || self.node.status().server == *server {
             return Err(AppError::Coded {
@@ -158,7 +158,7 @@ impl App {
         if !acknowledged {
             let message =
                 format!("if {server} is not powered off, its services will run twice (split brain)");
-            return Err(not_acknowledged(message));
+            return Err(confirmation_required(message));
         }
         let command = Command::ServerFenced { server: server.clone(), incarnation, by: Vec::new() };
         Ok(self.propose(by, command).await?.revision)
@@ -170,12 +170,12 @@ impl App {
     /// Not allowed, no such server, nothing to lift.
     pub async fn fence_lift(&self, by: &Caller, server: &ServerName) -> Result<Revision, AppError> {
         by.must_be(Role::Admin)?;
-        joined(&*self.node.read().await?, server)?;
+        joined_presence(&*self.node.read().await?, server)?;
         Ok(self.propose(by, Command::FenceLifted { server: server.clone() }).await?.revision)
     }
 }
 
-fn joined<'a>(state: &'a State, server: &ServerName) -> Result<&'a Presence, AppError> {
+fn joined_presence<'a>(state: &'a State, server: &ServerName) -> Result<&'a Presence, AppError> {
     if !state.servers.contains_key(server) {
         return Err(no_server(server));
     }
@@ -183,7 +183,7 @@ fn joined<'a>(state: &'a State, server: &ServerName) -> Result<&'a Presence, App
     state.presence(server).ok_or_else(refusal)
 }
 
-pub(super) fn not_acknowledged(message: String) -> AppError {
+pub(super) fn confirmation_required(message: String) -> AppError {
     let remedy = "add --yes to confirm".to_owned();
     AppError::Coded { code: "TSK-1660".to_owned(), message, remedy, exit: Exit::Usage }
 }
@@ -201,7 +201,7 @@ fn no_device(server: &ServerName) -> AppError {
     }
 }
 
-fn device(state: &State, name: &FenceName, config: &FenceConfig) -> DeviceView {
+fn device_view(state: &State, name: &FenceName, config: &FenceConfig) -> DeviceView {
     let paths = |paths: &[std::path::PathBuf]| {
         paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ")
     };
@@ -224,7 +224,7 @@ fn device(state: &State, name: &FenceName, config: &FenceConfig) -> DeviceView {
     }
 }
 
-fn fencing(state: &State, server: &ServerName) -> FencingView {
+fn fencing_view(state: &State, server: &ServerName) -> FencingView {
     let entry = state.servers.get(server);
     let levels = entry.map(|entry| entry.config.value.fencing.clone()).unwrap_or_default();
     let mut view = FencingView {
@@ -239,7 +239,7 @@ fn fencing(state: &State, server: &ServerName) -> FencingView {
     let Some(fencing) = entry.and_then(|entry| entry.fencing.as_ref()).map(|item| &item.value) else {
         return view;
     };
-    let word = match &fencing.state {
+    let label = match &fencing.state {
         FencingState::Requested => "requested",
         FencingState::Confirmed { by } => {
             view.by.clone_from(by);
@@ -248,7 +248,7 @@ fn fencing(state: &State, server: &ServerName) -> FencingView {
         FencingState::Failed => "failed",
         FencingState::Lifted => "lifted",
     };
-    word.clone_into(&mut view.state);
+    label.clone_into(&mut view.state);
     view.incarnation = fencing.incarnation;
     view.because.clone_from(&fencing.because);
     view.tries.clone_from(&fencing.tries);

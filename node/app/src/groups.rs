@@ -56,7 +56,7 @@ impl App {
         because: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
-        self.propose_because(by, Command::StartGroup { group, on }, because).await
+        self.propose_with_reason(by, Command::StartGroup { group, on }, because).await
     }
 
     /// Sets a group's desired state to offline. `force` allows dependent groups to stop too.
@@ -71,7 +71,7 @@ impl App {
         because: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
-        self.propose_because(by, Command::StopGroup { group, force }, because).await
+        self.propose_with_reason(by, Command::StopGroup { group, force }, because).await
     }
 
     /// Requests a switchover. `force` allows dependent groups to stop.
@@ -87,7 +87,7 @@ impl App {
         because: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
-        self.propose_because(by, Command::MoveGroup { group, to, force }, because).await
+        self.propose_with_reason(by, Command::MoveGroup { group, to, force }, because).await
     }
 
     /// Sets a group's failure counters to zero.

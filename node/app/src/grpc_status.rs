@@ -55,7 +55,7 @@ impl From<AppError> for Status {
 /// A status without our detail is a transport error.
 impl From<Status> for AppError {
     fn from(status: Status) -> Self {
-        let Some(detail) = detail_of(&status) else { return of_transport(&status) };
+        let Some(detail) = detail_of(&status) else { return transport_error(&status) };
         let problems: Vec<Problem> = detail.problems.into_iter().map(Into::into).collect();
         if !problems.is_empty() {
             return Self::Config(problems);
@@ -65,7 +65,7 @@ impl From<Status> for AppError {
     }
 }
 
-fn of_transport(status: &Status) -> AppError {
+fn transport_error(status: &Status) -> AppError {
     match status.code() {
         Code::Unimplemented => {
             AppError::Failed("the node does not know this call: it runs another version".to_owned())

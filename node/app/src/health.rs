@@ -40,8 +40,10 @@ pub fn health(status: &ClusterStatus) -> Health {
         let answer = status.survival.sentence(false);
         found.push((HealthLevel::Critical, answer.trim_start_matches("no: ").to_owned()));
     }
-    found.extend(status.groups.iter().filter_map(group));
-    found.extend(status.servers.iter().filter(|server| server.name != status.seen_from).filter_map(server));
+    found.extend(status.groups.iter().filter_map(group_problem));
+    found.extend(
+        status.servers.iter().filter(|server| server.name != status.seen_from).filter_map(server_problem),
+    );
     match status.mode {
         ModeName::Running => {}
         ModeName::Suspended => found.push((HealthLevel::Warning, "the cluster is suspended".to_owned())),
@@ -62,12 +64,12 @@ pub fn health(status: &ClusterStatus) -> Health {
     }
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     let Some((level, _)) = found.first() else {
-        return Health::only(HealthLevel::Ok, all_well(status));
+        return Health::only(HealthLevel::Ok, healthy_summary(status));
     };
     Health { level: *level, because: found.iter().map(|(_, why)| why.clone()).collect() }
 }
 
-fn all_well(status: &ClusterStatus) -> String {
+fn healthy_summary(status: &ClusterStatus) -> String {
     let online = status.groups.iter().filter(|group| group.state == GroupState::Online).count();
     let counted = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
     format!(
@@ -78,31 +80,31 @@ fn all_well(status: &ClusterStatus) -> String {
     )
 }
 
-fn group(group: &GroupStatus) -> Option<(HealthLevel, String)> {
-    if group.target == Target::Offline {
+fn group_problem(group_problem: &GroupStatus) -> Option<(HealthLevel, String)> {
+    if group_problem.target == Target::Offline {
         return None;
     }
-    let level = match group.state {
+    let level = match group_problem.state {
         GroupState::Online => return None,
         GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => HealthLevel::Warning,
         GroupState::Offline | GroupState::Error => HealthLevel::Critical,
     };
-    let on = group.server.as_ref().map_or_else(String::new, |server| format!(" on {server}"));
-    let why = group.reason.as_ref().map_or_else(String::new, |reason| format!(" ({reason})"));
-    Some((level, format!("{} is {}{on}{why}", group.name, group.state)))
+    let on = group_problem.server.as_ref().map_or_else(String::new, |server| format!(" on {server}"));
+    let why = group_problem.reason.as_ref().map_or_else(String::new, |reason| format!(" ({reason})"));
+    Some((level, format!("{} is {}{on}{why}", group_problem.name, group_problem.state)))
 }
 
-fn server(server: &ServerStatus) -> Option<(HealthLevel, String)> {
-    let how = match server.state {
+fn server_problem(server_problem: &ServerStatus) -> Option<(HealthLevel, String)> {
+    let how = match server_problem.state {
         ServerState::NotJoined => "has not joined",
         ServerState::Down => "is down",
         ServerState::Leaving => "is leaving",
         ServerState::NotHeard => "does not answer",
-        ServerState::Up if server.silent => "is silent",
-        ServerState::Up if server.caution => "has lost heartbeats on some networks",
+        ServerState::Up if server_problem.silent => "is silent",
+        ServerState::Up if server_problem.caution => "has lost heartbeats on some networks",
         ServerState::Up | ServerState::Heard | ServerState::Joined => return None,
     };
-    Some((HealthLevel::Warning, format!("{} {how}", server.name)))
+    Some((HealthLevel::Warning, format!("{} {how}", server_problem.name)))
 }
 
 // Former names.

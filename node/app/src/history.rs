@@ -31,7 +31,7 @@ pub fn units_named(state: &State, name: &str) -> Vec<GroupName> {
 }
 
 /// The error for an unknown name.
-pub(super) fn unknown(name: &str) -> AppError {
+pub(super) fn unknown_name(name: &str) -> AppError {
     AppError::Coded {
         code: "TSK-1726".to_owned(),
         message: format!("there is no object named {name}"),
@@ -42,7 +42,7 @@ pub(super) fn unknown(name: &str) -> AppError {
 }
 
 /// The object name in a key: the segment after the kind.
-fn name_in(key: &Key) -> Option<String> {
+fn object_name(key: &Key) -> Option<String> {
     let path = key.to_string();
     let mut parts = path.split('/');
     let kind = parts.next()?;
@@ -63,7 +63,7 @@ impl App {
         let mut names: BTreeSet<String> = units_named(&state, name).iter().map(ToString::to_string).collect();
         names.insert(name.to_owned());
         let of_name = |key: &Key| {
-            name_in(key).is_some_and(|found| {
+            object_name(key).is_some_and(|found| {
                 names.contains(&found)
                     // Instances that no longer exist.
                     || instances::resource_of(&GroupName::new(found)).is_some_and(|r| r.as_str() == name)
@@ -73,7 +73,7 @@ impl App {
         let newest = state.history.iter().rev().filter(about).take(limit.unwrap_or(HISTORY_SHOWN));
         let mut changes: Vec<Change> = newest.map(|change| Change::clone(change)).collect();
         if changes.is_empty() && !state.keys().iter().any(of_name) {
-            return Err(unknown(name));
+            return Err(unknown_name(name));
         }
         changes.reverse();
         Ok(changes)

@@ -63,7 +63,7 @@ impl App {
         let by = Joiner { key: key_sent(&public_key), began };
         let digest = Token::digest_of(&secret);
         let knock = JoinCredentials { token: &token_id, digest: &digest, server: &server, by: Some(&by) };
-        let entry = before.lets_in(&knock, wall_now()).map_err(not_let_in)?;
+        let entry = before.lets_in(&knock, wall_now()).map_err(join_refusal)?;
         if level < before.level() {
             return Err(Refusal::TooOld { server, speaks: level, level: before.level() }.into());
         }
@@ -92,7 +92,7 @@ impl App {
                 };
                 let accepted = self.propose_as(author, command, None, Vec::new()).await.map_err(|error| {
                     // A concurrent request got there first.
-                    if let AppError::Refused(refusal) = error { not_let_in(refusal) } else { error }
+                    if let AppError::Refused(refusal) = error { join_refusal(refusal) } else { error }
                 })?;
                 welcome.raft_id = accepted.raft_id.ok_or_else(|| {
                     AppError::Failed("the registry assigned no Raft id for this join".to_owned())
@@ -114,7 +114,7 @@ impl App {
 }
 
 /// Adds a remedy to the refusal to replace a running server.
-fn not_let_in(refusal: Refusal) -> AppError {
+fn join_refusal(refusal: Refusal) -> AppError {
     match refusal {
         Refusal::StillUp(server) => MembershipError::Runs(server).into(),
         other => other.into(),

@@ -13,7 +13,7 @@ use tasuki_core::{
 };
 use tasuki_identity::{Identity, KeyOffer, key_sent};
 
-use super::{App, AppError, Caller, Role, fences::not_acknowledged, joins::addresses_of};
+use super::{App, AppError, Caller, Role, fences::confirmation_required, joins::addresses_of};
 
 /// The progress of a key rotation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ impl App {
             since: Some(keys.since),
             by: keys.by.to_string(),
             missing: state.without_keys(stage),
-            outside: if stage < Stage::Alone { older(&state) } else { Vec::new() },
+            outside: if stage < Stage::Alone { old_certificate_holders(&state) } else { Vec::new() },
         })
     }
 
@@ -85,7 +85,7 @@ impl App {
                 "the keys of {} are not in use yet; they will be replaced, and certificates issued with them become invalid",
                 keys.since
             );
-            return Err(not_acknowledged(why));
+            return Err(confirmation_required(why));
         }
         let (identity, server) = (self.identity()?, self.node.status().server);
         let made = identity.make_keys(&addresses_of(&state, &server))?;
@@ -107,11 +107,11 @@ impl App {
         };
         let command = KeysCommand::Finish { authority: keys.authority.clone() };
         if !acknowledged {
-            let outside = match older(&state) {
+            let outside = match old_certificate_holders(&state) {
                 none if none.is_empty() => "every listed client has a new certificate".to_owned(),
                 some => format!("these clients have no new certificate: {}", some.join(", ")),
             };
-            return Err(not_acknowledged(format!(
+            return Err(confirmation_required(format!(
                 "certificates from the old certificate authority will become invalid; {outside}"
             )));
         }
@@ -130,7 +130,7 @@ impl App {
         second: Option<(Fingerprint, Stage)>,
     ) -> Result<KeyUpdate, AppError> {
         let state = self.node.read().await?;
-        let server = member(by, public_key, &state)?;
+        let server = calling_member(by, public_key, &state)?;
         let held = MemberKeySets { first, second };
         let mut next = state.next_with_keys(&server, &held);
         if let (RotationStep::Say(stage), Some(keys)) = (next, state.new_keys()) {
@@ -163,7 +163,7 @@ impl App {
 
 /// Identifies the calling member by its key. One that joined with an older version may have no key
 /// registered; TLS has verified the one that it uses.
-pub(super) fn member(by: &Caller, public_key: &[u8], state: &State) -> Result<ServerName, AppError> {
+pub(super) fn calling_member(by: &Caller, public_key: &[u8], state: &State) -> Result<ServerName, AppError> {
     let Some(server) = by.as_server() else {
         return Err(AppError::Invalid("only members of the cluster can fetch its keys".to_owned()));
     };
@@ -175,7 +175,7 @@ pub(super) fn member(by: &Caller, public_key: &[u8], state: &State) -> Result<Se
 
 /// The holders of listed certificates that were issued before all members trusted the new certificate
 /// authority.
-fn older(state: &State) -> Vec<String> {
+fn old_certificate_holders(state: &State) -> Vec<String> {
     let Some(access) = state.access.as_ref().map(|access| &access.value) else { return Vec::new() };
     let known = access.keys.as_ref().and_then(|keys| keys.known);
     let good = access.issued.iter().filter(|(key, _)| !access.revoked.contains_key(*key));

@@ -99,7 +99,7 @@ pub struct App {
     web: Option<Arc<web::LoginLinks>>,
     /// The clock's synchronisation state, if it follows other servers.
     clock: Option<watch::Receiver<ClockSyncState>>,
-    guarded: stack::GuardInfo,
+    guard_info: stack::GuardInfo,
     /// Limits concurrent joins.
     joins: Arc<Semaphore>,
     unlisted: Arc<access::UnlistedClients>,
@@ -132,7 +132,7 @@ impl App {
             machine,
             web,
             clock,
-            guarded: stack::GuardInfo::default(),
+            guard_info: stack::GuardInfo::default(),
             joins,
             unlisted,
             stranded,
@@ -167,7 +167,7 @@ impl App {
 
     #[must_use]
     pub fn with_guard(self, guarded: stack::GuardInfo) -> Self {
-        Self { guarded, ..self }
+        Self { guard_info: guarded, ..self }
     }
 
     #[must_use]
@@ -190,11 +190,11 @@ impl App {
     /// Proposes a command in an operator's name. Waits a bounded time for this server to apply it, so that
     /// the caller can read its own write.
     async fn propose(&self, by: &Caller, command: Command) -> Result<Accepted, AppError> {
-        self.propose_on(by, command, Vec::new()).await
+        self.propose_if_unchanged(by, command, Vec::new()).await
     }
 
     /// Like [`App::propose`], with the operator's reason, which may be empty.
-    async fn propose_because(
+    async fn propose_with_reason(
         &self,
         by: &Caller,
         command: Command,
@@ -208,12 +208,12 @@ impl App {
                 "a reason must be one line of at most {MAX_REASON_CHARS} characters"
             )));
         }
-        let said = Reason::said(because).ok_or_else(|| self.applied().not_yet(Level::OWN_WORDS))?;
-        self.propose_with(by, command, Some(said), Vec::new()).await
+        let reason = Reason::said(because).ok_or_else(|| self.applied().not_yet(Level::OWN_WORDS))?;
+        self.propose_with(by, command, Some(reason), Vec::new()).await
     }
 
     /// Like [`App::propose`], but refused if a key in `read` has changed since (R12).
-    async fn propose_on(
+    async fn propose_if_unchanged(
         &self,
         by: &Caller,
         command: Command,

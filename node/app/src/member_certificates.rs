@@ -6,7 +6,7 @@ use tasuki_core::{
 };
 use tasuki_identity::{expiry_of, key_sent};
 
-use super::{App, AppError, Caller, joins::addresses_of, keys::member, wall_now};
+use super::{App, AppError, Caller, joins::addresses_of, keys::calling_member, wall_now};
 
 /// The reply to a member's renewal request.
 pub struct Certificates {
@@ -28,8 +28,8 @@ impl App {
         next_key: &[u8],
     ) -> Result<Certificates, AppError> {
         let state = self.node.read().await?;
-        let (server, key) = (member(by, public_key, &state)?, key_sent(public_key));
-        let say = async |command| {
+        let (server, key) = (calling_member(by, public_key, &state)?, key_sent(public_key));
+        let propose = async |command| {
             let author = Author::Server(server.clone());
             self.propose_as(author, Command::Keys { command }, None, Vec::new()).await
         };
@@ -40,7 +40,7 @@ impl App {
             CertificateStep::Nothing => Vec::new(),
             CertificateStep::Say => {
                 for command in state.words_of(&server, &key, until) {
-                    say(command).await?;
+                    propose(command).await?;
                 }
                 Vec::new()
             }
@@ -48,7 +48,8 @@ impl App {
             CertificateStep::Renew => {
                 let certificates = certify(next_key)?;
                 let until = certificates.first().map_or(Ok(until), |first| expiry_of(first))?;
-                say(KeysCommand::Certify { server: server.clone(), key: key_sent(next_key), until }).await?;
+                propose(KeysCommand::Certify { server: server.clone(), key: key_sent(next_key), until })
+                    .await?;
                 certificates
             }
         };

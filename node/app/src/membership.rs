@@ -134,7 +134,7 @@ impl App {
             let why = needs.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
             MembershipError::Needed { server: server.clone(), why }
         })?;
-        self.leaves_a_quorum(&state, server)?;
+        self.check_quorum_without(&state, server)?;
         if let Some(presence) = entry.presence.as_ref().map(|presence| &presence.value)
             && presence.up
         {
@@ -171,7 +171,7 @@ impl App {
 
     /// Checks that the other voters have a quorum without this server. Learners do not count: one is promoted
     /// automatically, but only once it has caught up.
-    fn leaves_a_quorum(&self, state: &State, server: &ServerName) -> Result<(), MembershipError> {
+    fn check_quorum_without(&self, state: &State, server: &ServerName) -> Result<(), MembershipError> {
         let voters = self.node.status().raft.voters;
         if !voters.contains(server) {
             return Ok(());

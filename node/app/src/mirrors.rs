@@ -67,8 +67,8 @@ impl Mirrors for MirrorsHandle {
         Self::list(self)
     }
 
-    fn wish(&self, volume: &VolumeName, wish: ResyncRequest) -> Result<(), MirrorError> {
-        Self::wish(self, volume, wish)
+    fn wish(&self, volume: &VolumeName, request: ResyncRequest) -> Result<(), MirrorError> {
+        Self::wish(self, volume, request)
     }
 
     fn stop(&self, volume: &VolumeName) -> Result<(), MirrorError> {
@@ -323,7 +323,7 @@ impl App {
         by.must_be(Role::Viewer)?;
         let state = self.applied();
         if let Some(name) = only {
-            disk_of(&state, name)?;
+            group_of_disk(&state, name)?;
         }
         let wanted = disks(&state).filter(|(name, ..)| only.is_none_or(|only| only == name));
         let wanted: Vec<(VolumeName, GroupName, GroupConfig, MirrorDiskConfig)> = wanted.collect();
@@ -334,15 +334,15 @@ impl App {
         let asked = servers.into_iter().map(|server| {
             let state = state.clone();
             async move {
-                let said = self.copies_of(by, &state, &server).await;
-                (server, said)
+                let replicas = self.replicas_on(by, &state, &server).await;
+                (server, replicas)
             }
         });
-        let said: Vec<(ServerName, Result<Vec<LocalReplica>, String>)> =
+        let replicas: Vec<(ServerName, Result<Vec<LocalReplica>, String>)> =
             futures::future::join_all(asked).await;
         let status =
             |(name, group_name, group, disk): (VolumeName, GroupName, GroupConfig, MirrorDiskConfig)| {
-                merged_status(&state, name, group_name, &group, &disk, &said)
+                merged_status(&state, name, group_name, &group, &disk, &replicas)
             };
         Ok(wanted.into_iter().map(status).collect())
     }
@@ -357,7 +357,7 @@ impl App {
         Ok(mirrors.map(LocalReplica::from).collect())
     }
 
-    async fn copies_of(
+    async fn replicas_on(
         &self,
         by: &Caller,
         state: &State,
@@ -369,13 +369,13 @@ impl App {
         if state.presence(server).is_some_and(|presence| !presence.up) {
             return Err("the server is down".to_owned());
         }
-        let (addresses, port) = place_of(state, server);
+        let (addresses, port) = endpoint_of(state, server);
         self.fleet.mirrors_there(server, &addresses, port).await
     }
 }
 
 /// The addresses and port of a server's node.
-fn place_of(state: &State, server: &ServerName) -> (Vec<std::net::IpAddr>, u16) {
+fn endpoint_of(state: &State, server: &ServerName) -> (Vec<std::net::IpAddr>, u16) {
     let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
     (addresses_of(state, server), port)
 }
@@ -394,7 +394,7 @@ fn disks(state: &State) -> impl Iterator<Item = (VolumeName, GroupName, GroupCon
 }
 
 /// The group of the named disk.
-fn disk_of(state: &State, name: &VolumeName) -> Result<(GroupName, GroupConfig), AppError> {
+fn group_of_disk(state: &State, name: &VolumeName) -> Result<(GroupName, GroupConfig), AppError> {
     let found = disks(state).find(|(own, ..)| own == name).map(|(_, name, group, _)| (name, group));
     found.ok_or_else(|| {
         let names: Vec<String> = disks(state).map(|(name, ..)| name.to_string()).collect();
@@ -448,10 +448,10 @@ fn merged_status(
     group_name: GroupName,
     group: &GroupConfig,
     disk: &MirrorDiskConfig,
-    said: &[(ServerName, Result<Vec<LocalReplica>, String>)],
+    reports: &[(ServerName, Result<Vec<LocalReplica>, String>)],
 ) -> VolumeStatus {
     let facts = state.volumes.get(&name).map(|item| &item.value);
-    let of = |server: &ServerName| said.iter().find(|(who, _)| who == server).map(|(_, said)| said);
+    let of = |server: &ServerName| reports.iter().find(|(who, _)| who == server).map(|(_, reports)| reports);
     let own = |server: &ServerName| {
         let copies = of(server)?.as_ref().ok()?;
         copies.iter().find(|copy| copy.volume == name).cloned()

@@ -16,7 +16,7 @@ use tasuki_core::{
     time::WallTime,
 };
 
-use super::{App, AppError, Caller, Role, fences::not_acknowledged, user_space, wall_after};
+use super::{App, AppError, Caller, Role, fences::confirmation_required, user_space, wall_after};
 
 /// One monitor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,8 +69,8 @@ impl App {
         if let Some(guards) = guards.filter(|guards| guards.name == *name) {
             return Ok(vec![guards]);
         }
-        let entry = state.monitors.get(name).ok_or_else(|| unknown(name))?;
-        Ok(vec![monitor(&state, name, entry)])
+        let entry = state.monitors.get(name).ok_or_else(|| unknown_monitor(name))?;
+        Ok(vec![build_status(&state, name, entry)])
     }
 
     /// Suspends a monitor for a time, or until it is resumed.
@@ -85,9 +85,9 @@ impl App {
         because: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
-        user_space::refuse(&self.applied(), &monitor)?;
+        user_space::refuse_built_in(&self.applied(), &monitor)?;
         let until = span.map(wall_after);
-        self.propose_because(by, Command::MonitorSuspend { monitor, until }, because).await
+        self.propose_with_reason(by, Command::MonitorSuspend { monitor, until }, because).await
     }
 
     /// Resumes a suspended monitor.
@@ -101,8 +101,8 @@ impl App {
         because: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
-        user_space::refuse(&self.applied(), &monitor)?;
-        self.propose_because(by, Command::MonitorResume { monitor }, because).await
+        user_space::refuse_built_in(&self.applied(), &monitor)?;
+        self.propose_with_reason(by, Command::MonitorResume { monitor }, because).await
     }
 
     /// Injects a failure of a monitor, on the given server or on the only one where it would trigger
@@ -120,36 +120,36 @@ impl App {
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.applied();
-        user_space::refuse(&state, &monitor)?;
-        let entry = state.monitors.get(&monitor).ok_or_else(|| unknown(&monitor))?;
+        user_space::refuse_built_in(&state, &monitor)?;
+        let entry = state.monitors.get(&monitor).ok_or_else(|| unknown_monitor(&monitor))?;
         let server = match server {
             Some(server) => server,
-            None => only_place(&state, &monitor, entry)?,
+            None => only_server(&state, &monitor, entry)?,
         };
         if !acknowledged {
-            return Err(not_acknowledged(format!(
+            return Err(confirmation_required(format!(
                 "{monitor} would report a failure on {server}, and {} may be restarted, moved or stopped",
                 recovery_target_name(&entry.config.value)
             )));
         }
-        self.propose_because(by, Command::MonitorFail { monitor, server }, because).await
+        self.propose_with_reason(by, Command::MonitorFail { monitor, server }, because).await
     }
 }
 
-fn unknown(name: &MonitorName) -> AppError {
+fn unknown_monitor(name: &MonitorName) -> AppError {
     AppError::Refused(Refusal::NoSuchMonitor(name.clone()))
 }
 
 /// The only server on which a failure can be injected, for a request that names none.
-fn only_place(state: &State, name: &MonitorName, entry: &MonitorEntry) -> Result<ServerName, AppError> {
+fn only_server(state: &State, name: &MonitorName, entry: &MonitorEntry) -> Result<ServerName, AppError> {
     if entry.suspended.is_some() {
         return Err(AppError::Refused(Refusal::MonitorSuspended(name.clone())));
     }
-    let mut places = can_fail_on(state, entry);
-    match (places.pop(), places.is_empty()) {
+    let mut servers = can_fail_on(state, entry);
+    match (servers.pop(), servers.is_empty()) {
         (Some(only), true) => Ok(only),
         (Some(last), false) => {
-            let others: Vec<&str> = places.iter().map(ServerName::as_str).collect();
+            let others: Vec<&str> = servers.iter().map(ServerName::as_str).collect();
             let others = others.join(", ");
             Err(AppError::Invalid(format!(
                 "{name} is active on {others} and {last}: name the server (--on SERVER)"
@@ -185,7 +185,7 @@ pub struct MonitorOnServer {
 /// Every monitor, by name.
 #[must_use]
 pub fn all(state: &State) -> Vec<MonitorStatus> {
-    state.monitors.iter().map(|(name, entry)| monitor(state, name, entry)).collect()
+    state.monitors.iter().map(|(name, entry)| build_status(state, name, entry)).collect()
 }
 
 /// The monitors whose target or recovery target is the group or one of its resources.
@@ -202,34 +202,39 @@ pub fn of_group(state: &State, group: &GroupName, entry: &GroupEntry) -> Vec<Mon
             }
     };
     let ours = state.monitors.iter().filter(|(_, entry)| concerns(&entry.config.value));
-    ours.map(|(name, entry)| monitor(state, name, entry)).collect()
+    ours.map(|(name, entry)| build_status(state, name, entry)).collect()
 }
 
-fn monitor(state: &State, name: &MonitorName, entry: &MonitorEntry) -> MonitorStatus {
+fn build_status(state: &State, name: &MonitorName, entry: &MonitorEntry) -> MonitorStatus {
     let config = &entry.config.value;
     let runners = state.servers.iter().filter(|(_, entry)| entry.config.value.role.runs_groups());
     let mut numbered: Vec<(u32, &ServerName)> =
         runners.map(|(server, entry)| (entry.config.value.number, server)).collect();
     numbered.sort_unstable();
-    let looks = |server: &ServerName| config.servers.is_empty() || config.servers.contains(server);
+    let probes_on = |server: &ServerName| config.servers.is_empty() || config.servers.contains(server);
     let servers: Vec<MonitorOnServer> = numbered
         .into_iter()
-        .filter(|(_, server)| looks(server))
-        .map(|(_, server)| on(state, name, entry, server))
+        .filter(|(_, server)| probes_on(server))
+        .map(|(_, server)| status_on_server(state, name, entry, server))
         .collect();
     MonitorStatus {
         name: name.clone(),
         kind: config.kind.type_name().to_owned(),
         watches: config.target.clone(),
         mends: recovery_target_name(config),
-        state: together(servers.iter().map(|on| on.state)),
+        state: aggregate_state(servers.iter().map(|on| on.state)),
         servers,
         suspended: entry.suspended.is_some(),
         suspended_until: entry.suspended.as_ref().and_then(|suspended| suspended.value.until),
     }
 }
 
-fn on(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerName) -> MonitorOnServer {
+fn status_on_server(
+    state: &State,
+    name: &MonitorName,
+    entry: &MonitorEntry,
+    server: &ServerName,
+) -> MonitorOnServer {
     let up = state.presence(server).is_some_and(|presence| presence.up);
     // Ignore the stale report of a server that is down.
     let report = entry.reports.get(server).filter(|_| up);
@@ -241,7 +246,7 @@ fn on(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerNa
         .fold((0, 0), |(restarts, failovers), count| (restarts + count.retries, failovers + count.failovers));
     let mut detail = report.map_or_else(String::new, |report| report.value.detail.clone());
     if report.is_some_and(|report| report.value.state == MonitorState::Error)
-        && is_for_all(state, name, entry, server)
+        && has_no_better_server(state, name, entry, server)
     {
         detail.push_str("; no other server is better off, so there is no failover");
     }
@@ -255,7 +260,12 @@ fn on(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerNa
 }
 
 /// Whether an external failure triggers no recovery because no other server is better.
-fn is_for_all(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerName) -> bool {
+fn has_no_better_server(
+    state: &State,
+    name: &MonitorName,
+    entry: &MonitorEntry,
+    server: &ServerName,
+) -> bool {
     let config = &entry.config.value;
     let concerned = if config.kind.is_outside() { concerns(state, config, server) } else { Vec::new() };
     let nowhere =
@@ -264,14 +274,14 @@ fn is_for_all(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &
 }
 
 /// The state across servers: Caution if the monitor fails on some, Error if on all where it is active.
-pub(super) fn together(states: impl Iterator<Item = MonitorState>) -> MonitorState {
+pub(super) fn aggregate_state(states: impl Iterator<Item = MonitorState>) -> MonitorState {
     let states: Vec<MonitorState> = states.collect();
     let looking: Vec<MonitorState> = states
         .iter()
         .copied()
         .filter(|state| !matches!(state, MonitorState::Unused | MonitorState::Unknown))
         .collect();
-    let all = |word| looking.iter().all(|state| *state == word);
+    let all = |wanted| looking.iter().all(|state| *state == wanted);
     match looking.is_empty() {
         true if states.contains(&MonitorState::Unused) => MonitorState::Unused,
         true => MonitorState::Unknown,
@@ -292,7 +302,7 @@ mod tests {
     #[test]
     fn all_servers_together_are_one_word() {
         use MonitorState::{Caution, Error, Normal, Unknown, Unused};
-        for (states, word) in [
+        for (states, expected) in [
             (&[Normal, Normal, Normal][..], Normal),
             (&[Normal, Error, Normal], Caution),
             (&[Normal, Caution], Caution),
@@ -306,7 +316,7 @@ mod tests {
             (&[Unknown, Unknown], Unknown),
             (&[], Unknown),
         ] {
-            assert_eq!(together(states.iter().copied()), word, "{states:?}");
+            assert_eq!(aggregate_state(states.iter().copied()), expected, "{states:?}");
         }
     }
 }

@@ -6,8 +6,8 @@ use tasuki_core::{config::spelling::nearest, types::OcfAgent};
 
 /// The agents that are installed on this machine, as types.
 pub fn installed() -> Vec<String> {
-    let names = |folder: &Path| {
-        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let names = |dir: &Path| {
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
         let mut names: Vec<String> = entries.filter_map(|one| one.file_name().into_string().ok()).collect();
         names.sort();
         names

@@ -76,13 +76,13 @@ const OFFLINE: &[(&str, &str)] = &[
 pub fn all(calls: &[(&'static str, &'static str)]) -> Vec<Operation> {
     let mut all = Vec::new();
     for &(rpc, name) in calls {
-        let said = |verb: String| Operation { rpc: Some(rpc), verb: Some(verb), why: "" };
+        let with_verb = |verb: String| Operation { rpc: Some(rpc), verb: Some(verb), why: "" };
         if let Some((_, why)) = WITHOUT_COMMAND.iter().find(|(silent, _)| *silent == rpc) {
             all.push(Operation { rpc: Some(rpc), verb: None, why });
         } else if let Some((_, verbs)) = OTHER_COMMANDS.iter().find(|(other, _)| *other == rpc) {
-            all.extend(verbs.iter().map(|verb| said((*verb).to_owned())));
+            all.extend(verbs.iter().map(|verb| with_verb((*verb).to_owned())));
         } else {
-            all.push(said(name.replacen('_', " ", 1)));
+            all.push(with_verb(name.replacen('_', " ", 1)));
         }
     }
     let offline =

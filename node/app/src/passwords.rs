@@ -49,7 +49,7 @@ impl App {
             let text = "root is the administrator of each server, and logs in with `tasuki web login`; name a person";
             return Err(AppError::Invalid(text.to_owned()));
         }
-        if let Some(why) = too_easy(&name, &password) {
+        if let Some(why) = weakness(&name, &password) {
             return Err(AppError::Invalid(format!("the password {why}")));
         }
         let state = self.node.read().await?;
@@ -86,7 +86,7 @@ impl App {
 }
 
 /// Why the password is too weak, if it is.
-fn too_easy(name: &str, password: &str) -> Option<String> {
+fn weakness(name: &str, password: &str) -> Option<String> {
     let letters: Vec<char> = password.to_lowercase().chars().collect();
     let mut different = letters.clone();
     different.sort_unstable();
@@ -116,12 +116,12 @@ mod tests {
             ("mei-Mei-mei-12", "little more than the name"),
             ("two\nlines are none", "control character"),
         ] {
-            let said = too_easy("mei", password);
-            assert!(said.as_ref().is_some_and(|said| said.contains(why)), "{password}: {said:?}");
+            let problem = weakness("mei", password);
+            assert!(problem.as_ref().is_some_and(|problem| problem.contains(why)), "{password}: {problem:?}");
         }
         for good in ["a sash over both shoulders", "たすきをかけたはしるひとびと", "mei-x7-Q2-pp-0b"]
         {
-            assert_eq!(too_easy("mei", good), None, "{good}");
+            assert_eq!(weakness("mei", good), None, "{good}");
         }
     }
 }

@@ -135,9 +135,9 @@ impl PlanScenario {
 ///
 /// # Errors
 /// When the scenario is impossible.
-pub fn forecast(picture: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -> Result<Plan, AppError> {
+pub fn forecast(snapshot: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -> Result<Plan, AppError> {
     let Forecast { steps, interruptions, down, ended } =
-        forecast::forecast(picture, &supposed.changes(), by).map_err(impossible)?;
+        forecast::forecast(snapshot, &supposed.changes(), by).map_err(forecast_error)?;
     let steps = steps.into_iter().map(|step| PlanStep {
         after_ms: step.after_ms,
         kind: step.what.word().to_owned(),
@@ -146,27 +146,27 @@ pub fn forecast(picture: &ClusterSnapshot, supposed: &PlanScenario, by: &str) ->
         server: step.what.server().cloned(),
         reason: step.reason.map(|reason| reason.to_string()),
     });
-    let (settled, ending) = ending(&ended);
-    let ending = ending + &left(picture, &ended, &[]);
-    let needs_force = needs_force(picture, supposed, by);
+    let (settled, ending) = describe_outcome(&ended);
+    let ending = ending + &describe_leftovers(snapshot, &ended, &[]);
+    let needs_force = needs_force(snapshot, supposed, by);
     Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending, needs_force })
 }
 
 /// Whether the registry refuses a standby, move or stop without `force`. The forecast's steps say so only in
 /// their text, so the commands are tried on a copy of the state, without the scenario's other events.
-fn needs_force(picture: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -> bool {
+fn needs_force(snapshot: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -> bool {
     let mut commands = supposed.changes().into_iter().filter_map(|change| match change {
         Change::Standby { server } => Some(Command::ServerStandby { server, until: None, force: false }),
         Change::Move { group, to } => Some(Command::MoveGroup { group, to, force: false }),
         Change::Stop { group } => Some(Command::StopGroup { group, force: false }),
         _ => None,
     });
-    let mut state = picture.state.clone();
+    let mut state = snapshot.state.clone();
     commands.any(|command| {
         let proposal = Proposal {
             id: None,
             author: Author::Operator(by.to_owned()),
-            at: picture.at,
+            at: snapshot.at,
             lineage: state.lineage.clone(),
             read: Vec::new(),
             reason: None,
@@ -178,15 +178,15 @@ fn needs_force(picture: &ClusterSnapshot, supposed: &PlanScenario, by: &str) -> 
 
 /// The effect of each single failure. `broken` lists the links that are down now.
 #[must_use]
-pub fn matrix(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<MatrixRow> {
-    let rows = matrix::matrix(picture, broken).into_iter().map(|row| {
+pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<MatrixRow> {
+    let rows = matrix::matrix(snapshot, broken).into_iter().map(|row| {
         let kind = match row.loss {
             Loss::Server { .. } => "server",
             Loss::Cable { .. } => "cable",
             Loss::Network { .. } => "network",
         };
-        let (settled, ending) = ending(&row.ended);
-        let ending = ending + &left(picture, &row.ended, &row.cut_off);
+        let (settled, ending) = describe_outcome(&row.ended);
+        let ending = ending + &describe_leftovers(snapshot, &row.ended, &row.cut_off);
         MatrixRow {
             kind: kind.to_owned(),
             loss: row.loss.to_string(),
@@ -203,13 +203,13 @@ pub fn matrix(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkN
 
 /// Describes the resources that keep running or are frozen on servers that lose their lease: all servers if
 /// quorum is lost, otherwise the isolated ones.
-fn left(picture: &ClusterSnapshot, ended: &ForecastOutcome, cut_off: &[ServerName]) -> String {
+fn describe_leftovers(snapshot: &ClusterSnapshot, ended: &ForecastOutcome, cut_off: &[ServerName]) -> String {
     let all = matches!(ended, ForecastOutcome::NoQuorum { .. });
-    let spared = spared(&picture.state, |server| all || cut_off.contains(server));
+    let spared = spared(&snapshot.state, |server| all || cut_off.contains(server));
     spared.iter().map(|one| format!("; {one}")).collect()
 }
 
-fn ending(ended: &ForecastOutcome) -> (bool, String) {
+fn describe_outcome(ended: &ForecastOutcome) -> (bool, String) {
     match ended {
         ForecastOutcome::Settled => (true, "then nothing more follows".to_owned()),
         ForecastOutcome::NoQuorum { voters, left, needed } => (
@@ -231,7 +231,7 @@ fn ending(ended: &ForecastOutcome) -> (bool, String) {
     }
 }
 
-fn impossible(error: ForecastError) -> AppError {
+fn forecast_error(error: ForecastError) -> AppError {
     match error {
         ForecastError::Refused { refusal, .. } => AppError::Refused(refusal),
         other @ (ForecastError::AlreadyUp(_) | ForecastError::Both(_) | ForecastError::NoNetwork(_)) => {
@@ -268,8 +268,8 @@ impl App {
     /// Not allowed, no quorum, or the scenario is impossible.
     pub async fn plan_forecast(&self, by: &Caller, supposed: &PlanScenario) -> Result<Plan, AppError> {
         by.must_be(Role::Viewer)?;
-        let picture = self.picture().await?;
-        forecast(&picture, supposed, &by.name)
+        let snapshot = self.cluster_snapshot().await?;
+        forecast(&snapshot, supposed, &by.name)
     }
 
     /// Like [`App::plan_forecast`], with the configuration as text.
@@ -296,8 +296,8 @@ impl App {
     /// Not allowed, no quorum.
     pub async fn plan_matrix(&self, by: &Caller) -> Result<Vec<MatrixRow>, AppError> {
         by.must_be(Role::Viewer)?;
-        let picture = self.picture().await?;
-        Ok(matrix(&picture, &broken(&self.node.status().server, &self.node.view())))
+        let snapshot = self.cluster_snapshot().await?;
+        Ok(matrix(&snapshot, &broken(&self.node.status().server, &self.node.view())))
     }
 
     /// The snapshot from which a forecast starts.
@@ -306,11 +306,11 @@ impl App {
     /// Not allowed, no quorum.
     pub async fn plan_picture(&self, by: &Caller) -> Result<ClusterSnapshot, AppError> {
         by.must_be(Role::Viewer)?;
-        self.picture().await
+        self.cluster_snapshot().await
     }
 
     /// A quorum read of the registry, without secrets, and this server's view of its peers.
-    async fn picture(&self) -> Result<ClusterSnapshot, AppError> {
+    async fn cluster_snapshot(&self) -> Result<ClusterSnapshot, AppError> {
         let state = super::secrets::hidden(&*self.read().await?);
         Ok(picture(&state, &self.node.view(), &self.node.status()))
     }
@@ -319,22 +319,23 @@ impl App {
 /// Builds a forecast's snapshot from one server's view.
 #[must_use]
 pub fn picture(state: &State, view: &View, node: &NodeStatus) -> ClusterSnapshot {
-    let mut picture = ClusterSnapshot::of(State {
+    let mut snapshot = ClusterSnapshot::of(State {
         history: Default::default(),
         versions: Default::default(),
         tokens: Default::default(),
         ..state.clone()
     });
-    picture.fit.retain(|server| view.peers.get(server).is_none_or(|p| p.gossip != GossipState::Dead));
-    picture.at = super::wall_now();
-    picture.voters = node.raft.voters.iter().cloned().collect();
+    snapshot.fit.retain(|server| view.peers.get(server).is_none_or(|p| p.gossip != GossipState::Dead));
+    snapshot.at = super::wall_now();
+    snapshot.voters = node.raft.voters.iter().cloned().collect();
     let silent = status::servers(state, view, node, true).into_iter().filter(|server| {
-        let there = status::is_there(server);
+        let there = status::is_responsive(server);
         !there && !matches!(server.state, ServerState::NotJoined | ServerState::Down)
     });
-    picture.unheard = silent.map(|server| server.name).filter(|name| picture.voters.contains(name)).collect();
-    picture.no_tie_break = status::tie_break(state, node).is_none();
-    picture
+    snapshot.unheard =
+        silent.map(|server| server.name).filter(|name| snapshot.voters.contains(name)).collect();
+    snapshot.no_tie_break = status::tie_break(state, node).is_none();
+    snapshot
 }
 
 /// The links that are down, as inferred by one server: its own on a network where it hears no peer, otherwise

@@ -69,15 +69,15 @@ pub fn all(state: &State) -> Vec<PoolView> {
             max: item.value.max,
             importance: item.value.importance,
             allowed: item.value.servers.clone(),
-            ..empty(state, name)
+            ..empty_view(state, name)
         })
         .collect();
     pools.sort_by(|a, b| b.importance.cmp(&a.importance).then_with(|| a.name.cmp(&b.name)));
-    pools.extend([GENERIC, FREE].map(|name| empty(state, &name.into())));
+    pools.extend([GENERIC, FREE].map(|name| empty_view(state, &name.into())));
     pools
 }
 
-fn empty(state: &State, name: &PoolName) -> PoolView {
+fn empty_view(state: &State, name: &PoolName) -> PoolView {
     PoolView {
         name: name.clone(),
         built_in: true,

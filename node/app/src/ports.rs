@@ -66,11 +66,11 @@ pub trait Node: Send + Sync + 'static {
     async fn claim(
         &self,
         _by: Author,
-        place: ClaimTarget,
+        target: ClaimTarget,
         _says: String,
         _near: bool,
     ) -> Result<ClaimSession, RegistryError> {
-        Err(RegistryError::NoQuorum(format!("{place} cannot be reached from here")))
+        Err(RegistryError::NoQuorum(format!("{target} cannot be reached from here")))
     }
     /// Releases a claim.
     async fn give_back(&self, _by: Author, _id: ClaimId) -> Result<Accepted, RegistryError> {
@@ -149,11 +149,11 @@ impl Node for NodeHandle {
     async fn claim(
         &self,
         by: Author,
-        place: ClaimTarget,
-        says: String,
+        target: ClaimTarget,
+        description: String,
         near: bool,
     ) -> Result<ClaimSession, RegistryError> {
-        NodeHandle::claim(self, by, place, says, near).await
+        NodeHandle::claim(self, by, target, description, near).await
     }
 
     async fn give_back(&self, by: Author, id: ClaimId) -> Result<Accepted, RegistryError> {

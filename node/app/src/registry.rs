@@ -46,7 +46,8 @@ impl App {
         by.must_be(Role::Viewer)?;
         let key: Key = path.parse().map_err(|error| AppError::Invalid(format!("{error}")))?;
         let state = self.read().await?;
-        shown(&state, &key).ok_or_else(|| AppError::NotFound { kind: Kind::Key, name: key.to_string() })
+        redacted_item(&state, &key)
+            .ok_or_else(|| AppError::NotFound { kind: Kind::Key, name: key.to_string() })
     }
 
     /// The objects under a prefix, confirmed by a quorum, with the revision that was read.
@@ -62,7 +63,7 @@ impl App {
         let state = self.read().await?;
         let keys = state.keys();
         let under = keys.iter().filter(|key| is_under(key, prefix));
-        Ok((under.filter_map(|key| shown(&state, key)).collect(), state.revision))
+        Ok((under.filter_map(|key| redacted_item(&state, key)).collect(), state.revision))
     }
 
     /// The newest changes that touched keys under a prefix, oldest first.
@@ -106,8 +107,8 @@ impl App {
         let batches = stream::unfold((states, after), |(mut states, after)| async move {
             states.changed().await.ok()?;
             let state = states.borrow_and_update().clone();
-            let news = changes_after(&state, after);
-            Some((stream::iter(news), (states, state.revision.max(after))))
+            let changes = changes_after(&state, after);
+            Some((stream::iter(changes), (states, state.revision.max(after))))
         });
         Ok(batches.flatten().filter(move |watched| {
             let wanted = watched.gap || touches(&watched.change, &prefix);
@@ -143,11 +144,11 @@ fn is_under(key: &Key, prefix: &str) -> bool {
 /// Everything that a registry holds, without secrets.
 #[must_use]
 pub fn dump(state: &State) -> Vec<ItemView> {
-    state.keys().iter().filter_map(|key| shown(state, key)).collect()
+    state.keys().iter().filter_map(|key| redacted_item(state, key)).collect()
 }
 
 /// Hides secrets from every role. An administrator reads them with `config show`.
-fn shown(state: &State, key: &Key) -> Option<ItemView> {
+fn redacted_item(state: &State, key: &Key) -> Option<ItemView> {
     let mut view = item(state, key)?;
     super::secrets::hide(&mut view.value);
     Some(view)
@@ -165,7 +166,7 @@ fn item(state: &State, key: &Key) -> Option<ItemView> {
         }
     }
     /// Several objects under one key: shown as one, with the first and the last change of them all.
-    fn several<N: Ord + Serialize, T: Serialize>(
+    fn aggregate_view<N: Ord + Serialize, T: Serialize>(
         key: &Key,
         items: &BTreeMap<N, Item<T>>,
     ) -> Option<ItemView> {
@@ -179,7 +180,7 @@ fn item(state: &State, key: &Key) -> Option<ItemView> {
             at: last.at,
         })
     }
-    fn configuration(key: &Key, state: &State) -> Option<ItemView> {
+    fn config_view(key: &Key, state: &State) -> Option<ItemView> {
         let settings = state.settings.as_ref()?;
         let (modified, at) =
             state.versions.back().map_or((settings.modified, settings.at), |last| (last.revision, last.at));
@@ -192,7 +193,7 @@ fn item(state: &State, key: &Key) -> Option<ItemView> {
         })
     }
     /// Most alerts derive from other changes, and do not advance this item's revision.
-    fn alerts(key: &Key, state: &State) -> ItemView {
+    fn alerts_view(key: &Key, state: &State) -> ItemView {
         let alerts = &state.alerts;
         ItemView {
             key: key.to_string(),
@@ -206,11 +207,11 @@ fn item(state: &State, key: &Key) -> Option<ItemView> {
     Some(match key {
         Key::Settings => view(key, state.settings.as_ref()?),
         Key::Mode => view(key, state.mode.as_ref()?),
-        Key::Configuration => configuration(key, state)?,
+        Key::Configuration => config_view(key, state)?,
         Key::TieBreak => view(key, state.tie_break.as_ref()?),
         Key::Access => view(key, state.access.as_ref()?),
         Key::Knob => view(key, state.knob.as_ref()?),
-        Key::Alerts => alerts(key, state),
+        Key::Alerts => alerts_view(key, state),
         Key::Level => view(key, state.level.as_ref()?),
         Key::Volume(name) => view(key, state.volumes.get(name)?),
         Key::Fencing(name) => view(key, state.servers.get(name)?.fencing.as_ref()?),
@@ -229,8 +230,8 @@ fn item(state: &State, key: &Key) -> Option<ItemView> {
         Key::PoolMembers => view(key, state.pool_members.as_ref()?),
         Key::Definition(name) => view(key, state.definitions.get(name)?),
         Key::MonitorConfig(name) => view(key, &state.monitors.get(name)?.config),
-        Key::Facts(name) => several(key, &group(name)?.facts)?,
-        Key::MonitorReports(name) => several(key, &state.monitors.get(name)?.reports)?,
+        Key::Facts(name) => aggregate_view(key, &group(name)?.facts)?,
+        Key::MonitorReports(name) => aggregate_view(key, &state.monitors.get(name)?.reports)?,
         Key::MonitorSuspension(name) => view(key, state.monitors.get(name)?.suspended.as_ref()?),
         Key::MonitorFailure(name) => view(key, state.monitors.get(name)?.failed.as_ref()?),
     })

@@ -59,8 +59,8 @@ pub struct Replay {
 /// # Errors
 /// When it cannot be read.
 pub fn list(dir: &Path, limit: usize) -> Result<Vec<Round>, AppError> {
-    let entries = journal::list(dir, limit).map_err(|error| unreadable(&error))?;
-    Ok(entries.into_iter().map(round).collect())
+    let entries = journal::list(dir, limit).map_err(|error| file_error(&error))?;
+    Ok(entries.into_iter().map(to_round).collect())
 }
 
 /// Replays a round from its recorded input.
@@ -68,7 +68,7 @@ pub fn list(dir: &Path, limit: usize) -> Result<Vec<Round>, AppError> {
 /// # Errors
 /// When there is no such round, or its input was not recorded.
 pub fn replay(dir: &Path, id: u64) -> Result<Replay, AppError> {
-    let found = journal::find(dir, id).map_err(|error| unreadable(&error))?;
+    let found = journal::find(dir, id).map_err(|error| file_error(&error))?;
     let (entry, input) = found.ok_or_else(|| AppError::Coded {
         code: "TSK-1722".to_owned(),
         message: format!("this server's journal has no decision round {id}"),
@@ -85,8 +85,8 @@ pub fn replay(dir: &Path, id: u64) -> Result<Replay, AppError> {
     let again = input.decide();
     Ok(Replay {
         same: again == entry.decisions,
-        again: again.iter().map(line).collect(),
-        round: round(entry),
+        again: again.iter().map(decision_line).collect(),
+        round: to_round(entry),
         revision: input.state.revision,
         fit: input.fit.into_iter().collect(),
         since_start_ms: u64::try_from(input.since_start.as_millis()).unwrap_or(u64::MAX),
@@ -113,17 +113,17 @@ impl Replay {
     }
 }
 
-fn round(entry: Entry) -> Round {
+fn to_round(entry: Entry) -> Round {
     Round {
         id: entry.id,
         at: entry.at,
         about: entry.about,
         has_input: entry.has_input,
-        decisions: entry.decisions.iter().map(line).collect(),
+        decisions: entry.decisions.iter().map(decision_line).collect(),
     }
 }
 
-fn line(decided: &RecordedDecision) -> DecisionLine {
+fn decision_line(decided: &RecordedDecision) -> DecisionLine {
     DecisionLine {
         what: decided.command.to_string(),
         reason: decided.reason.to_string(),
@@ -131,7 +131,7 @@ fn line(decided: &RecordedDecision) -> DecisionLine {
     }
 }
 
-fn unreadable(error: &impl ToString) -> AppError {
+fn file_error(error: &impl ToString) -> AppError {
     AppError::File(error.to_string())
 }
 

@@ -121,7 +121,7 @@ impl App {
         command: impl Fn(&ChosenInstance) -> Command,
     ) -> Result<Vec<AffectedInstance>, AppError> {
         let commands: Vec<Command> = chosen.iter().map(&command).collect();
-        rehearse(by, state, &commands)?;
+        dry_run_commands(by, state, &commands)?;
         let mut acted = Vec::new();
         for one in chosen {
             let accepted = match self.propose(by, command(&one)).await {
@@ -153,7 +153,7 @@ impl App {
 
 /// Dry-runs the commands in order on a copy of the registry, so that none is proposed if one would be
 /// refused.
-fn rehearse(by: &Caller, state: &State, commands: &[Command]) -> Result<(), AppError> {
+fn dry_run_commands(by: &Caller, state: &State, commands: &[Command]) -> Result<(), AppError> {
     let mut copy = state.clone();
     for command in commands {
         let proposal = Proposal {
@@ -203,8 +203,8 @@ pub(super) fn no_such_resource(state: &State, name: &ResourceName) -> ResourceEr
 }
 
 /// The closest known name, as a suggestion.
-pub(super) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    tasuki_config::nearest(word, known).map(str::to_owned)
+pub(super) fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    tasuki_config::nearest(name, known).map(str::to_owned)
 }
 
 // Former names.

@@ -40,14 +40,14 @@ impl Secrets {
     }
 
     #[cfg(test)]
-    pub(super) fn known(mut secrets: Vec<String>) -> Self {
+    pub(super) fn from_values(mut secrets: Vec<String>) -> Self {
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         Self(secrets)
     }
 
     /// Drains `text` and returns it redacted. Trailing bytes that may begin a secret stay in `text`, unless
     /// the file has `ended`.
-    pub(super) fn masked(&self, text: &mut Vec<u8>, ended: bool) -> Vec<u8> {
+    pub(super) fn drain_redacted(&self, text: &mut Vec<u8>, ended: bool) -> Vec<u8> {
         let longest = self.0.first().map_or(1, String::len);
         let sure = if ended { text.len() } else { (text.len() + 1).saturating_sub(longest) };
         let mut begins = [false; 256];

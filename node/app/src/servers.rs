@@ -56,7 +56,7 @@ impl App {
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
         let until = span.map(wall_after);
-        self.propose_because(by, Command::ServerStandby { server, until, force }, because).await
+        self.propose_with_reason(by, Command::ServerStandby { server, until, force }, because).await
     }
 
     /// Ends a server's standby.
@@ -70,6 +70,6 @@ impl App {
         because: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
-        self.propose_because(by, Command::ServerResume { server }, because).await
+        self.propose_with_reason(by, Command::ServerResume { server }, because).await
     }
 }

@@ -147,31 +147,32 @@ const NODE: OptionSpec =
 ///
 /// # Errors
 /// A message for the agent's log when the invocation is not supported.
-pub fn ask(command: &str, words: &[String], by: &Caller) -> Result<ShimRequest, String> {
+pub fn ask(command: &str, args: &[String], by: &Caller) -> Result<ShimRequest, String> {
     let unknown = || {
         Err(format!(
             "`{command} {}` is not supported: Tasuki implements only what resource agents need",
-            words.join(" ")
+            args.join(" ")
         ))
     };
     Ok(match command {
         "crm_attribute" | "crm_master" => {
-            return attribute(&given(words, &ATTRIBUTE)?, command == "crm_master", by);
+            return parse_crm_attribute(&parse_options(args, &ATTRIBUTE)?, command == "crm_master", by);
         }
-        "attrd_updater" => return updater(&given(words, &UPDATER)?, by),
+        "attrd_updater" => return parse_attrd_updater(&parse_options(args, &UPDATER)?, by),
         "crm_resource" => {
-            let given = given(words, &RESOURCE)?;
+            let given = parse_options(args, &RESOURCE)?;
             match given.get(&'g').map(String::as_str) {
                 Some("notify") => ShimRequest::Say("true".to_owned()),
                 None if given.contains_key(&'B') => {
-                    let place = AttributeKey { name: score(by), server: Some(server(&given, by)) };
-                    ShimRequest::Note(place, Some("-INFINITY".to_owned()), true)
+                    let key =
+                        AttributeKey { name: score_attribute(by), server: Some(target_server(&given, by)) };
+                    ShimRequest::Note(key, Some("-INFINITY".to_owned()), true)
                 }
                 _ => return unknown(),
             }
         }
         "crm_node" => {
-            let given = given(words, &NODE)?;
+            let given = parse_options(args, &NODE)?;
             match ['n', 'q', 'i', 'l', 'p'].into_iter().find(|letter| given.contains_key(letter)) {
                 Some('n') => ShimRequest::Say(by.server.clone()),
                 Some('q') => ShimRequest::Say("1".to_owned()),
@@ -182,7 +183,7 @@ pub fn ask(command: &str, words: &[String], by: &Caller) -> Result<ShimRequest, 
             }
         }
         "crm_mon" => ShimRequest::Cluster,
-        "cibadmin" if words.first().is_some_and(|word| word == "-Q" || word == "--query") => {
+        "cibadmin" if args.first().is_some_and(|arg| arg == "-Q" || arg == "--query") => {
             ShimRequest::Say("<cib/>".to_owned())
         }
         // Agents infer from the version that `crm_node` exists.
@@ -191,12 +192,12 @@ pub fn ask(command: &str, words: &[String], by: &Caller) -> Result<ShimRequest, 
     })
 }
 
-fn attribute(given: &ParsedOptions, master: bool, by: &Caller) -> Result<ShimRequest, String> {
+fn parse_crm_attribute(given: &ParsedOptions, master: bool, by: &Caller) -> Result<ShimRequest, String> {
     let lifetime = given.get(&'l').map(String::as_str);
     let promotion = master || given.contains_key(&'p');
     let name = match (promotion, given.get(&'n'), given.get(&'p').filter(|name| !name.is_empty())) {
         (true, _, Some(of)) => format!("master-{of}"),
-        (true, _, None) => score(by),
+        (true, _, None) => score_attribute(by),
         (false, Some(name), _) => name.clone(),
         (false, None, _) => return Err("an attribute name (-n) is required".to_owned()),
     };
@@ -206,65 +207,64 @@ fn attribute(given: &ParsedOptions, master: bool, by: &Caller) -> Result<ShimReq
         None => !promotion && lifetime.is_none() && !given.contains_key(&'N'),
     };
     let until_reboot = match lifetime {
-        Some(word) => word == "reboot",
+        Some(lifetime_name) => lifetime_name == "reboot",
         None => promotion && !master || given.get(&'t').is_some_and(|of| of == "status"),
     };
-    let place = AttributeKey { name, server: (!of_cluster).then(|| server(given, by)) };
+    let key = AttributeKey { name, server: (!of_cluster).then(|| target_server(given, by)) };
     if let Some(value) = given.get(&'v') {
-        return Ok(ShimRequest::Note(place, Some(value.clone()), until_reboot));
+        return Ok(ShimRequest::Note(key, Some(value.clone()), until_reboot));
     }
     if given.contains_key(&'D') {
-        return Ok(ShimRequest::Note(place, None, until_reboot));
+        return Ok(ShimRequest::Note(key, None, until_reboot));
     }
     let quiet = given.contains_key(&'q') || given.contains_key(&'Q');
     Ok(ShimRequest::Read(
-        place,
+        key,
         if quiet { QueryFormat::Value } else { QueryFormat::Words },
         given.get(&'d').cloned(),
     ))
 }
 
-fn updater(given: &ParsedOptions, by: &Caller) -> Result<ShimRequest, String> {
+fn parse_attrd_updater(given: &ParsedOptions, by: &Caller) -> Result<ShimRequest, String> {
     let name = given.get(&'n').cloned().ok_or("an attribute name (-n) is required")?;
-    let place = AttributeKey { name, server: Some(server(given, by)) };
+    let key = AttributeKey { name, server: Some(target_server(given, by)) };
     let value = ['U', 'v', 'B'].iter().find_map(|letter| given.get(letter));
     Ok(match value {
-        Some(value) => ShimRequest::Note(place, Some(value.clone()), true),
-        None if given.contains_key(&'D') => ShimRequest::Note(place, None, true),
-        None => ShimRequest::Read(place, QueryFormat::Line, None),
+        Some(value) => ShimRequest::Note(key, Some(value.clone()), true),
+        None if given.contains_key(&'D') => ShimRequest::Note(key, None, true),
+        None => ShimRequest::Read(key, QueryFormat::Line, None),
     })
 }
 
 /// The name of the attribute that holds a server's promotion score.
-fn score(by: &Caller) -> String {
+fn score_attribute(by: &Caller) -> String {
     format!("master-{}", by.resource)
 }
 
-fn server(given: &ParsedOptions, by: &Caller) -> String {
+fn target_server(given: &ParsedOptions, by: &Caller) -> String {
     match given.get(&'N') {
         Some(name) if !name.is_empty() && *name != by.host && name != "." => name.clone(),
         _ => by.server.clone(),
     }
 }
 
-fn given(words: &[String], (long, valued): &OptionSpec) -> Result<ParsedOptions, String> {
+fn parse_options(args: &[String], (long, valued): &OptionSpec) -> Result<ParsedOptions, String> {
     let mut given = ParsedOptions::new();
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        if let Some(word) = word.strip_prefix("--") {
-            let (name, value) =
-                word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
+    let mut args = args.iter();
+    while let Some(arg) = args.next() {
+        if let Some(arg) = arg.strip_prefix("--") {
+            let (name, value) = arg.split_once('=').map_or((arg, None), |(name, value)| (name, Some(value)));
             let known = long.iter().find(|(known, _)| *known == name);
             let letter = known.ok_or_else(|| format!("unsupported option --{name}"))?.1;
             let value = match value {
-                None if valued.contains(letter) => words.next().cloned().unwrap_or_default(),
+                None if valued.contains(letter) => args.next().cloned().unwrap_or_default(),
                 value => value.unwrap_or_default().to_owned(),
             };
             given.insert(letter, value);
             continue;
         }
-        let Some(letters) = word.strip_prefix('-') else {
-            return Err(format!("unexpected argument {word:?}"));
+        let Some(letters) = arg.strip_prefix('-') else {
+            return Err(format!("unexpected argument {arg:?}"));
         };
         let mut rest = letters.chars();
         while let Some(letter) = rest.next() {
@@ -273,8 +273,7 @@ fn given(words: &[String], (long, valued): &OptionSpec) -> Result<ParsedOptions,
                 continue;
             }
             let attached = rest.as_str().to_owned();
-            let value =
-                if attached.is_empty() { words.next().cloned().unwrap_or_default() } else { attached };
+            let value = if attached.is_empty() { args.next().cloned().unwrap_or_default() } else { attached };
             given.insert(letter, value);
             break;
         }
@@ -284,12 +283,12 @@ fn given(words: &[String], (long, valued): &OptionSpec) -> Result<ParsedOptions,
 
 /// Formats an attribute's value as the original command does.
 #[must_use]
-pub fn answer(place: &AttributeKey, form: QueryFormat, value: &str) -> String {
-    let (name, server) = (&place.name, place.server.as_deref().unwrap_or_default());
+pub fn answer(key: &AttributeKey, form: QueryFormat, value: &str) -> String {
+    let (name, server) = (&key.name, key.server.as_deref().unwrap_or_default());
     match form {
         QueryFormat::Value => value.to_owned(),
         QueryFormat::Words => {
-            let scope = if place.server.is_some() { "nodes" } else { "crm_config" };
+            let scope = if key.server.is_some() { "nodes" } else { "crm_config" };
             format!("scope={scope} name={name} value={value}")
         }
         QueryFormat::Line => format!("name=\"{name}\" host=\"{server}\" value=\"{value}\""),
@@ -350,9 +349,9 @@ mod tests {
     }
 
     fn asked(line: &str) -> Result<ShimRequest, String> {
-        let mut words = line.split(' ').map(str::to_owned);
-        let command = words.next().unwrap_or_default();
-        ask(&command, &words.collect::<Vec<_>>(), &by())
+        let mut args = line.split(' ').map(str::to_owned);
+        let command = args.next().unwrap_or_default();
+        ask(&command, &args.collect::<Vec<_>>(), &by())
     }
 
     fn at(name: &str, server: &str) -> AttributeKey {
@@ -365,14 +364,10 @@ mod tests {
     /// Real invocations from Debian's resource agents.
     #[test]
     fn agents_are_understood() {
-        let note = |place, value: &str, until_reboot| {
-            Ok(ShimRequest::Note(
-                place,
-                Some(value.to_owned()).filter(|value| !value.is_empty()),
-                until_reboot,
-            ))
+        let note = |key, value: &str, until_reboot| {
+            Ok(ShimRequest::Note(key, Some(value.to_owned()).filter(|value| !value.is_empty()), until_reboot))
         };
-        let read = |place, form| Ok(ShimRequest::Read(place, form, None));
+        let read = |key, form| Ok(ShimRequest::Read(key, form, None));
         let (score, status) = (|| at("master-cache", "kiki"), || at("cache-status", "lala"));
         for (line, expected) in [
             ("crm_master -N kiki -l reboot -G --quiet", read(score(), QueryFormat::Value)),
@@ -421,10 +416,10 @@ mod tests {
 
     #[test]
     fn answers_have_the_form_that_agents_expect() {
-        let place = at("cache-status", "lala");
-        assert_eq!(answer(&place, QueryFormat::Words, "PRI"), "scope=nodes name=cache-status value=PRI");
+        let key = at("cache-status", "lala");
+        assert_eq!(answer(&key, QueryFormat::Words, "PRI"), "scope=nodes name=cache-status value=PRI");
         assert_eq!(
-            answer(&place, QueryFormat::Line, "PRI"),
+            answer(&key, QueryFormat::Line, "PRI"),
             "name=\"cache-status\" host=\"lala\" value=\"PRI\""
         );
         let servers_ = [
@@ -442,8 +437,8 @@ mod tests {
         let text = cluster(&servers_, &[instance]);
         let line =
             |start: &str| text.lines().find(|line| line.starts_with(start)).unwrap_or_default().to_owned();
-        let in_order = |line: &str, words: &[&str]| {
-            words.iter().try_fold(line, |rest, word| rest.split_once(word).map(|(_, rest)| rest)).is_some()
+        let in_order = |line: &str, parts: &[&str]| {
+            parts.iter().try_fold(line, |rest, part| rest.split_once(part).map(|(_, rest)| rest)).is_some()
         };
         let resource = [
             "id=\"cache\"",

@@ -35,7 +35,7 @@ pub struct PartStatus {
 }
 
 /// The components, in start order.
-fn parts(guarded: &GuardInfo, tree: Option<&TreeNode>) -> Vec<PartStatus> {
+fn components(guarded: &GuardInfo, tree: Option<&TreeNode>) -> Vec<PartStatus> {
     let lives = |name: &str| match (name.trim_start_matches("tasuki."), tree) {
         // A node does not outlive its guard.
         ("guard", _) => (true, StartStats { since: guarded.since, took: Duration::ZERO, starts: 1 }),
@@ -68,7 +68,7 @@ fn parts(guarded: &GuardInfo, tree: Option<&TreeNode>) -> Vec<PartStatus> {
 /// The components of a server whose node is not running.
 #[must_use]
 pub fn stopped() -> Vec<PartStatus> {
-    let mut parts = parts(&GuardInfo::default(), None);
+    let mut parts = components(&GuardInfo::default(), None);
     parts.iter_mut().for_each(|part| part.running = false);
     parts
 }
@@ -81,7 +81,7 @@ impl App {
     pub async fn stack_status(&self, by: &Caller) -> Result<(Vec<PartStatus>, ServerName), AppError> {
         by.must_be(Role::Viewer)?;
         let tree = self.node.live_tree().await;
-        Ok((parts(&self.guarded, tree.as_ref()), self.node.status().server))
+        Ok((components(&self.guard_info, tree.as_ref()), self.node.status().server))
     }
 }
 
@@ -102,9 +102,9 @@ mod tests {
         let tree =
             node("ohas", true, 1, vec![node("events", true, 3, vec![]), node("crs", false, 1, vec![])]);
         let guarded = GuardInfo { since: WallTime(3), nodes: 2 };
-        let said = parts(&guarded, Some(&tree));
+        let statuses = components(&guarded, Some(&tree));
         let of = |name: &str| {
-            let part = said.iter().find(|part| part.name == format!("tasuki.{name}"));
+            let part = statuses.iter().find(|part| part.name == format!("tasuki.{name}"));
             part.map(|part| (part.running, part.since.0, part.took_ms, part.restarts))
         };
         assert_eq!(of("guard"), Some((true, 3, 0, 0)));
@@ -112,6 +112,6 @@ mod tests {
         assert_eq!(of("events"), Some((true, 7, 12, 2)));
         assert_eq!(of("crs"), Some((false, 7, 12, 0)));
         assert_eq!(of("sync"), Some((false, 0, 0, 0)), "it is not there");
-        assert!(parts(&guarded, None).iter().all(|part| part.running == (part.name == "tasuki.guard")));
+        assert!(components(&guarded, None).iter().all(|part| part.running == (part.name == "tasuki.guard")));
     }
 }

@@ -26,16 +26,16 @@ tokio::task_local! {
 /// The staleness context of one request.
 struct ReadContext {
     /// The caller accepts a stale answer if there is no quorum.
-    takes_old: bool,
-    got_old: Cell<bool>,
+    accepts_stale: bool,
+    served_stale: Cell<bool>,
 }
 
 /// Runs a request, and returns whether its answer may be stale.
 pub async fn answered<T>(takes_old: bool, work: impl Future<Output = T>) -> (T, bool) {
-    let question = ReadContext { takes_old, got_old: Cell::new(false) };
+    let question = ReadContext { accepts_stale: takes_old, served_stale: Cell::new(false) };
     let work = async {
         let answer = work.await;
-        (answer, READ_CONTEXT.with(|question| question.got_old.get()))
+        (answer, READ_CONTEXT.with(|question| question.served_stale.get()))
     };
     READ_CONTEXT.scope(question, work).await
 }
@@ -49,17 +49,17 @@ impl App {
             return state;
         }
         // The task-local is unset when a test calls this directly.
-        let _ = READ_CONTEXT.try_with(|question| question.got_old.set(true));
+        let _ = READ_CONTEXT.try_with(|question| question.served_stale.set(true));
         let since = node.lease_end.map_or(self.started, |end| {
             let ago = u64::try_from(node.now.since(end).as_millis()).unwrap_or_default();
             WallTime(wall_now().0.saturating_sub(ago))
         });
-        Arc::new(stopped_on(&state, &node.server, since))
+        Arc::new(with_groups_stopped(&state, &node.server, since))
     }
 
     /// A quorum read of the registry. Falls back to this server's copy if the caller accepts stale answers.
     pub(super) async fn read(&self) -> Result<Arc<State>, AppError> {
-        let takes_old = READ_CONTEXT.try_with(|question| question.takes_old).unwrap_or(false);
+        let takes_old = READ_CONTEXT.try_with(|question| question.accepts_stale).unwrap_or(false);
         match self.node.read().await.map_err(AppError::from) {
             Err(AppError::NoQuorum(_)) if takes_old => Ok(self.state_for_display()),
             read => read,
@@ -68,23 +68,26 @@ impl App {
 }
 
 /// The registry, with this server's groups shown as stopped at lease expiry.
-fn stopped_on(state: &State, me: &ServerName, since: WallTime) -> State {
+fn with_groups_stopped(state: &State, me: &ServerName, since: WallTime) -> State {
     let mut state = state.clone();
     for entry in state.groups.values_mut() {
         let owned = entry.ownership.value.owner.as_ref() == Some(me) && current_report(entry).is_some();
         if let (true, Some(config), Some(report)) = (owned, &entry.config, &mut entry.report) {
             report.at = since;
-            stop(&config.value, &mut report.value, since);
+            mark_stopped(&config.value, &mut report.value, since);
         }
     }
     state
 }
 
-fn stop(config: &GroupConfig, report: &mut GroupReport, since: WallTime) {
-    for (name, said) in &mut report.resources {
+fn mark_stopped(config: &GroupConfig, report: &mut GroupReport, since: WallTime) {
+    for (name, reported) in &mut report.resources {
         let only_reads = config.resources.get(name).is_some_and(|config| config.kind.only_reads());
-        if config.on_quorum_loss.of(only_reads) == AtLeaseEnd::Stop && said.state != ResourceState::Offline {
-            (said.state, said.detail, said.since) = (ResourceState::Offline, STOPPED.to_owned(), since);
+        if config.on_quorum_loss.of(only_reads) == AtLeaseEnd::Stop
+            && reported.state != ResourceState::Offline
+        {
+            (reported.state, reported.detail, reported.since) =
+                (ResourceState::Offline, STOPPED.to_owned(), since);
             report.state = GroupState::Offline;
         }
     }

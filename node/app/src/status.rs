@@ -238,12 +238,12 @@ pub struct ResourceStatus {
 /// `confirmed` says whether `state` comes from a quorum read.
 #[must_use]
 pub fn cluster(state: &State, view: &View, node: &NodeStatus, confirmed: bool) -> ClusterStatus {
-    cluster_after(state, view, node, confirmed.then(StrandedCache::default).as_ref())
+    cluster_with_cache(state, view, node, confirmed.then(StrandedCache::default).as_ref())
 }
 
 /// Like [`cluster`], with a cache of the stranded groups. `last` is `None` without quorum.
 #[must_use]
-pub(super) fn cluster_after(
+pub(super) fn cluster_with_cache(
     state: &State,
     view: &View,
     node: &NodeStatus,
@@ -267,10 +267,10 @@ pub(super) fn cluster_after(
             .iter()
             .flat_map(|server| &server.paths)
             .filter_map(|p| p.too_tight.clone())
-            .chain(one_way(state, view))
-            .chain(far(state, view))
-            .chain(held_lower(state))
-            .chain(leftovers(state))
+            .chain(one_way_warnings(state, view))
+            .chain(latency_warnings(state, view))
+            .chain(feature_level_warning(state))
+            .chain(leftover_warnings(state))
             .collect(),
         level: state.level(),
         servers,
@@ -280,7 +280,7 @@ pub(super) fn cluster_after(
 }
 
 /// One warning for each server that could not stop a resource (R42).
-fn leftovers(state: &State) -> impl Iterator<Item = String> {
+fn leftover_warnings(state: &State) -> impl Iterator<Item = String> {
     state.servers.keys().filter_map(|server| {
         let left = Some(&state.presence(server)?.leftovers).filter(|left| !left.is_empty())?;
         Some(format!(
@@ -291,7 +291,7 @@ fn leftovers(state: &State) -> impl Iterator<Item = String> {
 }
 
 /// Heartbeat paths that work in one direction only.
-fn one_way(state: &State, view: &View) -> Vec<String> {
+fn one_way_warnings(state: &State, view: &View) -> Vec<String> {
     let port = state.settings.as_ref().map_or(0, |settings| settings.value.heartbeat_port);
     let paths =
         view.peers.iter().flat_map(|(server, peer)| peer.paths.iter().map(move |path| (server, path)));
@@ -300,7 +300,7 @@ fn one_way(state: &State, view: &View) -> Vec<String> {
 }
 
 /// Warnings for voters whose latency on every path is too high for `detect`.
-fn far(state: &State, view: &View) -> Vec<String> {
+fn latency_warnings(state: &State, view: &View) -> Vec<String> {
     let detect = state.timing().map_or(Duration::ZERO, |timing| timing.detect);
     let far = view.peers.iter().filter_map(|(server, peer)| Some((server, peer.far()?)));
     far.map(|(server, (network, far))| far.sentence(server, network, detect)).collect()
@@ -308,12 +308,12 @@ fn far(state: &State, view: &View) -> Vec<String> {
 
 /// A warning that names the members that hold the feature level back. Omits those that have just started and
 /// are about to report.
-fn held_lower(state: &State) -> Option<String> {
+fn feature_level_warning(state: &State) -> Option<String> {
     let highest = state.highest_spoken();
     let held = state.below(highest).into_iter().filter_map(|name| {
         let presence = state.presence(&name)?;
         match &presence.speaks {
-            Some(spoken) => Some(format!("{name} ({}) reads {}", spoken.version, spoken.level)),
+            Some(supported) => Some(format!("{name} ({}) reads {}", supported.version, supported.level)),
             None if presence.up => None,
             None => Some(format!("{name} has not started since")),
         }
@@ -329,12 +329,18 @@ fn held_lower(state: &State) -> Option<String> {
 #[must_use]
 pub fn servers(state: &State, view: &View, node: &NodeStatus, confirmed: bool) -> Vec<ServerStatus> {
     let mut servers: Vec<ServerStatus> =
-        state.servers.keys().map(|name| server(state, view, node, confirmed, name)).collect();
+        state.servers.keys().map(|name| server_status(state, view, node, confirmed, name)).collect();
     servers.sort_by_key(|server| server.number);
     servers
 }
 
-fn server(state: &State, view: &View, node: &NodeStatus, confirmed: bool, name: &ServerName) -> ServerStatus {
+fn server_status(
+    state: &State,
+    view: &View,
+    node: &NodeStatus,
+    confirmed: bool,
+    name: &ServerName,
+) -> ServerStatus {
     let presence = state.presence(name);
     let peer = view.peers.get(name);
     let here = *name == node.server;
@@ -436,29 +442,29 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
             .resources
             .iter()
             .map(|(resource, config)| {
-                let said = report.and_then(|report| report.resources.get(resource));
+                let reported = report.and_then(|report| report.resources.get(resource));
                 ResourceStatus {
                     name: resource.clone(),
                     kind: config
                         .type_name
                         .as_ref()
                         .map_or_else(|| config.kind.type_name().to_owned(), ToString::to_string),
-                    state: said.map_or(unreported, |said| said.state),
-                    detail: said.map_or_else(String::new, |said| said.detail.clone()),
-                    since: said.map(|said| said.since),
+                    state: reported.map_or(unreported, |reported| reported.state),
+                    detail: reported.map_or_else(String::new, |reported| reported.detail.clone()),
+                    since: reported.map(|reported| reported.since),
                 }
             })
             .collect()
     });
     // Also show running resources that are no longer configured.
-    for (resource, said) in report.iter().flat_map(|report| &report.resources) {
+    for (resource, reported) in report.iter().flat_map(|report| &report.resources) {
         if !resources.iter().any(|known| known.name == *resource) {
             resources.push(ResourceStatus {
                 name: resource.clone(),
                 kind: "(not configured)".to_owned(),
-                state: said.state,
-                detail: said.detail.clone(),
-                since: Some(said.since),
+                state: reported.state,
+                detail: reported.detail.clone(),
+                since: Some(reported.since),
             });
         }
     }
@@ -475,7 +481,7 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
         home: config.and_then(|config| config.servers.first().cloned()),
         releasing: ownership.release.is_some(),
         next: vacate.and_then(|vacate| vacate.to.clone()),
-        reason: failure(state, report, &resources).or_else(|| reason(ownership)),
+        reason: failure_reason(state, report, &resources).or_else(|| placement_reason(ownership)),
         resources,
         monitors: Vec::new(),
         failed_at,
@@ -491,10 +497,11 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
             one.detail = PROMOTED.to_owned();
         }
     }
-    let waits = lack(state, name, entry).map(|(resource, what)| format!("{resource} waits: {what}"));
-    let said = operator_reason(state, name, entry);
-    let reason = plain.reason.map(|reason| match said {
-        Some(said) => format!("{reason}: {said}"),
+    let waits =
+        unmet_requirement(state, name, entry).map(|(resource, what)| format!("{resource} waits: {what}"));
+    let operator_note = operator_reason(state, name, entry);
+    let reason = plain.reason.map(|reason| match operator_note {
+        Some(operator_note) => format!("{reason}: {operator_note}"),
         None => reason,
     });
     GroupStatus { reason: waits.or(reason), ..plain }
@@ -518,7 +525,7 @@ fn operator_reason<'a>(state: &'a State, name: &GroupName, entry: &GroupEntry) -
 }
 
 /// The external requirement of a group that its owner lacks.
-pub(super) fn lack<'a>(
+pub(super) fn unmet_requirement<'a>(
     state: &'a State,
     name: &GroupName,
     entry: &GroupEntry,
@@ -565,7 +572,11 @@ pub(super) fn group_state(entry: &GroupEntry) -> (GroupState, WallTime) {
 }
 
 /// Why a group is in Error. The failed resource takes precedence over the reason for the placement.
-fn failure(state: GroupState, report: Option<&GroupReport>, resources: &[ResourceStatus]) -> Option<String> {
+fn failure_reason(
+    state: GroupState,
+    report: Option<&GroupReport>,
+    resources: &[ResourceStatus],
+) -> Option<String> {
     // A resource that failed a monitor may still be running.
     let found = report.and_then(|report| report.failed.as_ref()).map(|failed| &failed.resource);
     let failed = resources.iter().filter(|_| state == GroupState::Error).find(|resource| {
@@ -575,13 +586,13 @@ fn failure(state: GroupState, report: Option<&GroupReport>, resources: &[Resourc
     Some(format!("resource {}: {}", failed.name, failed.detail))
 }
 
-fn reason(ownership: &Ownership) -> Option<String> {
+fn placement_reason(ownership: &Ownership) -> Option<String> {
     let vacate = ownership.release.as_ref().or(ownership.vacated.as_ref()).map(|v| &v.reason);
     vacate.or(ownership.assigned.as_ref().map(|a| &a.reason)).map(ToString::to_string)
 }
 
 /// Whether a server responds.
-pub(super) fn is_there(server: &ServerStatus) -> bool {
+pub(super) fn is_responsive(server: &ServerStatus) -> bool {
     match server.state {
         ServerState::Up | ServerState::Leaving => !server.silent,
         ServerState::Heard | ServerState::Joined => true,

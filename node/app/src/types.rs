@@ -54,11 +54,11 @@ impl App {
     /// Not allowed.
     pub fn type_list(&self, by: &Caller) -> Result<Vec<TypeView>, AppError> {
         by.must_be(Role::Viewer)?;
-        let tree = tree_of(&self.applied())?;
+        let tree = build_type_tree(&self.applied())?;
         let bare = |name: TypeName| TypeView {
             attributes: Vec::new(),
             resources: Vec::new(),
-            ..heading(&tree, &name)
+            ..base_view(&tree, &name)
         };
         Ok(tree.list().into_iter().map(|(name, _)| bare(name)).collect())
     }
@@ -70,7 +70,7 @@ impl App {
     pub async fn type_show(&self, by: &Caller, name: &TypeName) -> Result<TypeView, AppError> {
         by.must_be(Role::Viewer)?;
         let state = self.applied();
-        let tree = tree_of(&state)?;
+        let tree = build_type_tree(&state)?;
         if !tree.contains(name) {
             return Err(no_such_type(&tree, name).into());
         }
@@ -93,9 +93,9 @@ impl App {
             .collect();
         resources.sort();
         let mut view = TypeView {
-            attributes: tree.attributes(name).into_iter().map(attribute).collect(),
+            attributes: tree.attributes(name).into_iter().map(attribute_view).collect(),
             resources,
-            ..heading(&tree, name)
+            ..base_view(&tree, name)
         };
         if let (Some(agents), Some(_)) = (&self.resources, OcfAgent::of(name.as_str())) {
             let (about, parameters) = agents.describe(name).await.map_err(AppError::Invalid)?;
@@ -107,7 +107,7 @@ impl App {
     }
 }
 
-fn heading(tree: &TypeTree, name: &TypeName) -> TypeView {
+fn base_view(tree: &TypeTree, name: &TypeName) -> TypeView {
     TypeView {
         name: name.clone(),
         base: tree.ancestors(name).into_iter().next(),
@@ -119,7 +119,7 @@ fn heading(tree: &TypeTree, name: &TypeName) -> TypeView {
 }
 
 /// The tree of the types that the registry has. They were checked when they were pushed.
-pub(super) fn tree_of(state: &State) -> Result<TypeTree, AppError> {
+pub(super) fn build_type_tree(state: &State) -> Result<TypeTree, AppError> {
     let user =
         state.types.iter().map(|(name, item)| (name.clone(), TypeConfig::clone(&item.value))).collect();
     TypeTree::new(&user).map_err(|errors| {
@@ -136,42 +136,42 @@ pub(super) fn no_such_type(tree: &TypeTree, name: &TypeName) -> ResourceError {
     }
 }
 
-fn attribute(attribute: Attribute) -> AttributeView {
-    let bound = |limit: i64, none: i64| (limit != none).then(|| number(attribute.kind, limit));
+fn attribute_view(attribute_view: Attribute) -> AttributeView {
+    let bound = |limit: i64, none: i64| (limit != none).then(|| format_number(attribute_view.kind, limit));
     AttributeView {
-        min: attribute.range.and_then(|(min, _)| bound(min, i64::MIN)),
-        max: attribute.range.and_then(|(_, max)| bound(max, i64::MAX)),
-        name: attribute.name,
-        kind: match attribute.kind {
+        min: attribute_view.range.and_then(|(min, _)| bound(min, i64::MIN)),
+        max: attribute_view.range.and_then(|(_, max)| bound(max, i64::MAX)),
+        name: attribute_view.name,
+        kind: match attribute_view.kind {
             AttributeKind::Value(kind) => kind.to_string(),
             other => other.expected(),
         },
-        default: attribute.default.as_ref().map(value),
-        required: attribute.required,
-        from: attribute.changed_by.unwrap_or(attribute.defined_by),
-        comment: attribute.doc,
+        default: attribute_view.default.as_ref().map(format_value),
+        required: attribute_view.required,
+        from: attribute_view.changed_by.unwrap_or(attribute_view.defined_by),
+        comment: attribute_view.doc,
     }
 }
 
-fn number(kind: AttributeKind, number: i64) -> String {
+fn format_number(kind: AttributeKind, format_number: i64) -> String {
     match kind.as_value() {
-        ValueKind::Duration => span(number.unsigned_abs()),
-        _ => number.to_string(),
+        ValueKind::Duration => format_duration(format_number.unsigned_abs()),
+        _ => format_number.to_string(),
     }
 }
 
 /// A value as the configuration file has it, without quotes.
-fn value(value: &Value) -> String {
-    match value {
+fn format_value(format_value: &Value) -> String {
+    match format_value {
         Value::String(text) => text.clone(),
         Value::Integer(number) => number.to_string(),
         Value::Boolean(yes) => yes.to_string(),
-        Value::Duration(millis) => span(*millis),
+        Value::Duration(millis) => format_duration(*millis),
     }
 }
 
 /// Formats a duration in the largest unit that divides it evenly.
-fn span(millis: u64) -> String {
+fn format_duration(millis: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
     match units.into_iter().find(|(size, _)| millis > 0 && millis.is_multiple_of(*size)) {
         Some((size, unit)) => format!("{}{unit}", millis / size),
@@ -194,7 +194,7 @@ mod tests {
             (90_000, "90s"),
             (604_800_000, "7d"),
         ] {
-            assert_eq!(span(millis), text);
+            assert_eq!(format_duration(millis), text);
         }
     }
 }

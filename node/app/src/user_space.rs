@@ -9,7 +9,7 @@ use tasuki_core::{
 
 use super::{
     AppError,
-    monitors::{MonitorOnServer, MonitorStatus, together},
+    monitors::{MonitorOnServer, MonitorStatus, aggregate_state},
 };
 
 const NAME: &str = "userw";
@@ -26,20 +26,20 @@ pub(super) fn status(state: &State) -> Option<MonitorStatus> {
         runners.map(|(server, entry)| (entry.config.value.number, server)).collect();
     servers.sort_unstable();
     let servers: Vec<MonitorOnServer> =
-        servers.into_iter().map(|(_, server)| on(state, server, on_hang)).collect();
+        servers.into_iter().map(|(_, server)| status_on(state, server, on_hang)).collect();
     Some(MonitorStatus {
         name,
         kind: "user_space".to_owned(),
         watches: None,
         mends: "cluster".to_owned(),
-        state: together(servers.iter().map(|on| on.state)),
+        state: aggregate_state(servers.iter().map(|on| on.state)),
         servers,
         suspended: false,
         suspended_until: None,
     })
 }
 
-fn on(state: &State, server: &ServerName, on_hang: OnHang) -> MonitorOnServer {
+fn status_on(state: &State, server: &ServerName, on_hang: OnHang) -> MonitorOnServer {
     let does = match on_hang {
         OnHang::Stop => "stops all its resources",
         OnHang::Reset => "resets the machine",
@@ -62,7 +62,7 @@ fn on(state: &State, server: &ServerName, on_hang: OnHang) -> MonitorOnServer {
 }
 
 /// Refuses operations on the built-in monitor, which cannot be controlled.
-pub(super) fn refuse(state: &State, monitor: &MonitorName) -> Result<(), AppError> {
+pub(super) fn refuse_built_in(state: &State, monitor: &MonitorName) -> Result<(), AppError> {
     match monitor.as_str() == NAME && !state.monitors.contains_key(monitor) {
         true => Err(AppError::Invalid(format!(
             "{NAME} is built into each server's guard: it cannot be suspended or tested. `on_hang` in [cluster] sets the action after a hang"

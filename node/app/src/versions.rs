@@ -36,13 +36,13 @@ impl App {
     ) -> Result<String, AppError> {
         by.must_be(Role::Viewer)?;
         let state = self.read().await?;
-        let old = version(&state, from)?;
+        let old = config_at(&state, from)?;
         let (new, name) = match to {
-            Some(to) => (version(&state, to)?, format!("revision {to}")),
-            None => (present(&state)?, "now".to_owned()),
+            Some(to) => (config_at(&state, to)?, format!("revision {to}")),
+            None => (current_config(&state)?, "now".to_owned()),
         };
         let (old, new) = (secrets::shown_to(by, &old), secrets::shown_to(by, &new));
-        Ok(difference(&old, &new, &format!("revision {from}"), &name))
+        Ok(diff_configs(&old, &new, &format!("revision {from}"), &name))
     }
 
     /// Shows the effect of a rollback, and applies it as a new revision if `confirmed`. Runtime state,
@@ -58,8 +58,8 @@ impl App {
     ) -> Result<Rollback, AppError> {
         by.must_be(Role::Admin)?;
         let state = self.node.read().await?;
-        let config = version(&state, revision)?;
-        let diff = difference(&present(&state)?, &config, "now", &format!("revision {revision}"));
+        let config = config_at(&state, revision)?;
+        let diff = diff_configs(&current_config(&state)?, &config, "now", &format!("revision {revision}"));
         let text = tasuki_config::to_toml(&config);
         let supposed = PlanScenario { config: Some(config), ..PlanScenario::default() };
         let plan = self.plan_forecast(by, &supposed).await?;
@@ -69,16 +69,21 @@ impl App {
     }
 }
 
-pub(super) fn difference(old: &ClusterConfig, new: &ClusterConfig, old_name: &str, new_name: &str) -> String {
+pub(super) fn diff_configs(
+    old: &ClusterConfig,
+    new: &ClusterConfig,
+    old_name: &str,
+    new_name: &str,
+) -> String {
     unified(&tasuki_config::to_toml(old), &tasuki_config::to_toml(new), old_name, new_name)
 }
 
-pub(super) fn present(state: &State) -> Result<ClusterConfig, AppError> {
+pub(super) fn current_config(state: &State) -> Result<ClusterConfig, AppError> {
     state.config().ok_or_else(|| AppError::Failed("the registry has no configuration yet".to_owned()))
 }
 
 /// The configuration that was in force at a revision.
-fn version(state: &State, revision: Revision) -> Result<ClusterConfig, AppError> {
+fn config_at(state: &State, revision: Revision) -> Result<ClusterConfig, AppError> {
     state.version(revision).map(|version| version.config.clone()).ok_or_else(|| {
         let kept: Vec<String> = state.versions.iter().map(|version| version.revision.to_string()).collect();
         AppError::Coded {

@@ -166,7 +166,7 @@ impl App {
     /// Not allowed.
     pub async fn vote_check_here(&self, by: &Caller, paths: &[PathBuf]) -> Result<Vec<VoteView>, AppError> {
         by.must_be(Role::Viewer)?;
-        let configured = files_of(&self.applied());
+        let configured = voting_files(&self.applied());
         // A check opens the file for writing, as root. A server asks on behalf of an administrator.
         if !by.is_server() && paths.iter().any(|path| !configured.contains(path)) {
             by.must_be(Role::Admin)?;
@@ -177,7 +177,7 @@ impl App {
         let paths = if paths.is_empty() { &configured[..] } else { paths };
         let here = self.node.status();
         let known = self.node.voting_files();
-        let views = futures::future::join_all(paths.iter().map(|path| self.look(path))).await;
+        let views = futures::future::join_all(paths.iter().map(|path| self.inspect_file(path))).await;
         let number = |path: &Path| configured.iter().position(|file| file == path);
         Ok(views
             .into_iter()
@@ -202,9 +202,9 @@ impl App {
     pub async fn vote_check(&self, by: &Caller) -> Result<Vec<VoteView>, AppError> {
         by.must_be(Role::Viewer)?;
         let state = self.applied();
-        let files = files_of(&state);
+        let files = voting_files(&state);
         let mut views = Vec::new();
-        for (server, found) in self.ask_votes(by, &state, &files).await {
+        for (server, found) in self.inspect_on_servers(by, &state, &files).await {
             match found {
                 Ok(found) => views.extend(found),
                 Err(why) => views.extend((1..).zip(&files).map(|(number, path)| VoteView {
@@ -271,7 +271,7 @@ impl App {
         let mut config =
             state.config().ok_or_else(|| AppError::Failed("the registry has no configuration yet".into()))?;
         let old = config.settings.votes.files.clone();
-        let new = changed(&old, &change)?;
+        let new = files_after(&old, &change)?;
         apply_to(&mut config, new.clone(), change.acknowledged)?;
         let (config, warnings) = parse(&tasuki_config::to_toml(&config), "")?;
         for path in &change.add {
@@ -292,13 +292,13 @@ impl App {
             match votes.make(path, &cluster, change.force).await {
                 Ok(id) => drop(made.insert(path.clone(), id)),
                 Err(why) => {
-                    unmake(&*votes, &made).await;
+                    retire_created(&*votes, &made).await;
                     return Err(VoteError::NotUsable(describe(path, &why)).into());
                 }
             }
         }
-        if let Err(error) = self.found_everywhere(by, &state, &made).await {
-            unmake(&*votes, &made).await;
+        if let Err(error) = self.verify_visible_everywhere(by, &state, &made).await {
+            retire_created(&*votes, &made).await;
             return Err(error);
         }
         if !old.is_empty()
@@ -316,7 +316,7 @@ impl App {
     }
 
     /// Verifies that every reachable server sees the files that were created here.
-    async fn found_everywhere(
+    async fn verify_visible_everywhere(
         &self,
         by: &Caller,
         state: &State,
@@ -327,7 +327,7 @@ impl App {
         }
         let paths: Vec<PathBuf> = made.keys().cloned().collect();
         let mut wrong = Vec::new();
-        for (server, found) in self.ask_votes(by, state, &paths).await {
+        for (server, found) in self.inspect_on_servers(by, state, &paths).await {
             // A server that is down reports any problem when it returns.
             let up = state.presence(&server).is_some_and(|presence| presence.up);
             match found {
@@ -345,7 +345,7 @@ impl App {
         if wrong.is_empty() { Ok(()) } else { Err(VoteError::NotShared(wrong.join("; ")).into()) }
     }
 
-    async fn look(&self, path: &Path) -> VoteView {
+    async fn inspect_file(&self, path: &Path) -> VoteView {
         match &self.votes {
             Some(votes) => votes.look(path).await,
             None => VoteView {
@@ -356,7 +356,7 @@ impl App {
         }
     }
 
-    async fn ask_votes(
+    async fn inspect_on_servers(
         &self,
         by: &Caller,
         state: &State,
@@ -384,9 +384,9 @@ impl App {
 }
 
 /// Refuses a configuration that changes the set of voting files.
-pub(super) fn same_files(state: &State, config: &ClusterConfig) -> Result<(), AppError> {
+pub(super) fn ensure_same_files(state: &State, config: &ClusterConfig) -> Result<(), AppError> {
     let set = |files: &[PathBuf]| files.iter().cloned().collect::<BTreeSet<PathBuf>>();
-    let now = files_of(state);
+    let now = voting_files(state);
     if state.settings.is_none() || set(&now) == set(&config.settings.votes.files) {
         return Ok(());
     }
@@ -395,21 +395,21 @@ pub(super) fn same_files(state: &State, config: &ClusterConfig) -> Result<(), Ap
     Err(VoteError::ByPush(names).into())
 }
 
-fn files_of(state: &State) -> Vec<PathBuf> {
+fn voting_files(state: &State) -> Vec<PathBuf> {
     state.settings.as_ref().map(|settings| settings.value.votes.files.clone()).unwrap_or_default()
 }
 
 /// The files after the change.
-fn changed(old: &[PathBuf], change: &Change) -> Result<Vec<PathBuf>, VoteError> {
+fn files_after(old: &[PathBuf], change: &Change) -> Result<Vec<PathBuf>, VoteError> {
     let mut new = old.to_vec();
     if change.add.is_empty() && change.remove.is_empty() {
         return Err(VoteError::Which("no voting file was named".to_owned()));
     }
     for path in &change.remove {
-        let Some(place) = new.iter().position(|file| file == path) else {
+        let Some(index) = new.iter().position(|file| file == path) else {
             return Err(VoteError::Which(describe(path, "is not a voting file of this cluster")));
         };
-        new.remove(place);
+        new.remove(index);
     }
     for path in &change.add {
         if old.contains(path) || new.contains(path) {
@@ -437,7 +437,7 @@ fn apply_to(config: &mut ClusterConfig, new: Vec<PathBuf>, acknowledged: bool) -
     Ok(())
 }
 
-async fn unmake(votes: &dyn Votes, made: &BTreeMap<PathBuf, String>) {
+async fn retire_created(votes: &dyn Votes, made: &BTreeMap<PathBuf, String>) {
     for path in made.keys() {
         votes.retire(path).await;
     }
@@ -459,7 +459,7 @@ mod tests {
     }
 
     fn after(old: &[&str], add: &[&str], remove: &[&str]) -> Result<Vec<PathBuf>, VoteError> {
-        changed(&paths(old), &Change { add: paths(add), remove: paths(remove), ..Change::default() })
+        files_after(&paths(old), &Change { add: paths(add), remove: paths(remove), ..Change::default() })
     }
 
     #[test]

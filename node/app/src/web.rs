@@ -32,79 +32,79 @@ pub struct PendingLogin {
     pub by: Caller,
     /// The key of the certificate that requested the link; `None` for a request on the local socket.
     pub key: Option<Fingerprint>,
-    until: WallTime,
+    expires_at: WallTime,
 }
 
 /// The web manager's URL and the unused links. They are kept in this node's memory, so other servers do not
 /// know them.
 pub struct LoginLinks {
-    place: String,
+    base_url: String,
     /// It changes with the cluster's keys.
     fingerprint: Box<dyn Fn() -> String + Send + Sync>,
-    waiting: Mutex<BTreeMap<String, PendingLogin>>,
+    pending: Mutex<BTreeMap<String, PendingLogin>>,
     /// If false, links are issued only while the configuration gives the web manager an address.
-    always: bool,
+    always_enabled: bool,
 }
 
 impl fmt::Debug for LoginLinks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Door").field("place", &self.place).finish_non_exhaustive()
+        f.debug_struct("Door").field("place", &self.base_url).finish_non_exhaustive()
     }
 }
 
 impl LoginLinks {
-    /// `place` is the base URL, such as `https://192.0.2.1:29003`. `fingerprint` returns that of its
+    /// `base_url` is the base URL, such as `https://192.0.2.1:29003`. `fingerprint` returns that of its
     /// certificate.
     #[must_use]
-    pub fn new(place: String, fingerprint: impl Fn() -> String + Send + Sync + 'static) -> Self {
-        Self { place, fingerprint: Box::new(fingerprint), waiting: Mutex::default(), always: true }
+    pub fn new(base_url: String, fingerprint: impl Fn() -> String + Send + Sync + 'static) -> Self {
+        Self { base_url, fingerprint: Box::new(fingerprint), pending: Mutex::default(), always_enabled: true }
     }
 
     /// Sets whether links are issued `always`, or only while the configuration gives the web manager an
     /// address.
     #[must_use]
     pub fn open(self, always: bool) -> Self {
-        Self { always, ..self }
+        Self { always_enabled: always, ..self }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<String, PendingLogin>> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<String, PendingLogin>> {
+        let mut waiting = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
         let now = wall_now();
-        waiting.retain(|_, guest| guest.until > now);
+        waiting.retain(|_, login| login.expires_at > now);
         waiting
     }
 
-    fn link(&self, by: &Caller, key: Option<Fingerprint>) -> WebLink {
-        let word = format!("{:032x}", rand::random::<u128>());
+    fn issue_link(&self, by: &Caller, key: Option<Fingerprint>) -> WebLink {
+        let token = format!("{:032x}", rand::random::<u128>());
         let until = wall_after(GOOD_FOR);
-        let mut waiting = self.waiting();
+        let mut waiting = self.pending();
         if waiting.len() >= MOST
             && let Some(oldest) =
-                waiting.iter().min_by_key(|(_, guest)| guest.until).map(|(word, _)| word.clone())
+                waiting.iter().min_by_key(|(_, login)| login.expires_at).map(|(token, _)| token.clone())
         {
             waiting.remove(&oldest);
         }
-        waiting.insert(kept(&word), PendingLogin { by: by.clone(), key, until });
-        let link = format!("{}/login/{word}", self.place);
+        waiting.insert(hash_token(&token), PendingLogin { by: by.clone(), key, expires_at: until });
+        let link = format!("{}/login/{token}", self.base_url);
         WebLink { link, until, fingerprint: (self.fingerprint)() }
     }
 
     /// Looks a link up without consuming it.
     #[must_use]
-    pub fn expects(&self, word: &str) -> Option<PendingLogin> {
-        self.waiting().get(&kept(word)).cloned()
+    pub fn expects(&self, token: &str) -> Option<PendingLogin> {
+        self.pending().get(&hash_token(token)).cloned()
     }
 
     /// Consumes a link.
     #[must_use]
-    pub fn let_in(&self, word: &str) -> Option<PendingLogin> {
-        self.waiting().remove(&kept(word))
+    pub fn let_in(&self, token: &str) -> Option<PendingLogin> {
+        self.pending().remove(&hash_token(token))
     }
 }
 
 /// Links are stored hashed, so that lookup times reveal nothing about them.
-fn kept(word: &str) -> String {
-    let digest = ring::digest::digest(&ring::digest::SHA256, word.as_bytes());
+fn hash_token(token: &str) -> String {
+    let digest = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -122,15 +122,15 @@ impl App {
                 needs: Role::Viewer,
             });
         }
-        let open = |door: &&Arc<LoginLinks>| door.always || self.applied().web_address().is_some();
-        let door = self.web.as_ref().filter(open).ok_or_else(|| AppError::Coded {
+        let open = |links: &&Arc<LoginLinks>| links.always_enabled || self.applied().web_address().is_some();
+        let links = self.web.as_ref().filter(open).ok_or_else(|| AppError::Coded {
             code: "TSK-1685".to_owned(),
             message: "the web manager is off on this server".to_owned(),
             remedy: "set TASUKI_WEB=on in /etc/default/tasuki there, and restart its node; or enable it on all servers with [web] in the configuration"
                 .to_owned(),
             exit: Exit::Refused,
         })?;
-        Ok(door.link(by, key))
+        Ok(links.issue_link(by, key))
     }
 }
 
@@ -148,24 +148,24 @@ mod tests {
 
     #[test]
     fn a_link_is_good_once() {
-        let door = LoginLinks::new("https://192.0.2.1:29003".to_owned(), || "ab".to_owned());
+        let links = LoginLinks::new("https://192.0.2.1:29003".to_owned(), || "ab".to_owned());
         let mei = Caller { name: "mei".into(), role: Role::Operator };
-        let link = door.link(&mei, None);
-        let word = link.link.strip_prefix("https://192.0.2.1:29003/login/").unwrap();
-        assert_eq!(word.len(), 32);
-        assert!(door.expects("0").is_none() && door.let_in("").is_none());
+        let link = links.issue_link(&mei, None);
+        let token = link.link.strip_prefix("https://192.0.2.1:29003/login/").unwrap();
+        assert_eq!(token.len(), 32);
+        assert!(links.expects("0").is_none() && links.let_in("").is_none());
         // A prefetch, such as a chat's link preview, does not consume it.
-        assert_eq!(door.expects(word).unwrap().by, mei);
-        assert_eq!(door.let_in(word).unwrap().by, mei);
-        assert!(door.let_in(word).is_none() && door.expects(word).is_none());
+        assert_eq!(links.expects(token).unwrap().by, mei);
+        assert_eq!(links.let_in(token).unwrap().by, mei);
+        assert!(links.let_in(token).is_none() && links.expects(token).is_none());
     }
 
     #[test]
     fn the_oldest_link_goes_for_a_new_one() {
-        let door = LoginLinks::new(String::new(), String::new);
+        let links = LoginLinks::new(String::new(), String::new);
         let mei = Caller { name: "mei".into(), role: Role::Viewer };
-        let all: Vec<WebLink> = (0..MOST + 5).map(|_| door.link(&mei, None)).collect();
-        assert_eq!(door.waiting().len(), MOST);
-        assert!(door.expects(all.last().unwrap().link.trim_start_matches("/login/")).is_some());
+        let all: Vec<WebLink> = (0..MOST + 5).map(|_| links.issue_link(&mei, None)).collect();
+        assert_eq!(links.pending().len(), MOST);
+        assert!(links.expects(all.last().unwrap().link.trim_start_matches("/login/")).is_some());
     }
 }

@@ -13,7 +13,7 @@ use tasuki_render::spans::since;
 
 use super::{
     Context,
-    cluster::accepted_as,
+    cluster::show_accepted,
     history::Since,
     output::{Cell, Style, table},
 };
@@ -68,7 +68,7 @@ pub(super) async fn perform(context: &Context, verb: AlertVerb) -> Result<ExitCo
             let filter = AlertFilter {
                 since: since.map(|since| since.begins(now)),
                 until: until.map(|until| until.begins(now)),
-                level: level.and_then(|word| Severity::ALL.into_iter().find(|level| level.word() == word)),
+                level: level.and_then(|name| Severity::ALL.into_iter().find(|level| level.word() == name)),
                 about: about.unwrap_or_default(),
                 text: text.unwrap_or_default(),
                 unseen,
@@ -84,12 +84,12 @@ pub(super) async fn perform(context: &Context, verb: AlertVerb) -> Result<ExitCo
             } else {
                 ids.into_iter().collect()
             };
-            let said = format!("{} acknowledged", if ids.len() == 1 { "alert" } else { "alerts" });
-            accepted_as(context, client.alert_seen(ids).await?, &said)?;
+            let message = format!("{} acknowledged", if ids.len() == 1 { "alert" } else { "alerts" });
+            show_accepted(context, client.alert_seen(ids).await?, &message)?;
         }
         AlertVerb::Test => {
             let tried = client.alert_test().await?;
-            context.out.show(&tried, |tried| outcome(tried, context.out.color))?;
+            context.out.show(&tried, |tried| render_test_results(tried, context.out.color))?;
             if tried.iter().any(|one| !one.works) {
                 return Ok(ExitCode::FAILURE);
             }
@@ -128,7 +128,7 @@ pub fn render(alerts: &[Alert], color: bool) -> String {
     table(&["ID", "TIME", "LEVEL", "SERVER", "MESSAGE", "CODE", "SEEN BY"], &rows, color)
 }
 
-fn outcome(tried: &[NotificationTestResult], color: bool) -> String {
+fn render_test_results(tried: &[NotificationTestResult], color: bool) -> String {
     let rows: Vec<_> = tried
         .iter()
         .map(|one| {

@@ -248,7 +248,7 @@ pub struct WaitOptions {
 #[derive(Clone, Debug, Args)]
 pub struct Attributes {
     /// Set an attribute, like load=3; `tasuki type show TYPE` lists them
-    #[arg(long = "attr", value_name = "KEY=VALUE", value_parser = attribute)]
+    #[arg(long = "attr", value_name = "KEY=VALUE", value_parser = parse_attribute)]
     pub attributes: Vec<(String, String)>,
 }
 
@@ -256,7 +256,7 @@ pub struct Attributes {
 #[derive(Clone, Debug, Args)]
 pub struct RequiredAttributes {
     /// Set an attribute, like load=3; an empty value restores the type's default
-    #[arg(long = "attr", value_name = "KEY=VALUE", value_parser = attribute, required = true)]
+    #[arg(long = "attr", value_name = "KEY=VALUE", value_parser = parse_attribute, required = true)]
     pub attributes: Vec<(String, String)>,
 }
 
@@ -269,7 +269,7 @@ pub struct EditOptions {
 }
 
 /// Parses `KEY=VALUE`.
-pub(super) fn attribute(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_attribute(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
         _ => Err(format!("{text:?} is not KEY=VALUE, like load=3")),
@@ -296,7 +296,7 @@ mod tests {
 
     #[test]
     fn no_command_gives_an_option_of_every_command_another_meaning() {
-        fn look(command: &clap::Command, of_all: &[&clap::Arg], path: &str) {
+        fn assert_no_shadowing(command: &clap::Command, of_all: &[&clap::Arg], path: &str) {
             for own in command.get_arguments().filter(|own| !own.is_global_set()) {
                 let same = |other: &&&clap::Arg| {
                     own.get_id() == other.get_id()
@@ -306,20 +306,20 @@ mod tests {
                 assert_eq!(taken, None, "{path} would not see its own {}", own.get_id());
             }
             for one in command.get_subcommands() {
-                look(one, of_all, &format!("{path} {}", one.get_name()));
+                assert_no_shadowing(one, of_all, &format!("{path} {}", one.get_name()));
             }
         }
         let command = CommandLine::command();
         let of_all: Vec<&clap::Arg> = command.get_arguments().filter(|it| it.is_global_set()).collect();
         assert!(of_all.len() >= 5, "{of_all:?}");
-        look(&command, &of_all, "tasuki");
+        assert_no_shadowing(&command, &of_all, "tasuki");
     }
 
     #[test]
     fn attributes_are_keys_with_values() {
-        assert_eq!(attribute("check_interval=10s"), Ok(("check_interval".into(), "10s".into())));
-        assert_eq!(attribute("start=/bin/a b=c"), Ok(("start".into(), "/bin/a b=c".into())));
-        assert_eq!(attribute("comment="), Ok(("comment".into(), String::new())));
-        assert!(attribute("check_interval").is_err() && attribute("=10s").is_err());
+        assert_eq!(parse_attribute("check_interval=10s"), Ok(("check_interval".into(), "10s".into())));
+        assert_eq!(parse_attribute("start=/bin/a b=c"), Ok(("start".into(), "/bin/a b=c".into())));
+        assert_eq!(parse_attribute("comment="), Ok(("comment".into(), String::new())));
+        assert!(parse_attribute("check_interval").is_err() && parse_attribute("=10s").is_err());
     }
 }

@@ -19,7 +19,7 @@ use tasuki_identity::Identity;
 use super::{
     Context,
     output::{Cell, table},
-    registry::one,
+    registry::render_item,
     versions,
 };
 
@@ -41,24 +41,26 @@ struct BackupDump {
     items: Vec<ItemView>,
 }
 
-pub(super) async fn make(context: &Context, file: Option<PathBuf>) -> Result<(), AppError> {
+pub(super) async fn create(context: &Context, file: Option<PathBuf>) -> Result<(), AppError> {
     let Some(file) = file else {
-        return context.out.show(&keep_one(context).await?, |made| short(&made.path, &made.origin));
+        return context
+            .out
+            .show(&create_stored(context).await?, |made| summary_line(&made.path, &made.origin));
     };
-    write_to(&file, &written(context).await?)?;
+    write_to(&file, &fetch_backup(context).await?)?;
     check(context, &file)
 }
 
-async fn written(context: &Context) -> Result<Vec<u8>, AppError> {
+async fn fetch_backup(context: &Context) -> Result<Vec<u8>, AppError> {
     context.connect().await?.patient().await?.registry_backup().await
 }
 
 /// Makes a backup and stores it in this server's data directory.
-pub(super) async fn keep_one(context: &Context) -> Result<StoredBackup, AppError> {
+pub(super) async fn create_stored(context: &Context) -> Result<StoredBackup, AppError> {
     let data = &context.options.data;
     // Fail before the request: a machine that is not a server has nowhere to store it.
     Identity::load(data)?;
-    let written = written(context).await?;
+    let written = fetch_backup(context).await?;
     let backup = Backup::read(&written).map_err(AppError::Failed)?;
     Ok(keep(data, Kind::Manual, &backup, &written)?)
 }
@@ -98,11 +100,11 @@ pub(super) fn check(context: &Context, file: &Path) -> Result<(), AppError> {
     };
     context.out.show(&checked, |BackupSummary { file, origin, servers, groups }| {
         let (servers, groups) = (servers.len(), groups.len());
-        format!("{}, with {servers} servers and {groups} groups", short(file, origin))
+        format!("{}, with {servers} servers and {groups} groups", summary_line(file, origin))
     })
 }
 
-fn short(file: &Path, origin: &Origin) -> String {
+fn summary_line(file: &Path, origin: &Origin) -> String {
     let Origin { cluster, revision, at, server, .. } = origin;
     format!("{} is whole: cluster {cluster}, revision {revision}, made at {at} on {server}", file.display())
 }
@@ -111,8 +113,8 @@ pub(super) fn dump(context: &Context, file: &Path) -> Result<(), AppError> {
     let Backup { origin, state } = Backup::open(file)?;
     let dumped = BackupDump { origin, items: items_of(&state) };
     context.out.show(&dumped, |BackupDump { origin, items }| {
-        let items: Vec<String> = items.iter().map(one).collect();
-        format!("{}\n\n{}", short(file, origin), items.join("\n\n"))
+        let items: Vec<String> = items.iter().map(render_item).collect();
+        format!("{}\n\n{}", summary_line(file, origin), items.join("\n\n"))
     })
 }
 
@@ -127,31 +129,31 @@ pub(super) async fn restore(
         file: file.to_owned(),
         why: "it contains no configuration".to_owned(),
     })?;
-    let (name, mut wishes) = (file.display().to_string(), backup.state.wishes());
+    let (name, mut desired) = (file.display().to_string(), backup.state.wishes());
     // With thousands of groups this exceeds the usual request timeout.
     let client = context.connect().await?.patient().await?;
     // R35: this cluster does not know which epochs the backup's cluster reached, nor whether the backup was
     // restored before.
     if client.cluster_status().await?.lineage.as_ref() != Some(&backup.origin.lineage) {
-        match floor::checked(wall_now(), wishes.epoch, backup.origin.at) {
-            Ok(floor) => wishes.epoch = floor,
+        match floor::checked(wall_now(), desired.epoch, backup.origin.at) {
+            Ok(floor) => desired.epoch = floor,
             Err(fault) => {
                 context.out.say(&format!("warning: fencing tokens could repeat (TSK-1215): {fault}"))
             }
         }
     }
     let restore =
-        |confirmed| client.registry_restore(text.clone(), name.clone(), Some(wishes.clone()), confirmed);
+        |confirmed| client.registry_restore(text.clone(), name.clone(), Some(desired.clone()), confirmed);
     let planned = restore(false).await?;
     if dry_run {
-        return context.out.show(&planned, |planned| versions::shown(planned, context.out.color));
+        return context.out.show(&planned, |planned| versions::render_rollback(planned, context.out.color));
     }
     if !context.out.json {
-        context.out.text(&versions::shown(&planned, context.out.color))?;
+        context.out.text(&versions::render_rollback(&planned, context.out.color))?;
         context.out.text("")?;
     }
     let Origin { revision, at, .. } = &backup.origin;
-    if !yes && !context.agrees(&format!("Restore the desired state of {at} (revision {revision})?"))? {
+    if !yes && !context.confirm(&format!("Restore the desired state of {at} (revision {revision})?"))? {
         return Err(AppError::Coded {
             code: "TSK-1788".to_owned(),
             message: format!("nothing was changed: restoring the desired state of {at} was not confirmed"),
@@ -160,5 +162,5 @@ pub(super) async fn restore(
         });
     }
     let done = restore(true).await?;
-    context.out.show(&done, |done| super::config::pushed(&done.push, context.out.color))
+    context.out.show(&done, |done| super::config::render_push(&done.push, context.out.color))
 }

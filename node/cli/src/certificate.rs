@@ -20,7 +20,7 @@ use tasuki_rpc::client::{Client, NodeEndpoint, certificate_in, credentials};
 
 use super::{
     Context,
-    cluster::accepted_as,
+    cluster::show_accepted,
     output::{Cell, table},
 };
 
@@ -116,7 +116,7 @@ async fn issue(
 ) -> Result<(), AppError> {
     let identity = Identity::load(&context.options.data)?;
     let (ends, fingerprint) = identity.hand_out(out, name, role, expires)?;
-    let listed = note(context, fingerprint.clone(), name, role, ends).await;
+    let listed = register(context, fingerprint.clone(), name, role, ends).await;
     let value = json!({
         "cluster": identity.cluster(),
         "name": name,
@@ -127,11 +127,11 @@ async fn issue(
         "listed": listed.is_ok(),
     });
     context.out.show(&value, |_| {
-        let folder = out.display();
+        let dir = out.display();
         format!(
-            "{name} has {role} access to cluster {} until {ends}, with the files in {folder}:\n\n  \
-             tasuki --address ADDRESS --identity {folder} cluster status\n  \
-             grpcurl -cacert {folder}/ca.pem -cert {folder}/{name}.pem -key {folder}/{name}.key \
+            "{name} has {role} access to cluster {} until {ends}, with the files in {dir}:\n\n  \
+             tasuki --address ADDRESS --identity {dir} cluster status\n  \
+             grpcurl -cacert {dir}/ca.pem -cert {dir}/{name}.pem -key {dir}/{name}.key \
              ADDRESS:29001 tasuki.v1.Cluster/Status\n\n\
              Keep the key private. To revoke it: `tasuki cluster certificate revoke {name}`.",
             identity.cluster(),
@@ -146,7 +146,7 @@ async fn issue(
 }
 
 /// Registers the certificate with the local node.
-async fn note(
+async fn register(
     context: &Context,
     fingerprint: Option<Fingerprint>,
     name: &str,
@@ -161,35 +161,35 @@ async fn note(
 
 /// Renews the client certificate in use.
 async fn renew(context: &Context) -> Result<(), AppError> {
-    let Some(folder) = context.target_node().identity else {
+    let Some(dir) = context.target_node().identity else {
         return Err(AppError::Invalid("specify the certificate's directory with --identity".to_owned()));
     };
-    let until = replace(context, &folder).await?;
-    context.out.show(&json!({ "folder": folder, "expires": until }), |_| {
-        format!("the certificate in {} is valid until {until}", folder.display())
+    let until = replace(context, &dir).await?;
+    context.out.show(&json!({ "folder": dir, "expires": until }), |_| {
+        format!("the certificate in {} is valid until {until}", dir.display())
     })
 }
 
 /// Fetches and stores a new certificate; returns its expiry time.
-async fn replace(context: &Context, folder: &Path) -> Result<WallTime, AppError> {
-    let file = certificate_in(folder)?;
+async fn replace(context: &Context, dir: &Path) -> Result<WallTime, AppError> {
+    let file = certificate_in(dir)?;
     let public_key = credentials(&file)?.public_key()?;
     let renewed = context.connect().await?.access_renew(public_key).await?;
     tasuki_identity::replace(&file, &renewed.certificate, &renewed.authorities)?;
-    context.asides.renew.store(false, Ordering::Relaxed);
+    context.response_flags.renew.store(false, Ordering::Relaxed);
     Ok(renewed.until)
 }
 
 /// Renews the client certificate if a server has asked for that. A failure here does not fail the command.
-pub(super) async fn keep(context: &Context) {
-    let Some(folder) = context.target_node().identity else { return };
-    if context.asides.renew.load(Ordering::Relaxed)
-        && let Err(error) = replace(context, &folder).await
+pub(super) async fn renew_if_due(context: &Context) {
+    let Some(dir) = context.target_node().identity else { return };
+    if context.response_flags.renew.load(Ordering::Relaxed)
+        && let Err(error) = replace(context, &dir).await
     {
-        let place = folder.display();
-        context.out.say(&format!(
-            "The certificate in {place} is due for renewal, but could not be renewed: {error}"
-        ));
+        let path = dir.display();
+        context
+            .out
+            .say(&format!("The certificate in {path} is due for renewal, but could not be renewed: {error}"));
     }
 }
 
@@ -206,7 +206,7 @@ const SHOWN: usize = 16;
 
 fn row(one: &Certificate) -> Vec<Cell> {
     let time = |time: Option<WallTime>| time.map(|time| time.to_string()).unwrap_or_default();
-    let standing = match one.standing {
+    let status = match one.standing {
         CertificateStatus::Good => "valid".to_owned(),
         CertificateStatus::Unlisted => "valid, not listed".to_owned(),
         CertificateStatus::Ended => "expired".to_owned(),
@@ -219,7 +219,7 @@ fn row(one: &Certificate) -> Vec<Cell> {
     vec![
         one.name.as_str().into(),
         one.role.as_str().into(),
-        standing.into(),
+        status.into(),
         time(one.since).into(),
         time(one.until).into(),
         one.by.as_str().into(),
@@ -231,23 +231,23 @@ async fn revoke(context: &Context, which: RevokeArgs) -> Result<(), AppError> {
     let RevokeArgs { name, fingerprint, unlisted, yes } = which;
     let client = context.connect().await?;
     let key = match &fingerprint {
-        Some(beginning) => Some(whole(&client, beginning).await?),
+        Some(beginning) => Some(resolve_fingerprint(&client, beginning).await?),
         None => None,
     };
-    let say = |yes| client.access_revoke(key.clone(), name.clone(), unlisted, yes);
-    let accepted = match say(yes).await {
+    let send_revoke = |yes| client.access_revoke(key.clone(), name.clone(), unlisted, yes);
+    let accepted = match send_revoke(yes).await {
         Err(AppError::Coded { code, message, .. })
-            if code == "TSK-1660" && context.agrees(&format!("{message}. Continue?"))? =>
+            if code == "TSK-1660" && context.confirm(&format!("{message}. Continue?"))? =>
         {
-            say(true).await?
+            send_revoke(true).await?
         }
         done => done?,
     };
-    accepted_as(context, accepted, "revoked; the local socket of each server needs no certificate")
+    show_accepted(context, accepted, "revoked; the local socket of each server needs no certificate")
 }
 
 /// Expands a prefix to the listed fingerprint that it matches. Without a match, the input is used as it is.
-async fn whole(client: &Client, beginning: &str) -> Result<Fingerprint, AppError> {
+async fn resolve_fingerprint(client: &Client, beginning: &str) -> Result<Fingerprint, AppError> {
     let digits = beginning.replace(':', "").to_lowercase();
     let known = client.access_list().await?.into_iter().filter_map(|one| one.fingerprint);
     let mut fitting: Vec<Fingerprint> = known.filter(|key| key.as_str().starts_with(&digits)).collect();

@@ -34,11 +34,11 @@ pub(super) async fn perform(context: &Context) -> Result<ExitCode, AppError> {
 /// Formats the level and the reasons as a single line, even if a reason contains line breaks.
 #[must_use]
 pub fn line(health: &Health, color: bool) -> String {
-    let (word, style) = match health.level {
+    let (label, style) = match health.level {
         HealthLevel::Ok => ("OK", Style::Good),
         HealthLevel::Warning => ("WARNING", Style::Warn),
         HealthLevel::Critical => ("CRITICAL", Style::Bad),
     };
     let because = health.because.join("; ").split_whitespace().collect::<Vec<_>>().join(" ");
-    format!("{}: {because}", style.paint(word, color))
+    format!("{}: {because}", style.paint(label, color))
 }

@@ -132,11 +132,11 @@ pub(super) async fn perform(context: &Context, verb: ClusterVerb) -> Result<Exit
         }
         ClusterVerb::Suspend => {
             let accepted = context.connect().await?.cluster_suspend().await?;
-            accepted_as(context, accepted, "the cluster is suspended: groups keep running, unmanaged")?;
+            show_accepted(context, accepted, "the cluster is suspended: groups keep running, unmanaged")?;
         }
         ClusterVerb::Resume => {
             let accepted = context.connect().await?.cluster_resume().await?;
-            accepted_as(context, accepted, "the cluster is running")?;
+            show_accepted(context, accepted, "the cluster is running")?;
         }
         ClusterVerb::Shutdown { after, yes, wait } => return shutdown(context, after, yes, wait).await,
         ClusterVerb::Times => {
@@ -166,11 +166,11 @@ async fn shutdown(
     }
     let before = ShutdownWatch::capture(context, ShutdownTarget::Cluster).await?;
     let accepted = context.connect().await?.cluster_shutdown(after.into(), acknowledged).await?;
-    before.until_left(context, accepted, wait).await
+    before.wait_and_report(context, accepted, wait).await
 }
 
 /// Prints that an operation was accepted, with its revision.
-pub(super) fn accepted_as(context: &Context, accepted: Accepted, text: &str) -> Result<(), AppError> {
+pub(super) fn show_accepted(context: &Context, accepted: Accepted, text: &str) -> Result<(), AppError> {
     let revision = accepted.revision;
     context.out.show(&json!({ "revision": revision }), |_| format!("{text} (revision {revision})"))
 }
@@ -218,12 +218,12 @@ pub(super) fn show_token(
 
 fn init(context: &Context, file: &Path, server: ServerName) -> Result<(), AppError> {
     let loaded = super::config::load(context, file)?;
-    found(context, &loaded, file, server, Vec::new())
+    bootstrap_cluster(context, &loaded, file, server, Vec::new())
 }
 
 /// Creates a cluster offline. The identity is created first, because that step refuses a data directory that
 /// is in use. `besides` are further addresses for the server's certificate.
-pub(super) fn found(
+pub(super) fn bootstrap_cluster(
     context: &Context,
     loaded: &Loaded,
     file: &Path,
@@ -239,13 +239,13 @@ pub(super) fn found(
         });
     };
     let data = &context.options.data;
-    blank(&config.settings.votes.files)?;
+    ensure_blank(&config.settings.votes.files)?;
     let mut addresses: Vec<_> = entry.addresses.values().copied().chain(besides).collect();
     addresses.sort();
     addresses.dedup();
     let identity = tasuki_identity::create_cluster(data, &config.settings.name, &server, &addresses)?;
-    make_votes(&identity, &config)?;
-    keep_local(data, &identity, &config)?;
+    create_voting_files(&identity, &config)?;
+    init_local_state(data, &identity, &config)?;
     let text = if text.len() > MOST_KEPT { String::new() } else { text };
     let bootstrap = Bootstrap::Found { config, text: Some(text) };
     save(&bootstrap, data)?;
@@ -269,7 +269,7 @@ pub(super) fn found(
 }
 
 /// Refuses to overwrite existing data with a voting file.
-fn blank(files: &[PathBuf]) -> Result<(), AppError> {
+fn ensure_blank(files: &[PathBuf]) -> Result<(), AppError> {
     for path in files {
         let refuse = |why: String| -> AppError { VoteError::NotUsable(why).into() };
         match examine(path) {
@@ -289,7 +289,7 @@ fn blank(files: &[PathBuf]) -> Result<(), AppError> {
 }
 
 /// Only the founder creates voting files automatically; later it takes an explicit command.
-fn make_votes(identity: &Identity, config: &ClusterConfig) -> Result<(), AppError> {
+fn create_voting_files(identity: &Identity, config: &ClusterConfig) -> Result<(), AppError> {
     let owner = Owner { lineage: identity.lineage().clone(), cluster: identity.cluster().to_owned() };
     for path in &config.settings.votes.files {
         create(path, &owner, wall_now(), Overwrite::Own)
@@ -310,11 +310,11 @@ async fn join(
     // Prepared before anything is sent, so that a data directory in use does not waste the token.
     let request = KeyRequest::again(data, &server, &token)?;
     let joining = JoinAttempt { token: &token, server: &server, key: &request, witness: false };
-    let admission = joining.ask(members, is_busy).await?;
+    let admission = joining.ask(members, report_retry).await?;
     let raft_id = admission.welcome.raft_id;
     let admitted = request.check(admission.welcome, &token)?;
     // The identity is written last: until it exists, the join can be repeated.
-    keep_local(data, &admitted.identity, &admission.config)?;
+    init_local_state(data, &admitted.identity, &admission.config)?;
     save(&Bootstrap::Join { raft_id, config: admission.config, members: admission.members }, data)?;
     let identity = admitted.keep()?;
     let value = json!({
@@ -334,12 +334,12 @@ async fn join(
 }
 
 /// Reports why a join is being retried.
-pub(super) fn is_busy(error: &AppError) {
+pub(super) fn report_retry(error: &AppError) {
     eprintln!("retrying: {error}");
 }
 
 /// Writes the first profile to its file and to the local registry, and makes the initial backup.
-fn keep_local(data: &Path, identity: &Identity, config: &ClusterConfig) -> Result<(), AppError> {
+fn init_local_state(data: &Path, identity: &Identity, config: &ClusterConfig) -> Result<(), AppError> {
     let first = Profile::first(identity.lineage().clone(), config);
     let signed = SignedProfile::sign(identity, first)?;
     signed.save(data)?;

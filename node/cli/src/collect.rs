@@ -86,21 +86,23 @@ pub(super) async fn collect(
         write(context, pieces, io::stdout().lock(), "stdout").await?;
         return Ok(());
     }
-    let place = match output {
+    let destination = match output {
         Some(file) if !file.is_dir() => file,
-        folder => {
+        dir => {
             let cluster = client.cluster_status().await?.cluster;
-            folder.unwrap_or_default().join(name_of(&cluster, wall_now()))
+            dir.unwrap_or_default().join(name_of(&cluster, wall_now()))
         }
     };
     // Write to a temporary name, so that a partial archive is never mistaken for a complete one.
     let mut draft = OsString::from(".");
     draft.push(
-        place.file_name().ok_or_else(|| AppError::Invalid(format!("{} is not a file", place.display())))?,
+        destination
+            .file_name()
+            .ok_or_else(|| AppError::Invalid(format!("{} is not a file", destination.display())))?,
     );
     draft.push(".new");
-    let draft = place.with_file_name(draft);
-    let failed = |error: io::Error| AppError::File(format!("{}: {error}", place.display()));
+    let draft = destination.with_file_name(draft);
+    let failed = |error: io::Error| AppError::File(format!("{}: {error}", destination.display()));
     let pieces = client.log_collect(wanted).await?;
     let open = || -> io::Result<File> {
         if let Err(error) = fs::remove_file(&draft)
@@ -111,12 +113,12 @@ pub(super) async fn collect(
         OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)
     };
     let file = open().map_err(failed)?;
-    let written = write(context, pieces, file, &place.display().to_string()).await;
-    let done = written.and_then(|servers| fs::rename(&draft, &place).map(|()| servers).map_err(failed));
+    let written = write(context, pieces, file, &destination.display().to_string()).await;
+    let done = written.and_then(|servers| fs::rename(&draft, &destination).map(|()| servers).map_err(failed));
     if done.is_err() {
         let _left = fs::remove_file(&draft);
     }
-    let collected = ArchiveSummary { file: Some(place), servers: done? };
+    let collected = ArchiveSummary { file: Some(destination), servers: done? };
     context.out.show(&collected, |ArchiveSummary { file, .. }| {
         file.as_ref().map_or_else(String::new, |file| file.display().to_string())
     })
@@ -126,9 +128,9 @@ async fn write(
     context: &Context,
     mut pieces: ResponseStream<BundleChunk>,
     to: impl Write,
-    place: &str,
+    destination: &str,
 ) -> Result<Vec<ServerSummary>, AppError> {
-    let failed = |error: io::Error| AppError::File(format!("{place}: {error}"));
+    let failed = |error: io::Error| AppError::File(format!("{destination}: {error}"));
     let mut archive = Archive::new(to, wall_now());
     let mut line = ProgressLine::new(context.out.json);
     let (mut servers, mut last): (Vec<ServerSummary>, String) = (Vec::new(), String::new());

@@ -47,12 +47,12 @@ pub(super) fn perform(shell: Shell) -> Result<(), AppError> {
     // Generate into memory first: the generator panics when its writer fails, as a closed pipe would.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut CommandLine::command(), "tasuki", &mut script);
-    let script = with_names(shell, &String::from_utf8_lossy(&script));
+    let script = add_name_completion(shell, &String::from_utf8_lossy(&script));
     io::Write::write_all(&mut io::stdout(), script.as_bytes())
         .map_err(|error| AppError::File(format!("stdout: {error}")))
 }
 
-fn with_names(shell: Shell, script: &str) -> String {
+fn add_name_completion(shell: Shell, script: &str) -> String {
     match shell {
         Shell::Bash => script.to_owned() + BASH,
         // Options that take a free-form value end in `-r`.

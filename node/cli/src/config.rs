@@ -91,45 +91,46 @@ pub(super) async fn perform(context: &Context, verb: ConfigVerb) -> Result<(), A
 
 /// Loads a configuration file as the node would, and reports each problem separately.
 pub(super) fn load(context: &Context, file: &Path) -> Result<tasuki_config::Loaded, AppError> {
-    tasuki_config::load(file).map_err(|errors| mistakes(context, &errors))
+    tasuki_config::load(file).map_err(|errors| config_error(context, &errors))
 }
 
 /// Like [`load`] for a single server: cluster-only settings may be missing.
-pub(super) fn load_alone(
+pub(super) fn load_single(
     context: &Context,
     file: &Path,
     server: &str,
 ) -> Result<tasuki_config::Loaded, AppError> {
-    tasuki_config::load_alone(file, server).map_err(|errors| mistakes(context, &errors))
+    tasuki_config::load_alone(file, server).map_err(|errors| config_error(context, &errors))
 }
 
-fn mistakes(context: &Context, errors: &tasuki_config::ConfigErrors) -> AppError {
-    AppError::Config(errors.problems().iter().map(|one| painted(context, one)).collect())
+fn config_error(context: &Context, errors: &tasuki_config::ConfigErrors) -> AppError {
+    AppError::Config(errors.problems().iter().map(|one| rendered_problem(context, one)).collect())
 }
 
-fn painted(context: &Context, one: &tasuki_config::Problem) -> Problem {
+fn rendered_problem(context: &Context, one: &tasuki_config::Problem) -> Problem {
     Problem { rendered: one.render(context.out.color), ..problem(one) }
 }
 
 fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), AppError> {
     let loaded = load(context, file)?;
-    let mut warnings: Vec<Problem> = loaded.warnings.iter().map(|one| painted(context, one)).collect();
+    let mut warnings: Vec<Problem> =
+        loaded.warnings.iter().map(|one| rendered_problem(context, one)).collect();
     if !no_scripts {
         let base = file.parent().unwrap_or(Path::new("."));
         if let Err(errors) = loaded.check_scripts(base) {
             context.out.say(problems_text(&warnings).trim_end_matches('\n'));
-            return Err(mistakes(context, &errors));
+            return Err(config_error(context, &errors));
         }
         warnings.extend(
             tasuki_config::host_warnings(&loaded.config, Path::new("/dev/watchdog"))
                 .iter()
-                .map(|one| painted(context, one)),
+                .map(|one| rendered_problem(context, one)),
         );
         let can_freeze = tasuki_system::confinement::machine_can_freeze();
         let frozen = tasuki_config::freezer_warning(&loaded.config, can_freeze);
-        let lacks = tasuki_system::confinement::machine_cannot_limit();
-        let unlimited = tasuki_config::limits_warning(&loaded.config, &lacks);
-        warnings.extend(frozen.iter().chain(&unlimited).map(|one| painted(context, one)));
+        let unsupported = tasuki_system::confinement::machine_cannot_limit();
+        let unlimited = tasuki_config::limits_warning(&loaded.config, &unsupported);
+        warnings.extend(frozen.iter().chain(&unlimited).map(|one| rendered_problem(context, one)));
     }
     let config = &loaded.config;
     let value = json!({
@@ -165,7 +166,7 @@ pub(super) async fn push_file(
     // Load it locally first, so that errors point into the file and relative paths resolve against its
     // directory.
     let loaded = load(context, file)?;
-    let warnings: Vec<Problem> = loaded.warnings.iter().map(|one| painted(context, one)).collect();
+    let warnings: Vec<Problem> = loaded.warnings.iter().map(|one| rendered_problem(context, one)).collect();
     if !warnings.is_empty() {
         context.out.say(problems_text(&warnings).trim_end_matches('\n'));
         context.out.say("");
@@ -173,11 +174,11 @@ pub(super) async fn push_file(
     let (text, name) = (loaded.to_push(), file.display().to_string());
     // With thousands of groups this exceeds the usual request timeout.
     let client = context.connect().await?.patient().await?;
-    if !dry_run && !yes && context.can_ask() {
+    if !dry_run && !yes && context.is_interactive() {
         let asked = client.config_push(text.clone(), name.clone(), true);
-        let planned = wait::counting(context, "validating on every server", asked).await?;
-        let stops = stopping(&planned);
-        if !stops.is_empty() && !context.agrees(&format!("{stops} will stop. Push anyway?"))? {
+        let planned = wait::with_elapsed_time(context, "validating on every server", asked).await?;
+        let stops = list_stopped(&planned);
+        if !stops.is_empty() && !context.confirm(&format!("{stops} will stop. Push anyway?"))? {
             return Err(AppError::Coded {
                 code: "TSK-1729".to_owned(),
                 message: format!("nothing was changed: {stops} would have stopped"),
@@ -187,20 +188,20 @@ pub(super) async fn push_file(
         }
     }
     let pushed = client.config_push(text, name, dry_run);
-    let pushed = wait::counting(context, "validating and applying on every server", pushed).await?;
+    let pushed = wait::with_elapsed_time(context, "validating and applying on every server", pushed).await?;
     if let Some(revision) = pushed.revision
         && let Some(origin) = origin(file)
         // A file exported from another cluster keeps its revision line.
         && let Ok(shown) = client.config_show().await
         && Origin::of(&shown.text).is_some_and(|here| here.lineage == origin.lineage)
     {
-        follow(context, file, revision);
+        update_revision_line(context, file, revision);
     }
     Ok(pushed)
 }
 
 /// Lists the groups and resources that a push would stop.
-fn stopping(planned: &Push) -> String {
+fn list_stopped(planned: &Push) -> String {
     let stops = planned.consequences.iter().filter(|one| one.change == ResourceChange::Stops);
     let names: Vec<String> = stops
         .map(|one| match one.resource.as_str() {
@@ -217,14 +218,14 @@ fn origin(file: &Path) -> Option<Origin> {
 }
 
 /// Updates the file's revision line after a push, so that it can be edited and pushed again.
-fn follow(context: &Context, file: &Path, revision: Revision) {
+fn update_revision_line(context: &Context, file: &Path, revision: Revision) {
     let write = || {
         let text = fs::read_to_string(file).ok()?;
-        let (place, origin) = (Origin::place(&text)?, Origin::of(&text)?);
+        let (span, origin) = (Origin::place(&text)?, Origin::of(&text)?);
         let line = Origin { revision, ..origin }.line();
         let open = || OpenOptions::new().write(true).open(file);
-        let same = place.len() == line.len();
-        same.then(|| open()?.write_all_at(line.as_bytes(), u64::try_from(place.start).unwrap_or(u64::MAX)))?
+        let same = span.len() == line.len();
+        same.then(|| open()?.write_all_at(line.as_bytes(), u64::try_from(span.start).unwrap_or(u64::MAX)))?
             .ok()
     };
     if write().is_none() {
@@ -237,16 +238,16 @@ fn follow(context: &Context, file: &Path, revision: Revision) {
 }
 
 pub(super) fn show_push(context: &Context, push: &Push) -> Result<(), AppError> {
-    context.out.show(push, |push| pushed(push, context.out.color))
+    context.out.show(push, |push| render_push(push, context.out.color))
 }
 
 /// Renders each server's result, and the effects of the push.
-pub(super) fn pushed(push: &Push, color: bool) -> String {
+pub(super) fn render_push(push: &Push, color: bool) -> String {
     let rows: Vec<Vec<Cell>> = push
         .servers
         .iter()
         .map(|server| {
-            let (word, style) = match server.result {
+            let (label, style) = match server.result {
                 PushResult::Applied => ("applied", Style::Good),
                 PushResult::Checked => ("checked", Style::Good),
                 PushResult::Unreachable => ("unreachable", Style::Bad),
@@ -254,12 +255,12 @@ pub(super) fn pushed(push: &Push, color: bool) -> String {
                 PushResult::Refused => ("refused", Style::Bad),
                 PushResult::Behind => ("behind", Style::Warn),
             };
-            vec![server.server.as_str().into(), Cell::new(word, style), server.detail.as_str().into()]
+            vec![server.server.as_str().into(), Cell::new(label, style), server.detail.as_str().into()]
         })
         .collect();
     let mut text = table(&["SERVER", "RESULT", "DETAIL"], &rows, color);
     if !push.consequences.is_empty() {
-        let rows: Vec<Vec<Cell>> = push.consequences.iter().map(consequence).collect();
+        let rows: Vec<Vec<Cell>> = push.consequences.iter().map(consequence_row).collect();
         text.push_str(&format!("\n{}", table(&["GROUP", "RESOURCE", "EFFECT"], &rows, color)));
     }
     match push.revision {
@@ -268,7 +269,7 @@ pub(super) fn pushed(push: &Push, color: bool) -> String {
     }
 }
 
-fn consequence(of: &Consequence) -> Vec<Cell> {
+fn consequence_row(of: &Consequence) -> Vec<Cell> {
     let style = match of.change {
         ResourceChange::Stops | ResourceChange::Restarts => Style::Warn,
         ResourceChange::Starts | ResourceChange::FromNextStart | ResourceChange::Reloads => Style::Plain,

@@ -33,25 +33,25 @@ pub enum CrewVerb {
 pub(super) async fn perform(context: &Context, verb: CrewVerb) -> Result<ExitCode, AppError> {
     let client = context.connect().await?;
     let CrewVerb::Join { name, says } = verb else {
-        context.out.show(&client.crew_list().await?, |crews| list(crews, context.out.color))?;
+        context.out.show(&client.crew_list().await?, |crews| render_list(crews, context.out.color))?;
         return Ok(ExitCode::SUCCESS);
     };
     let mut states = client.crew_join(name, says).await?;
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     let mut known: Option<Vec<Claimant>> = None;
-    let mut patience = Duration::MAX;
+    let mut limit = Duration::MAX;
     loop {
         let state = tokio::select! {
-            state = timeout(patience, states.next()) => state,
+            state = timeout(limit, states.next()) => state,
             _ = &mut interrupt => return Ok(interrupted()),
         };
         let silent = || AppError::Unreachable("the node stopped sending updates for the crew".to_owned());
         let state = state.map_err(|_| silent())??;
         // There is no timeout until the join has completed.
-        patience = if state.for_ms == 0 { Duration::MAX } else { Duration::from_millis(state.for_ms) };
+        limit = if state.for_ms == 0 { Duration::MAX } else { Duration::from_millis(state.for_ms) };
         if known.as_ref() != Some(&state.programs) {
             context.out.line(&state, |state| {
-                changes(known.as_deref().unwrap_or_default(), &state.programs, context.out.color)
+                render_changes(known.as_deref().unwrap_or_default(), &state.programs, context.out.color)
             })?;
             known = Some(state.programs);
         }
@@ -59,9 +59,9 @@ pub(super) async fn perform(context: &Context, verb: CrewVerb) -> Result<ExitCod
 }
 
 /// One line per change: `came  kiki  10.1.0.7:80`.
-fn changes(before: &[Claimant], now: &[Claimant], color: bool) -> String {
-    let line = |word: &str, style: Style, program: &Claimant| {
-        let line = format!("{}  {}  {}", style.paint(word, color), program.server, program.says);
+fn render_changes(before: &[Claimant], now: &[Claimant], color: bool) -> String {
+    let line = |label: &str, style: Style, program: &Claimant| {
+        let line = format!("{}  {}  {}", style.paint(label, color), program.server, program.says);
         line.trim_end().to_owned()
     };
     let went = before.iter().filter(|program| !now.contains(program));
@@ -70,7 +70,7 @@ fn changes(before: &[Claimant], now: &[Claimant], color: bool) -> String {
     lines.chain(came.map(|program| line("came", Style::Good, program))).collect::<Vec<_>>().join("\n")
 }
 
-fn list(crews: &[LockOrCrew], color: bool) -> String {
+fn render_list(crews: &[LockOrCrew], color: bool) -> String {
     if crews.is_empty() {
         return "no program is in a crew\n".to_owned();
     }

@@ -22,7 +22,7 @@ pub(super) fn serve(arguments: &DemoHttpArgs) -> Result<(), AppError> {
     let listen = arguments.listen;
     let listener =
         bind(listen).map_err(|error| AppError::Failed(format!("cannot listen on {listen}: {error}")))?;
-    let body = format!("{}\n", about_me());
+    let body = format!("{}\n", instance_info());
     let answer = format!(
         "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
         body.len()
@@ -48,17 +48,17 @@ pub(super) fn serve(arguments: &DemoHttpArgs) -> Result<(), AppError> {
 
 /// Describes this instance from an exec resource's environment. The server's name takes precedence over the
 /// host name, because the servers of a lab share one host.
-fn about_me() -> serde_json::Value {
+fn instance_info() -> serde_json::Value {
     let variable = |name: &str| std::env::var(name).ok();
     serde_json::json!({
-        "server": variable("TASUKI_SERVER").unwrap_or_else(host),
+        "server": variable("TASUKI_SERVER").unwrap_or_else(host_name),
         "pid": std::process::id(),
         "epoch": variable("TASUKI_EPOCH").and_then(|epoch| epoch.parse::<u64>().ok()),
         "since": wall_now(),
     })
 }
 
-fn host() -> String {
+fn host_name() -> String {
     nix::unistd::gethostname().map_or_else(|_| "?".to_owned(), |name| name.to_string_lossy().into_owned())
 }
 

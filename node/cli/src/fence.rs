@@ -134,17 +134,17 @@ pub fn list(devices: &[DeviceView], color: bool) -> String {
 /// Renders one row per server, followed by the recorded fencing attempts.
 #[must_use]
 pub fn status(servers: &[FencingView], color: bool) -> String {
-    let words = |names: &[tasuki_core::ids::FenceName], between: &str| {
+    let join_names = |names: &[tasuki_core::ids::FenceName], between: &str| {
         names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(between)
     };
     let rows: Vec<Vec<Cell>> = servers
         .iter()
         .map(|server| {
-            let levels: Vec<String> = server.levels.iter().map(|level| words(level, "+")).collect();
+            let levels: Vec<String> = server.levels.iter().map(|level| join_names(level, "+")).collect();
             let (state, style) = match server.state.as_str() {
                 "none" => ("-".to_owned(), Style::Plain),
                 "confirmed" if server.by.is_empty() => ("confirmed by an operator".to_owned(), Style::Warn),
-                "confirmed" => (format!("confirmed by {}", words(&server.by, "+")), Style::Warn),
+                "confirmed" => (format!("confirmed by {}", join_names(&server.by, "+")), Style::Warn),
                 "lifted" => ("lifted".to_owned(), Style::Plain),
                 other => (other.to_owned(), Style::Bad),
             };

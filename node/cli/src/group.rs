@@ -7,7 +7,7 @@ use tasuki_app::{AppError, wall_now};
 use tasuki_core::ids::{GroupName, ServerName};
 use tasuki_rpc::client::{Client, Goal};
 
-use super::{Context, args::WaitOptions, cluster::accepted_as, wait};
+use super::{Context, args::WaitOptions, cluster::show_accepted, wait};
 /// `tasuki group …`
 #[derive(Debug, Subcommand)]
 pub enum GroupVerb {
@@ -95,15 +95,15 @@ pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCo
         }
         GroupVerb::Reset { group } => {
             let accepted = client.group_reset(GroupName::new(group.as_str())).await?;
-            accepted_as(context, accepted, &format!("failure counters of {group} were reset"))?;
+            show_accepted(context, accepted, &format!("failure counters of {group} were reset"))?;
             return Ok(ExitCode::SUCCESS);
         }
     };
     if waiting.no_wait {
-        accepted_as(context, accepted, &format!("{group}: accepted"))?;
+        show_accepted(context, accepted, &format!("{group}: accepted"))?;
         return Ok(ExitCode::SUCCESS);
     }
-    wait::until(context, group, goal, waiting.timeout).await
+    wait::wait_for_group(context, group, goal, waiting.timeout).await
 }
 
 async fn status(context: &Context, client: &Client, group: Option<String>) -> Result<(), AppError> {

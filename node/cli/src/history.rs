@@ -52,7 +52,7 @@ pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result
     context.out.show(&WithPaths(&changes), |WithPaths(changes)| match changes.is_empty() {
         true => "no changes".to_owned(),
         false if people => render(changes, context.out.color),
-        false => kept(changes, context.out.color),
+        false => render_changes(changes, context.out.color),
     })
 }
 
@@ -84,10 +84,10 @@ fn add_paths(value: &mut Value) {
 /// Renders one row per change, reworded for people.
 #[must_use]
 pub fn render(changes: &[Change], color: bool) -> String {
-    kept(&stored_text::changes(changes), color)
+    render_changes(&stored_text::changes(changes), color)
 }
 
-fn kept(changes: &[Change], color: bool) -> String {
+fn render_changes(changes: &[Change], color: bool) -> String {
     let rows: Vec<Vec<Cell>> = changes
         .iter()
         .map(|change| {

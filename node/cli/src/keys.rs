@@ -5,7 +5,7 @@ use tasuki_actors::handle::Accepted;
 use tasuki_app::{AppError, keys::KeysReport};
 use tasuki_core::registry::keys::Stage;
 
-use super::{Context, cluster::accepted_as};
+use super::{Context, cluster::show_accepted};
 
 /// `tasuki keys …`
 #[derive(Debug, Subcommand)]
@@ -29,31 +29,31 @@ pub enum KeysVerb {
 pub(super) async fn perform(context: &Context, verb: KeysVerb) -> Result<(), AppError> {
     let client = context.connect().await?;
     match verb {
-        KeysVerb::Show => context.out.show(&client.keys_show().await?, text),
+        KeysVerb::Show => context.out.show(&client.keys_show().await?, render_report),
         KeysVerb::Renew { yes } => {
-            let accepted = agreed(context, yes, async |yes| client.keys_renew(yes).await).await?;
-            accepted_as(
+            let accepted = with_confirmation(context, yes, async |yes| client.keys_renew(yes).await).await?;
+            show_accepted(
                 context,
                 accepted,
                 "new keys were created; `tasuki keys show` reports when all members have them",
             )
         }
         KeysVerb::Finish { yes } => {
-            let accepted = agreed(context, yes, async |yes| client.keys_finish(yes).await).await?;
-            accepted_as(context, accepted, "the servers switch keys one by one; no service is interrupted")
+            let accepted = with_confirmation(context, yes, async |yes| client.keys_finish(yes).await).await?;
+            show_accepted(context, accepted, "the servers switch keys one by one; no service is interrupted")
         }
     }
 }
 
 /// Runs `act`; if it needs confirmation, prompts on a terminal and runs it again.
-async fn agreed(
+async fn with_confirmation(
     context: &Context,
     yes: bool,
     act: impl AsyncFn(bool) -> Result<Accepted, AppError>,
 ) -> Result<Accepted, AppError> {
     match act(yes).await {
         Err(AppError::Coded { code, message, .. })
-            if code == "TSK-1660" && context.agrees(&format!("{message}. Continue?"))? =>
+            if code == "TSK-1660" && context.confirm(&format!("{message}. Continue?"))? =>
         {
             act(true).await
         }
@@ -61,7 +61,7 @@ async fn agreed(
     }
 }
 
-fn text(report: &KeysReport) -> String {
+fn render_report(report: &KeysReport) -> String {
     let names = |names: Vec<String>| names.join(", ");
     let missing = || names(report.missing.iter().map(ToString::to_string).collect());
     let (state, next) = match report.stage {

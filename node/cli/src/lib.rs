@@ -80,7 +80,7 @@ struct Context {
     options: Options,
     out: Output,
     /// Flags that responses have set in their metadata.
-    asides: Arc<ResponseFlags>,
+    response_flags: Arc<ResponseFlags>,
 }
 
 impl Context {
@@ -91,17 +91,17 @@ impl Context {
     }
 
     async fn connect(&self) -> Result<Client, AppError> {
-        Ok(self.target_node().connect().await?.taking_old(self.asides.clone()))
+        Ok(self.target_node().connect().await?.taking_old(self.response_flags.clone()))
     }
 
     /// Whether prompts are possible.
-    fn can_ask(&self) -> bool {
+    fn is_interactive(&self) -> bool {
         !self.out.json && std::io::stdin().is_terminal()
     }
 
     /// Prompts for a line; `None` if the session is not interactive.
-    fn answer(&self, question: &str) -> Result<Option<String>, AppError> {
-        if !self.can_ask() {
+    fn prompt(&self, question: &str) -> Result<Option<String>, AppError> {
+        if !self.is_interactive() {
             return Ok(None);
         }
         self.out.say(question);
@@ -112,8 +112,8 @@ impl Context {
     }
 
     /// Prompts for confirmation; `false` if the session is not interactive.
-    fn agrees(&self, question: &str) -> Result<bool, AppError> {
-        let line = self.answer(&format!("{question} [y/N]"))?;
+    fn confirm(&self, question: &str) -> Result<bool, AppError> {
+        let line = self.prompt(&format!("{question} [y/N]"))?;
         Ok(line.is_some_and(|line| ["y", "yes"].contains(&line.trim().to_lowercase().as_str())))
     }
 }
@@ -122,23 +122,26 @@ impl Context {
 #[must_use]
 pub fn run(options: Options, noun: AdminCommand, builder: ConfigBuilder) -> ExitCode {
     let out = Output::new(options.json, options.color);
-    let context = Context { builder, options, out, asides: Arc::default() };
+    let context = Context { builder, options, out, response_flags: Arc::default() };
     // One thread is enough: a command waits for one thing at a time.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return context.out.fail(&AppError::Failed(format!("cannot start: {error}"))),
     };
-    let says_so = matches!(noun, AdminCommand::Status | AdminCommand::Cluster(cluster::ClusterVerb::Status));
+    let shows_staleness =
+        matches!(noun, AdminCommand::Status | AdminCommand::Cluster(cluster::ClusterVerb::Status));
     let done = runtime.block_on(async {
         let done = perform(&context, noun).await;
-        certificate::keep(&context).await;
+        certificate::renew_if_due(&context).await;
         done
     });
     // A hung name lookup or reader must not keep the process alive.
     runtime.shutdown_background();
     match done {
-        Ok(code) if code == ExitCode::SUCCESS && context.asides.may_be_old.load(Ordering::Relaxed) => {
-            if !says_so {
+        Ok(code)
+            if code == ExitCode::SUCCESS && context.response_flags.may_be_old.load(Ordering::Relaxed) =>
+        {
+            if !shows_staleness {
                 context.out.say(tasuki_render::STALE_WARNING);
             }
             ExitCode::from(Exit::Unreachable as u8)

@@ -76,12 +76,12 @@ pub(super) fn perform(context: &Context, verb: LocalVerb) -> Result<(), AppError
         }
         LocalVerb::List => list(context, &backups(data, server)?),
         LocalVerb::Restore { file } => {
-            let (place, before) = restore(data, server, &file)?;
-            context.out.show(&json!({ "place": place, "before": before }), |_| {
-                let aside = before.as_ref().map_or_else(String::new, |before| {
+            let (path, before) = restore(data, server, &file)?;
+            context.out.show(&json!({ "place": path, "before": before }), |_| {
+                let saved_note = before.as_ref().map_or_else(String::new, |before| {
                     format!("\nthe previous file was saved as {}", before.display())
                 });
-                format!("{} was restored from {}{aside}", place.display(), file.display())
+                format!("{} was restored from {}{saved_note}", path.display(), file.display())
             })
         }
         LocalVerb::Check => {

@@ -69,25 +69,25 @@ pub enum LockVerb {
 pub(super) async fn perform(context: &Context, arguments: LockArgs) -> Result<ExitCode, AppError> {
     let client = context.connect().await?;
     let LockArgs { verb: None, name: Some(name), wait, no_wait, command } = arguments else {
-        context.out.show(&client.lock_list().await?, |locks| list(locks, context.out.color))?;
+        context.out.show(&client.lock_list().await?, |locks| render_list(locks, context.out.color))?;
         return Ok(ExitCode::SUCCESS);
     };
     let wait = if no_wait { Some(Duration::ZERO) } else { wait };
-    let mut states = client.lock_take(name.clone(), says(&command), wait).await?;
+    let mut states = client.lock_take(name.clone(), describe_holder(&command), wait).await?;
     let held = tokio::select! {
-        held = until_held(context, &name, &mut states) => held?,
+        held = wait_until_held(context, &name, &mut states) => held?,
         _ = tokio::signal::ctrl_c() => return Ok(interrupted()),
     };
     let ended = run(&client, states, &name, &held, &command).await;
     if ended.is_ok() {
         // Release explicitly, so that the next waiter need not wait for the node to notice this exit.
-        give_back(context, &client, &held.claim).await;
+        release(context, &client, &held.claim).await;
     }
     ended
 }
 
 /// Describes the holder to waiters: the program's name without its arguments, which may be secret.
-fn says(command: &[OsString]) -> String {
+fn describe_holder(command: &[OsString]) -> String {
     let program = command.first().and_then(|program| Path::new(program).file_name()).unwrap_or_default();
     let program: String = program.to_string_lossy().chars().filter(|c| !c.is_control()).collect();
     let mut end = program.len().min(LONGEST_DESCRIPTION / 2);
@@ -97,12 +97,12 @@ fn says(command: &[OsString]) -> String {
     format!("{} (process {})", &program[..end], std::process::id())
 }
 
-async fn until_held(
+async fn wait_until_held(
     context: &Context,
     name: &str,
     states: &mut ResponseStream<LockState>,
 ) -> Result<LockState, AppError> {
-    let mut told = None;
+    let mut reported_holder = None;
     loop {
         let state = states.next().await?;
         if state.token.is_some() {
@@ -110,15 +110,15 @@ async fn until_held(
         }
         let holder = state.programs.first().filter(|first| first.token.is_some());
         if let Some(Claimant { claim, server, by, says, .. }) = holder
-            && told.as_ref() != Some(claim)
+            && reported_holder.as_ref() != Some(claim)
         {
             context.out.say(&format!("waiting for lock {name}, which is held on {server} by {by}: {says}"));
-            told = Some(claim.clone());
+            reported_holder = Some(claim.clone());
         }
     }
 }
 
-async fn give_back(context: &Context, client: &Client, claim: &str) {
+async fn release(context: &Context, client: &Client, claim: &str) {
     match client.lock_release(claim.to_owned()).await {
         Ok(_) => {}
         // The lock was lost, or the node has already released it.
@@ -139,10 +139,10 @@ async fn run(
 ) -> Result<ExitCode, AppError> {
     let failed = |error: io::Error| AppError::Failed(format!("the command cannot be run: {error}"));
     let not_run = |error: AppError| match error.code() {
-        CLAIM_ENDED => lost(format!("lock {name} was lost before the command started")),
+        CLAIM_ENDED => lost_error(format!("lock {name} was lost before the command started")),
         _ => error,
     };
-    let mut deadline = after(clock::now(), held.for_ms);
+    let mut deadline = add_millis(clock::now(), held.for_ms);
     let token = held.token.unwrap_or_default().to_string();
     let environment = [("TASUKI_LOCK", name), ("TASUKI_LOCK_TOKEN", &token)];
     let mut job = Job::prepare(command, &environment).map_err(failed)?;
@@ -171,7 +171,7 @@ async fn run(
                 None => break "the lease expired, the node restarted, or the job's supervisor was killed".to_owned(),
             },
             state = states.next() => match state {
-                Ok(state) if !by_request => deadline = deadline.max(after(clock::now(), state.for_ms)),
+                Ok(state) if !by_request => deadline = deadline.max(add_millis(clock::now(), state.for_ms)),
                 Ok(_) => {}
                 Err(AppError::Unreachable(_)) => break "the connection to the node ended".to_owned(),
                 Err(why) => break why.to_string(),
@@ -194,21 +194,21 @@ async fn run(
         Ok(left) => format!("and processes {left:?} of the command could not be killed"),
         Err(error) => format!("and the command may still run ({error})"),
     };
-    Err(lost(format!("lock {name} was lost, {outcome}: {why}")))
+    Err(lost_error(format!("lock {name} was lost, {outcome}: {why}")))
 }
 
 /// After a pause, asks until when the lock is held. The time counts from the request, however late the answer is (R41).
 async fn renew(client: &Client, claim: &str, pause: Duration) -> Result<Timestamp, AppError> {
     sleep(pause).await;
     let asked = clock::now();
-    Ok(after(asked, client.lock_renew(claim.to_owned()).await?))
+    Ok(add_millis(asked, client.lock_renew(claim.to_owned()).await?))
 }
 
-fn after(start: Timestamp, millis: u64) -> Timestamp {
+fn add_millis(start: Timestamp, millis: u64) -> Timestamp {
     start + Duration::from_millis(millis)
 }
 
-fn lost(message: String) -> AppError {
+fn lost_error(message: String) -> AppError {
     AppError::Coded {
         code: "TSK-1854".to_owned(),
         message,
@@ -237,7 +237,7 @@ impl ForwardedSignals {
     }
 }
 
-fn list(locks: &[LockOrCrew], color: bool) -> String {
+fn render_list(locks: &[LockOrCrew], color: bool) -> String {
     if locks.is_empty() {
         return "no program holds a lock\n".to_owned();
     }

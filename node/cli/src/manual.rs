@@ -12,17 +12,17 @@ use super::args::CommandLine;
 const SECTION: &str = "8";
 
 /// Writes one page per command into a directory.
-pub(super) fn perform(folder: &Path) -> Result<(), AppError> {
-    let failed = |error| AppError::File(format!("{}: {error}", folder.display()));
-    fs::create_dir_all(folder).map_err(failed)?;
+pub(super) fn perform(dir: &Path) -> Result<(), AppError> {
+    let failed = |error| AppError::File(format!("{}: {error}", dir.display()));
+    fs::create_dir_all(dir).map_err(failed)?;
     let mut all = CommandLine::command().disable_help_subcommand(true);
     all.build();
-    write(all, folder).map_err(failed)
+    write(all, dir).map_err(failed)
 }
 
-fn write(command: clap::Command, folder: &Path) -> std::io::Result<()> {
+fn write(command: clap::Command, dir: &Path) -> std::io::Result<()> {
     for verb in command.get_subcommands().filter(|verb| !verb.is_hide_set()) {
-        write(verb.clone(), folder)?;
+        write(verb.clone(), dir)?;
     }
     // The help text is used unchanged, although it has no final full stops.
     let page = Man::new(command)
@@ -31,5 +31,5 @@ fn write(command: clap::Command, folder: &Path) -> std::io::Result<()> {
         .manual("Tasuki");
     let mut text = Vec::new();
     page.render(&mut text)?;
-    fs::write(folder.join(page.get_filename()), text)
+    fs::write(dir.join(page.get_filename()), text)
 }

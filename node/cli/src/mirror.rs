@@ -18,7 +18,7 @@ use tasuki_rpc::client::Client;
 pub use self::tables::{bytes, detail, status, verdict};
 use super::{
     Context,
-    args::{EditOptions, WaitOptions, attribute},
+    args::{EditOptions, WaitOptions, parse_attribute},
     config::show_push,
 };
 /// `tasuki mirror …`
@@ -55,7 +55,7 @@ pub enum MirrorVerb {
         #[arg(long, value_name = "PATH")]
         metadata_area: String,
         /// Other configuration keys, like mount=/srv or initial_mkfs=false
-        #[arg(value_name = "KEY=VALUE", value_parser = attribute)]
+        #[arg(value_name = "KEY=VALUE", value_parser = parse_attribute)]
         keys: Vec<(String, String)>,
         /// Dry-run option.
         #[command(flatten)]
@@ -156,7 +156,7 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
         }
         MirrorVerb::Differences { volume } => {
             let parts = client.mirror_differences(VolumeName::new(volume), false).await?;
-            context.out.show(&parts, |parts| differences::text(parts))?;
+            context.out.show(&parts, |parts| differences::render(parts))?;
         }
         MirrorVerb::Create { volume, group, data_area, metadata_area, keys, edit } => {
             let areas = [("data".to_owned(), data_area), ("metadata".to_owned(), metadata_area)];
@@ -169,14 +169,14 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
             let is_discard = discard.is_some();
             let server = discard.or(server).map(ServerName::new);
             let before = follow::VolumeBaseline::capture(&client, &volume).await?;
-            let order = MirrorRequest::Rebuild { server: server.clone(), full, discard: is_discard };
-            let done = match client.mirror_order(&volume, &order).await {
+            let request = MirrorRequest::Rebuild { server: server.clone(), full, discard: is_discard };
+            let done = match client.mirror_order(&volume, &request).await {
                 // Identical replicas are copied anyway if the operator confirms.
                 Err(AppError::Coded { code, .. })
-                    if code == "TSK-1817" && !full && context.agrees(&identical(&volume))? =>
+                    if code == "TSK-1817" && !full && context.confirm(&identical_prompt(&volume))? =>
                 {
-                    let order = MirrorRequest::Rebuild { server, full: true, discard: false };
-                    client.mirror_order(&volume, &order).await?
+                    let request = MirrorRequest::Rebuild { server, full: true, discard: false };
+                    client.mirror_order(&volume, &request).await?
                 }
                 done => done?,
             };
@@ -184,17 +184,21 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
         }
         MirrorVerb::Verify { volume, server, repair, wait } => {
             let volume = VolumeName::new(volume);
-            let order = MirrorRequest::Verify { server: server.map(ServerName::new), repair };
-            let done = client.mirror_order(&volume, &order).await?;
+            let request = MirrorRequest::Verify { server: server.map(ServerName::new), repair };
+            let done = client.mirror_order(&volume, &request).await?;
             return follow::verify(context, &client, &volume, done, wait).await;
         }
-        MirrorVerb::Stop { volume } => say(context, &client, volume, MirrorRequest::Stop, "stopped").await?,
-        MirrorVerb::Pause { volume } => say(context, &client, volume, MirrorRequest::Pause, "paused").await?,
+        MirrorVerb::Stop { volume } => {
+            send_and_report(context, &client, volume, MirrorRequest::Stop, "stopped").await?
+        }
+        MirrorVerb::Pause { volume } => {
+            send_and_report(context, &client, volume, MirrorRequest::Pause, "paused").await?
+        }
         MirrorVerb::Resume { volume } => {
-            say(context, &client, volume, MirrorRequest::Resume, "resumed").await?
+            send_and_report(context, &client, volume, MirrorRequest::Resume, "resumed").await?
         }
         MirrorVerb::Resize { volume } => {
-            let ordered = order(&client, volume, MirrorRequest::Resize).await?;
+            let ordered = send_request(&client, volume, MirrorRequest::Resize).await?;
             context.out.show(&ordered, |one| format!("{} has {} now", one.volume, bytes(one.done.size)))?;
         }
         MirrorVerb::Force { volume, server, confirm } => {
@@ -221,39 +225,43 @@ pub(super) async fn begin_rebuild(
     let wait = WaitOptions { no_wait: true, wait: false, timeout: None };
     let verb = MirrorVerb::Rebuild { volume, server: None, full, discard: None, wait };
     let done = perform(context, verb).await?;
-    follow::begun(&client, &name, &before).await?;
+    follow::wait_until_started(&client, &name, &before).await?;
     Ok(done)
 }
 
 /// Waits until every replica is up to date, without starting a resync.
-pub(super) async fn until_good(
+pub(super) async fn wait_until_up_to_date(
     context: &Context,
     volume: &str,
     wait: WaitOptions,
 ) -> Result<ExitCode, AppError> {
     let client = context.connect().await?;
-    follow::until_good(context, &client, &VolumeName::new(volume), wait).await
+    follow::wait_until_up_to_date(context, &client, &VolumeName::new(volume), wait).await
 }
 
-async fn order(client: &Client, volume: String, order: MirrorRequest) -> Result<RequestResult, AppError> {
+async fn send_request(
+    client: &Client,
+    volume: String,
+    send_request: MirrorRequest,
+) -> Result<RequestResult, AppError> {
     let volume = VolumeName::new(volume);
-    let done = client.mirror_order(&volume, &order).await?;
+    let done = client.mirror_order(&volume, &send_request).await?;
     Ok(RequestResult { volume, done })
 }
 
-async fn say(
+async fn send_and_report(
     context: &Context,
     client: &Client,
     volume: String,
     what: MirrorRequest,
     does: &str,
 ) -> Result<(), AppError> {
-    let ordered = order(client, volume, what).await?;
+    let ordered = send_request(client, volume, what).await?;
     context.out.show(&ordered, |one| {
         format!("resync or verification of {} {does} (on {})", one.volume, one.done.server)
     })
 }
 
-fn identical(volume: &VolumeName) -> String {
+fn identical_prompt(volume: &VolumeName) -> String {
     format!("the replicas of {volume} do not differ. Copy everything anyway?")
 }

@@ -7,7 +7,7 @@ use tasuki_app::AppError;
 use tasuki_core::ids::{MonitorName, ServerName};
 use tasuki_render::spans::span;
 
-use super::{Context, cluster::accepted_as};
+use super::{Context, cluster::show_accepted};
 
 /// `tasuki monitor …`
 #[derive(Debug, Subcommand)]
@@ -66,12 +66,12 @@ pub(super) async fn perform(context: &Context, verb: MonitorVerb) -> Result<(), 
         MonitorVerb::Suspend { monitor, lasts, because } => {
             let name = MonitorName::new(monitor.as_str());
             let accepted = client.monitor_suspend(name, lasts, because.unwrap_or_default()).await?;
-            accepted_as(context, accepted, &format!("{monitor} is suspended"))
+            show_accepted(context, accepted, &format!("{monitor} is suspended"))
         }
         MonitorVerb::Resume { monitor, because } => {
             let name = MonitorName::new(monitor.as_str());
             let accepted = client.monitor_resume(name, because.unwrap_or_default()).await?;
-            accepted_as(context, accepted, &format!("{monitor} is resumed"))
+            show_accepted(context, accepted, &format!("{monitor} is resumed"))
         }
         MonitorVerb::Fail { monitor, on, because, yes } => {
             let (name, on) = (MonitorName::new(monitor.as_str()), on.map(ServerName::new));
@@ -79,14 +79,14 @@ pub(super) async fn perform(context: &Context, verb: MonitorVerb) -> Result<(), 
                 |yes| client.monitor_fail(name.clone(), on.clone(), because.clone().unwrap_or_default(), yes);
             let accepted = match fail(yes).await {
                 Err(AppError::Coded { code, message, .. })
-                    if code == "TSK-1660" && context.agrees(&format!("{message}. Continue?"))? =>
+                    if code == "TSK-1660" && context.confirm(&format!("{message}. Continue?"))? =>
                 {
                     fail(true).await?
                 }
                 done => done?,
             };
             let shows = format!("`tasuki monitor status {monitor}` shows the result");
-            accepted_as(context, accepted, &format!("{monitor} reports a simulated failure; {shows}"))
+            show_accepted(context, accepted, &format!("{monitor} reports a simulated failure; {shows}"))
         }
     }
 }

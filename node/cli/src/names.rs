@@ -38,7 +38,7 @@ struct PartialCommand {
     /// The kind of name that the last word takes.
     kind: Option<Kind>,
     /// The prefix of the name typed so far.
-    begun: String,
+    prefix: String,
     data: Option<String>,
     address: Option<String>,
     identity: Option<String>,
@@ -61,60 +61,60 @@ pub(super) async fn perform(context: &Context, words: &[String]) {
     let asking = Context {
         out: Output::new(options.json, options.color),
         options,
-        asides: Arc::default(),
+        response_flags: Arc::default(),
         ..*context
     };
-    if let Ok(Ok(names)) = tokio::time::timeout(QUERY_TIMEOUT, names(&asking, kind)).await {
-        for name in names.iter().filter(|name| name.starts_with(&typed.begun) && is_plain(name)) {
+    if let Ok(Ok(names)) = tokio::time::timeout(QUERY_TIMEOUT, fetch_names(&asking, kind)).await {
+        for name in names.iter().filter(|name| name.starts_with(&typed.prefix) && is_shell_safe(name)) {
             println!("{name}");
         }
     }
 }
 
 /// Names come from the cluster and go to a shell, so only harmless characters are allowed.
-fn is_plain(name: &str) -> bool {
+fn is_shell_safe(name: &str) -> bool {
     name.chars().all(|c| c.is_alphanumeric() || "-_.:#@".contains(c))
 }
 
-async fn names(context: &Context, kind: Kind) -> Result<Vec<String>, AppError> {
+async fn fetch_names(context: &Context, kind: Kind) -> Result<Vec<String>, AppError> {
     let client = context.connect().await?;
     if kind == Kind::Type {
         return Ok(client.type_list().await?.into_iter().map(|one| one.name.to_string()).collect());
     }
     let config: ClusterConfig = serde_json::from_str(&client.config_show().await?.config_json)
         .map_err(|error| AppError::Failed(error.to_string()))?;
-    Ok(of(&config, kind))
+    Ok(names_in(&config, kind))
 }
 
-fn of(config: &ClusterConfig, kind: Kind) -> Vec<String> {
-    fn all<N: ToString>(names: impl Iterator<Item = N>) -> Vec<String> {
+fn names_in(config: &ClusterConfig, kind: Kind) -> Vec<String> {
+    fn to_strings<N: ToString>(names: impl Iterator<Item = N>) -> Vec<String> {
         names.map(|name| name.to_string()).collect()
     }
-    let servers = || all(config.servers.keys());
-    let groups = || all(config.groups.keys());
+    let servers = || to_strings(config.servers.keys());
+    let groups = || to_strings(config.groups.keys());
     let inside = || config.groups.values().flat_map(|group| &group.resources);
-    let outside = || all(config.resources.keys());
+    let outside = || to_strings(config.resources.keys());
     let mut names = match kind {
         Kind::Server => servers(),
         Kind::Group => groups(),
         Kind::Resource => outside(),
-        Kind::Type => all(config.types.keys()),
-        Kind::Pool => all(config.pools.keys()),
+        Kind::Type => to_strings(config.types.keys()),
+        Kind::Pool => to_strings(config.pools.keys()),
         Kind::Volume => {
             let disk = |kind: &ResourceKind| matches!(kind, ResourceKind::MirrorDisk(_));
-            all(inside().filter(|(_, resource)| disk(&resource.kind)).map(|(name, _)| name))
+            to_strings(inside().filter(|(_, resource)| disk(&resource.kind)).map(|(name, _)| name))
         }
-        Kind::Fence => all(config.settings.fences.keys()),
-        Kind::Monitor => all(config.monitors.keys()),
-        Kind::Placed => [groups(), all(inside().map(|(name, _)| name)), outside()].concat(),
+        Kind::Fence => to_strings(config.settings.fences.keys()),
+        Kind::Monitor => to_strings(config.monitors.keys()),
+        Kind::Placed => [groups(), to_strings(inside().map(|(name, _)| name)), outside()].concat(),
         Kind::Any => [
             servers(),
             groups(),
-            all(inside().map(|(name, _)| name)),
+            to_strings(inside().map(|(name, _)| name)),
             outside(),
-            all(config.pools.keys()),
-            all(config.types.keys()),
-            all(config.monitors.keys()),
+            to_strings(config.pools.keys()),
+            to_strings(config.types.keys()),
+            to_strings(config.monitors.keys()),
         ]
         .concat(),
     };
@@ -128,7 +128,7 @@ fn read(root: &Command, words: &[String]) -> PartialCommand {
     let mut typed = PartialCommand::default();
     let Some((last, before)) = words.split_last() else { return typed };
     let (mut command, mut noun) = (root, "");
-    let mut places = 0;
+    let mut positionals = 0;
     let mut options = true;
     let mut awaits: Option<&Arg> = None;
     for word in before {
@@ -137,7 +137,7 @@ fn read(root: &Command, words: &[String]) -> PartialCommand {
             continue;
         }
         if let Some(argument) = awaits.take() {
-            keep(&mut typed, argument, word);
+            record_option(&mut typed, argument, word);
         } else if options && word == "--" {
             options = false;
         } else if let Some(option) =
@@ -146,15 +146,15 @@ fn read(root: &Command, words: &[String]) -> PartialCommand {
             let (name, value) = option.split_once('=').map_or((option.as_str(), None), |(n, v)| (n, Some(v)));
             match (find(command, name).filter(|argument| argument.get_action().takes_values()), value) {
                 (Some(argument), None) => awaits = Some(argument),
-                (Some(argument), Some(value)) => keep(&mut typed, argument, value),
+                (Some(argument), Some(value)) => record_option(&mut typed, argument, value),
                 (None, _) => {}
             }
         } else if let Some(next) = command.find_subcommand(word) {
             noun = if noun.is_empty() { next.get_name() } else { noun };
             command = next;
-            places = 0;
+            positionals = 0;
         } else {
-            places += 1;
+            positionals += 1;
         }
     }
     let (argument, begun) = match (awaits, last.split_once('=')) {
@@ -164,10 +164,10 @@ fn read(root: &Command, words: &[String]) -> PartialCommand {
             (find(command, option), begun)
         }
         (None, _) if options && last.starts_with('-') => (None, ""),
-        (None, _) => (command.get_positionals().nth(places), last.as_str()),
+        (None, _) => (command.get_positionals().nth(positionals), last.as_str()),
     };
     typed.kind = argument.and_then(|argument| kind(noun, command.get_name(), argument));
-    begun.clone_into(&mut typed.begun);
+    begun.clone_into(&mut typed.prefix);
     typed
 }
 
@@ -179,21 +179,21 @@ fn find<'a>(command: &'a Command, option: &str) -> Option<&'a Arg> {
 }
 
 /// Records the options that select the node.
-fn keep(typed: &mut PartialCommand, argument: &Arg, value: &str) {
-    let place = match argument.get_id().as_str() {
+fn record_option(typed: &mut PartialCommand, argument: &Arg, value: &str) {
+    let slot = match argument.get_id().as_str() {
         "data" => &mut typed.data,
         "address" => &mut typed.address,
         "identity" => &mut typed.identity,
         _ => return,
     };
-    *place = Some(value.to_owned());
+    *slot = Some(value.to_owned());
 }
 
 /// Derives the kind from the argument's value name in the help.
 fn kind(noun: &str, verb: &str, argument: &Arg) -> Option<Kind> {
     let named = argument.get_value_names().and_then(|names| names.first()).map(ToString::to_string);
-    let word = named.unwrap_or_else(|| argument.get_id().as_str().to_uppercase());
-    match (word.as_str(), noun) {
+    let value_name = named.unwrap_or_else(|| argument.get_id().as_str().to_uppercase());
+    match (value_name.as_str(), noun) {
         ("SERVER" | "SERVER=NETWORK" | "SERVERS", _) => Some(Kind::Server),
         ("GROUP" | "GROUP[=SERVER]", _) => Some(Kind::Group),
         ("TYPE", _) => Some(Kind::Type),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     fn asked(line: &str) -> (Option<Kind>, String) {
-        let PartialCommand { kind, begun, .. } = typed(line);
+        let PartialCommand { kind, prefix: begun, .. } = typed(line);
         (kind, begun)
     }
 

@@ -143,7 +143,7 @@ pub fn error_text(error: &AppError, color: bool) -> String {
     if let AppError::Config(problems) = error {
         text.push_str(&problems_text(problems));
     }
-    let word = Style::Bad.paint(&format!("error[{}]", error.code()), color);
-    text.push_str(&format!("{word}: {error}\n  remedy: {}", error.remedy()));
+    let label = Style::Bad.paint(&format!("error[{}]", error.code()), color);
+    text.push_str(&format!("{label}: {error}\n  remedy: {}", error.remedy()));
     text
 }

@@ -35,7 +35,7 @@ impl Drop for NoEchoGuard {
 ///
 /// # Errors
 /// When the two entries differ, or the input cannot be read.
-pub(super) fn twice(out: &Output, what: &str) -> Result<String, AppError> {
+pub(super) fn read_secret(out: &Output, what: &str) -> Result<String, AppError> {
     let unreadable = |error: io::Error| AppError::Failed(format!("the password cannot be read: {error}"));
     if !io::stdin().is_terminal() {
         let mut line = String::new();
@@ -46,7 +46,7 @@ pub(super) fn twice(out: &Output, what: &str) -> Result<String, AppError> {
         out.say(question);
         let _quiet = NoEchoGuard::begin().map_err(unreadable)?;
         let keys = io::stdin().lock().bytes().map_while(Result::ok);
-        line_of(keys).ok_or_else(|| AppError::Invalid("cancelled: nothing has changed".to_owned()))
+        edit_line(keys).ok_or_else(|| AppError::Invalid("cancelled: nothing has changed".to_owned()))
     };
     let first = ask(&format!("{what} (input is hidden):"))?;
     if ask("Repeat the password:")? != first {
@@ -56,7 +56,7 @@ pub(super) fn twice(out: &Output, what: &str) -> Result<String, AppError> {
 }
 
 /// Applies line editing to raw keys; `None` if the user cancels.
-fn line_of(keys: impl Iterator<Item = u8>) -> Option<String> {
+fn edit_line(keys: impl Iterator<Item = u8>) -> Option<String> {
     let mut line = Vec::new();
     for key in keys {
         match key {
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn keys_make_a_line() {
-        let typed = |keys: &str| line_of(keys.bytes());
+        let typed = |keys: &str| edit_line(keys.bytes());
         assert_eq!(typed("secret\nmore").as_deref(), Some("secret"));
         assert_eq!(typed("sé\u{7f}ecx\u{8}ret\r").as_deref(), Some("secret"));
         assert_eq!(typed("wrong\u{15}secret\n").as_deref(), Some("secret"));

@@ -110,16 +110,16 @@ impl std::str::FromStr for PlacementArg {
 }
 
 /// The author of a simulation that runs without a node.
-const NOBODY: &str = "nobody";
+const OFFLINE_AUTHOR: &str = "nobody";
 
 pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<(), AppError> {
     if let Some(file) = &arguments.save {
         return save(context, file).await;
     }
-    let picture = arguments.state.as_deref().map(read).transpose()?;
+    let snapshot = arguments.state.as_deref().map(read).transpose()?;
     if arguments.matrix {
-        let rows = match &picture {
-            Some(picture) => plan::matrix(picture, &BTreeSet::new()),
+        let rows = match &snapshot {
+            Some(snapshot) => plan::matrix(snapshot, &BTreeSet::new()),
             None => {
                 let mut rows = context.connect().await?.plan_matrix().await?;
                 // Older nodes send only the sentence.
@@ -129,9 +129,9 @@ pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<()
         };
         return context.out.show(&rows, |rows| matrix(rows, context.out.color));
     }
-    let supposed = supposed(context, &arguments)?;
-    let plan = match &picture {
-        Some(picture) => plan::forecast(picture, &supposed, NOBODY)?,
+    let supposed = build_scenario(context, &arguments)?;
+    let plan = match &snapshot {
+        Some(snapshot) => plan::forecast(snapshot, &supposed, OFFLINE_AUTHOR)?,
         None => {
             let file = arguments.apply.as_deref().unwrap_or(Path::new("")).display().to_string();
             context.connect().await?.plan_forecast(supposed, file).await?
@@ -140,13 +140,14 @@ pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<()
     context.out.show(&plan, |plan| steps(plan, context.out.color))
 }
 
-fn supposed(context: &Context, arguments: &PlanArgs) -> Result<PlanScenario, AppError> {
+fn build_scenario(context: &Context, arguments: &PlanArgs) -> Result<PlanScenario, AppError> {
     let config = arguments.apply.as_deref().map(|file| load(context, file)).transpose()?;
     let servers = |names: &[String]| names.iter().map(|name| name.as_str().into()).collect();
-    let places = |places: &[PlacementArg]| {
-        let place =
-            |place: &PlacementArg| (place.group.as_str().into(), place.server.as_deref().map(Into::into));
-        places.iter().map(place).collect::<Vec<(GroupName, Option<ServerName>)>>()
+    let placements = |placements: &[PlacementArg]| {
+        let placement = |placement: &PlacementArg| {
+            (placement.group.as_str().into(), placement.server.as_deref().map(Into::into))
+        };
+        placements.iter().map(placement).collect::<Vec<(GroupName, Option<ServerName>)>>()
     };
     Ok(PlanScenario {
         config: config.map(|loaded| loaded.config),
@@ -158,23 +159,23 @@ fn supposed(context: &Context, arguments: &PlanArgs) -> Result<PlanScenario, App
         cable_cut: arguments
             .cable_cut
             .iter()
-            .map(|cable| (cable.server.as_str().into(), cable.network.as_str().into()))
+            .map(|link| (link.server.as_str().into(), link.network.as_str().into()))
             .collect(),
-        moved: places(&arguments.moved),
-        started: places(&arguments.start),
+        moved: placements(&arguments.moved),
+        started: placements(&arguments.start),
         stopped: arguments.stop.iter().map(|name| name.as_str().into()).collect(),
     })
 }
 
 async fn save(context: &Context, file: &Path) -> Result<(), AppError> {
-    let picture = context.connect().await?.plan_picture().await?;
+    let snapshot = context.connect().await?.plan_picture().await?;
     let write = || -> io::Result<()> {
         let mut open = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(file)?;
         open.set_permissions(Permissions::from_mode(0o600))?; // also for an existing file
-        open.write_all(picture.as_bytes())
+        open.write_all(snapshot.as_bytes())
     };
     write().map_err(|error| AppError::File(format!("{}: {error}", file.display())))?;
-    let bytes = picture.len();
+    let bytes = snapshot.len();
     context.out.show(&json!({ "file": file, "bytes": bytes }), |_| {
         format!("{}: the state of the cluster, for `tasuki plan --state`", file.display())
     })
@@ -215,7 +216,7 @@ pub fn steps(plan: &Plan, color: bool) -> String {
         text.push_str(&table(&["STEP", "AFTER", "EVENT", "REASON"], &rows, color));
     }
     if !plan.interruptions.is_empty() {
-        let rows: Vec<Vec<Cell>> = plan.interruptions.iter().map(interruption).collect();
+        let rows: Vec<Vec<Cell>> = plan.interruptions.iter().map(interruption_row).collect();
         text.push('\n');
         let heading = ["GROUP", "FROM", "TO", "DOWNTIME", "STOP", "WAIT", "START", "NEVER MEASURED"];
         text.push_str(&table(&heading, &rows, color));
@@ -223,8 +224,8 @@ pub fn steps(plan: &Plan, color: bool) -> String {
     text.push('\n');
     if !plan.down.is_empty() {
         let names: Vec<&str> = plan.down.iter().map(GroupName::as_str).collect();
-        let words = format!("should run but would stay down: {}", names.join(", "));
-        text.push_str(&Style::Bad.paint(&words, color));
+        let warning = format!("should run but would stay down: {}", names.join(", "));
+        text.push_str(&Style::Bad.paint(&warning, color));
         text.push('\n');
     }
     let style = if plan.settled { Style::Plain } else { Style::Bad };
@@ -232,14 +233,15 @@ pub fn steps(plan: &Plan, color: bool) -> String {
     text
 }
 
-fn interruption(one: &Interruption) -> Vec<Cell> {
-    let place = |server: &Option<ServerName>| server.as_ref().map_or("-".to_owned(), ToString::to_string);
+fn interruption_row(one: &Interruption) -> Vec<Cell> {
+    let server_label =
+        |server: &Option<ServerName>| server.as_ref().map_or("-".to_owned(), ToString::to_string);
     let unknown: Vec<String> = one.unknown.iter().map(ToString::to_string).collect();
     vec![
         one.group.as_str().into(),
-        place(&one.from).into(),
-        place(&one.to).into(),
-        away(one),
+        server_label(&one.from).into(),
+        server_label(&one.to).into(),
+        downtime_cell(one),
         time(one.stop_ms).into(),
         time(one.wait_ms).into(),
         time(one.start_ms).into(),
@@ -248,7 +250,7 @@ fn interruption(one: &Interruption) -> Vec<Cell> {
 }
 
 /// The expected downtime; a lower bound if some steps were never measured.
-fn away(one: &Interruption) -> Cell {
+fn downtime_cell(one: &Interruption) -> Cell {
     match (one.interrupts(), one.total_ms()) {
         (_, None) => Cell::new("permanent", Style::Bad),
         (false, Some(_)) => Cell::new("starts", Style::Good),

@@ -11,7 +11,7 @@ use super::{
     args::EditOptions,
     config::show_push,
     output::{Cell, Style, table},
-    resource::text_of,
+    resource::read_optional_file,
 };
 /// `tasuki pool …`
 #[derive(Debug, Subcommand)]
@@ -100,7 +100,9 @@ pub(super) async fn perform(context: &Context, verb: PoolVerb) -> Result<(), App
     let client = context.connect().await?;
     let push = match verb {
         PoolVerb::Add { name, pool, file, edit } => {
-            client.pool_add(name, pool.attributes(), text_of(file.as_deref())?, edit.dry_run).await?
+            client
+                .pool_add(name, pool.attributes(), read_optional_file(file.as_deref())?, edit.dry_run)
+                .await?
         }
         PoolVerb::Modify { name, pool, edit } => {
             client.pool_modify(PoolName::new(name), pool.attributes(), edit.dry_run).await?
@@ -124,8 +126,8 @@ pub fn status(pools: &[PoolView], color: bool) -> String {
         .iter()
         .map(|pool| {
             let own = |text: String| if pool.built_in { String::new() } else { text };
-            let lacks = usize::try_from(pool.min).is_ok_and(|min| pool.servers.len() < min);
-            let count = Cell::new(pool.servers.len(), if lacks { Style::Bad } else { Style::Plain });
+            let below_min = usize::try_from(pool.min).is_ok_and(|min| pool.servers.len() < min);
+            let count = Cell::new(pool.servers.len(), if below_min { Style::Bad } else { Style::Plain });
             let none = if pool.built_in { "" } else { "any" };
             vec![
                 pool.name.as_str().into(),

@@ -36,13 +36,13 @@ pub(super) async fn perform(context: &Context, verb: ProfileVerb) -> Result<(), 
             let signed: Value = serde_json::from_str(&signed).map_err(unreadable)?;
             let profile: Profile = serde_json::from_value(signed["profile"].clone()).map_err(unreadable)?;
             let by = signed["signed_by"].as_str().unwrap_or_default().to_owned();
-            context.out.show(&signed, |_| shown(&profile, &by, context.out.color))
+            context.out.show(&signed, |_| render_profile(&profile, &by, context.out.color))
         }
         ProfileVerb::Verify => verify(context),
     }
 }
 
-fn shown(profile: &Profile, signed_by: &str, color: bool) -> String {
+fn render_profile(profile: &Profile, signed_by: &str, color: bool) -> String {
     let settings = &profile.settings;
     let networks: Vec<Vec<Cell>> = settings
         .networks

@@ -79,14 +79,15 @@ pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result
         return Err(AppError::File(format!("there is no data directory {}", data.display())));
     }
     let _nobody_starts_it = Lock::take(data)?;
-    if let Some(order) = unfinished(data)? {
+    if let Some(pending) = unfinished(data)? {
         if arguments.dry_run {
             return Err(RecoverError::Unfinished(data.clone()).into());
         }
         context.out.say("Resuming an interrupted recovery.");
-        return done(context, None, &finish(data, &order)?);
+        return show_result(context, None, &finish(data, &pending)?);
     }
-    let by_word: BTreeSet<VolumeName> = arguments.accept_loss.iter().map(|name| name.trim().into()).collect();
+    let accepted_losses: BTreeSet<VolumeName> =
+        arguments.accept_loss.iter().map(|name| name.trim().into()).collect();
     let mut found = match backup {
         Some(backup) => inspect_backup(data, backup, server.map(ServerName::new)).await?,
         None => inspect_survivor(data).await?,
@@ -94,30 +95,30 @@ pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result
     if let Some(bound) = arguments.epochs_above {
         found = found.epochs_above(Epoch(bound));
     }
-    let plan = found.plan(&by_word)?;
+    let plan = found.plan(&accepted_losses)?;
     if arguments.dry_run {
-        return context.out.show(&plan, |plan| text(plan, context.out.color));
+        return context.out.show(&plan, |plan| render_plan(plan, context.out.color));
     }
-    context.out.say(&text(&plan, context.out.color));
+    context.out.say(&render_plan(&plan, context.out.color));
     let mut off: BTreeSet<ServerName> =
         arguments.lost_are_off.iter().map(|name| name.trim().into()).collect();
     if off.is_empty() && plan.answer.is_empty() && !plan.given_up.is_empty() {
         let question = format!(
             "Tasuki cannot verify that these servers are off: {}. If one runs, services run twice (split brain).\n\
              Power them off, then type their names:",
-            list(&plan.given_up)
+            join_names(&plan.given_up)
         );
-        let typed = context.answer(&question)?.unwrap_or_default();
+        let typed = context.prompt(&question)?.unwrap_or_default();
         let names = typed.split(|c: char| c == ',' || c.is_whitespace()).filter(|name| !name.is_empty());
         off = names.map(ServerName::from).collect();
     }
     let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
     let author = Author::Operator(user.map_or_else(|| "root".to_owned(), |user| user.name));
-    let order = found.prepare(&off, by_word, author)?;
-    done(context, Some(&plan), &finish(data, &order)?)
+    let pending = found.prepare(&off, accepted_losses, author)?;
+    show_result(context, Some(&plan), &finish(data, &pending)?)
 }
 
-fn done(context: &Context, plan: Option<&Plan>, recovered: &RecoveryResult) -> Result<(), AppError> {
+fn show_result(context: &Context, plan: Option<&Plan>, recovered: &RecoveryResult) -> Result<(), AppError> {
     context.out.show(&RecoveryReport { plan, recovered }, |RecoveryReport { recovered, .. }| {
         let RecoveryResult { cluster, server, kept, votes_missing, .. } = recovered;
         let missing: String = votes_missing
@@ -140,11 +141,11 @@ fn done(context: &Context, plan: Option<&Plan>, recovered: &RecoveryResult) -> R
     })
 }
 
-fn list(names: &[ServerName]) -> String {
+fn join_names(names: &[ServerName]) -> String {
     names.iter().map(ServerName::as_str).collect::<Vec<_>>().join(", ")
 }
 
-fn text(plan: &Plan, color: bool) -> String {
+fn render_plan(plan: &Plan, color: bool) -> String {
     let Plan { cluster, server, by_backup, revision, last_entry, given_up, witnesses, answer, groups, disks } =
         plan;
     let (whose, after) = match by_backup {
@@ -156,31 +157,31 @@ fn text(plan: &Plan, color: bool) -> String {
          {after} after that time are lost.\n\n"
     );
     if !given_up.is_empty() {
-        text.push_str(&format!("Lost servers: {}\n", list(given_up)));
+        text.push_str(&format!("Lost servers: {}\n", join_names(given_up)));
     }
     if !witnesses.is_empty() {
-        text.push_str(&format!("Witnesses that must rejoin: {}\n", list(witnesses)));
+        text.push_str(&format!("Witnesses that must rejoin: {}\n", join_names(witnesses)));
     }
     for one in answer {
         text.push_str(&format!("{}\n", Style::Bad.paint(&format!("Not lost: {one} is responding"), color)));
     }
     if !groups.is_empty() {
-        let rows: Vec<Vec<Cell>> = groups.iter().map(group).collect();
+        let rows: Vec<Vec<Cell>> = groups.iter().map(group_row).collect();
         text.push_str(&format!("\n{}", table(&["GROUP", "OUTCOME"], &rows, color)));
     }
     if !disks.is_empty() {
-        let rows: Vec<Vec<Cell>> = disks.iter().map(disk).collect();
+        let rows: Vec<Vec<Cell>> = disks.iter().map(disk_row).collect();
         text.push_str(&format!("\n{}", table(&["DISK", "LOCAL REPLICA", "OUTCOME"], &rows, color)));
     }
     text
 }
 
-fn group(plan: &GroupPlan) -> Vec<Cell> {
+fn group_row(plan: &GroupPlan) -> Vec<Cell> {
     let then = match &plan.outcome {
         Outcome::Starts => Cell::new("starts here", Style::Good),
         Outcome::StaysOffline => Cell::new("stays offline (its desired state)", Style::Plain),
         Outcome::Elsewhere { servers } => {
-            Cell::new(format!("does not start: it may run on {} only", list(servers)), Style::Bad)
+            Cell::new(format!("does not start: it may run on {} only", join_names(servers)), Style::Bad)
         }
         Outcome::WaitsForDisk { disk } => {
             Cell::new(format!("does not start: disk {disk} has no up-to-date replica here"), Style::Bad)
@@ -189,7 +190,7 @@ fn group(plan: &GroupPlan) -> Vec<Cell> {
     vec![plan.group.as_str().into(), then]
 }
 
-fn disk(plan: &DiskPlan) -> Vec<Cell> {
+fn disk_row(plan: &DiskPlan) -> Vec<Cell> {
     let copy = match &plan.standing {
         ReplicaFitness::Good => "up to date".to_owned(),
         ReplicaFitness::Outdated { good } if good.is_empty() => {

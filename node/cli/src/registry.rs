@@ -81,11 +81,11 @@ pub(super) async fn perform(context: &Context, verb: RegistryVerb) -> Result<(),
     match verb {
         RegistryVerb::Local(verb) => local::perform(context, verb),
         RegistryVerb::Get { key } => {
-            context.out.show(&context.connect().await?.registry_get(key).await?, one)
+            context.out.show(&context.connect().await?.registry_get(key).await?, render_item)
         }
         RegistryVerb::List { prefix } => {
             let (items, revision) = context.connect().await?.registry_list(prefix).await?;
-            context.out.show(&items, |items| list(items, revision, context.out.color))
+            context.out.show(&items, |items| render_list(items, revision, context.out.color))
         }
         RegistryVerb::History { prefix, limit } => {
             let limit = usize::try_from(limit).ok();
@@ -95,7 +95,7 @@ pub(super) async fn perform(context: &Context, verb: RegistryVerb) -> Result<(),
                 tasuki_render::changes(changes, color).join("\n")
             })
         }
-        RegistryVerb::Backup { file } => backup::make(context, file).await,
+        RegistryVerb::Backup { file } => backup::create(context, file).await,
         RegistryVerb::Backups => backup::list(context),
         RegistryVerb::Check { file } => backup::check(context, &file),
         RegistryVerb::Dump { file } => backup::dump(context, &file),
@@ -104,12 +104,12 @@ pub(super) async fn perform(context: &Context, verb: RegistryVerb) -> Result<(),
     }
 }
 
-pub(super) fn one(item: &ItemView) -> String {
+pub(super) fn render_item(item: &ItemView) -> String {
     let value = serde_json::to_string_pretty(&item.value).unwrap_or_default();
     format!("{} (revision {}, {})\n{value}", item.key, item.modified, item.at)
 }
 
-fn list(items: &[ItemView], revision: Revision, color: bool) -> String {
+fn render_list(items: &[ItemView], revision: Revision, color: bool) -> String {
     let rows: Vec<Vec<Cell>> = items
         .iter()
         .map(|item| {

@@ -76,19 +76,19 @@ pub fn one(replay: &Replay, color: bool) -> String {
         fit.join(" ")
     );
     if *same {
-        text.push_str(&decisions(&round.decisions, color));
+        text.push_str(&render_decisions(&round.decisions, color));
         text.push_str(&Style::Good.paint("\nreplayed: the same decisions, with the same reasons", color));
         return text;
     }
     text.push_str("Recorded:\n\n");
-    text.push_str(&decisions(&round.decisions, color));
+    text.push_str(&render_decisions(&round.decisions, color));
     text.push_str("\nReplayed:\n\n");
-    text.push_str(&decisions(again, color));
+    text.push_str(&render_decisions(again, color));
     text.push_str(&Style::Bad.paint("\nDIFFERENT: the same input gives other decisions now", color));
     text
 }
 
-fn decisions(lines: &[DecisionLine], color: bool) -> String {
+fn render_decisions(lines: &[DecisionLine], color: bool) -> String {
     if lines.is_empty() {
         return "nothing\n".to_owned();
     }

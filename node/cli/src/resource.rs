@@ -171,7 +171,7 @@ pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<Exi
     let client = context.connect().await?;
     let push = match verb {
         ResourceVerb::Add { name, type_name, attributes, file, edit } => {
-            let (of, text) = (type_name.unwrap_or_default(), text_of(file.as_deref())?);
+            let (of, text) = (type_name.unwrap_or_default(), read_optional_file(file.as_deref())?);
             client.resource_add(name, of, attributes.attributes, text, edit.dry_run).await?
         }
         ResourceVerb::Modify { name, attributes, edit } => {
@@ -189,14 +189,14 @@ pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<Exi
         ResourceVerb::Stop { name, on, force, wait } => {
             let name = ResourceName::new(name);
             let acted = client.resource_stop(name.clone(), on.map(ServerName::new), force).await?;
-            return follow(context, &client, name, acted, |_| Goal::Offline, wait).await;
+            return wait_and_show(context, &client, name, acted, |_| Goal::Offline, wait).await;
         }
         ResourceVerb::Relocate { name, from, to, force, wait } => {
             let (name, from, to) =
                 (ResourceName::new(name), from.map(ServerName::new), to.map(ServerName::new));
             let acted = client.resource_relocate(name.clone(), from, to.clone(), force).await?;
             let goal = |acted: &AffectedInstance| Goal::Online { on: to.clone(), not_on: acted.from.clone() };
-            return follow(context, &client, name, acted, goal, wait).await;
+            return wait_and_show(context, &client, name, acted, goal, wait).await;
         }
         ResourceVerb::Log { name, server, lines, since, follow } => {
             let asked = OutputRequest {
@@ -222,7 +222,7 @@ pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<Exi
 }
 
 /// Reads the file of `--file`; empty without one.
-pub(super) fn text_of(file: Option<&Path>) -> Result<String, AppError> {
+pub(super) fn read_optional_file(file: Option<&Path>) -> Result<String, AppError> {
     let Some(file) = file else { return Ok(String::new()) };
     std::fs::read_to_string(file).map_err(|error| AppError::File(format!("{}: {error}", file.display())))
 }
@@ -244,11 +244,11 @@ async fn start(
         acted.retain(|acted| acted.waits_for.is_none());
     }
     let goal = |_: &AffectedInstance| Goal::Online { on: on.clone(), not_on: None };
-    follow(context, client, name, acted, goal, waiting).await
+    wait_and_show(context, client, name, acted, goal, waiting).await
 }
 
 /// Waits for each instance, then shows the resource.
-async fn follow(
+async fn wait_and_show(
     context: &Context,
     client: &Client,
     name: ResourceName,
@@ -266,7 +266,7 @@ async fn follow(
     }
     let goals: Vec<(GroupName, Goal)> = acted.iter().map(|acted| (acted.unit.clone(), goal(acted))).collect();
     let hint = format!("`tasuki resource status {name}` shows it");
-    if wait::each(context, &goals, waiting.timeout, &hint).await?.is_none() {
+    if wait::wait_for_groups(context, &goals, waiting.timeout, &hint).await?.is_none() {
         return Ok(wait::interrupted());
     }
     status(context, client, Some(name), Some(StatusFormat::Table)).await?;
@@ -293,7 +293,8 @@ async fn log(
         }
         return match context.out.json || !printed.lines.is_empty() {
             true => context.out.show(&printed, |printed| {
-                let lines: Vec<String> = printed.lines.iter().map(|line| shown(context, line)).collect();
+                let lines: Vec<String> =
+                    printed.lines.iter().map(|line| render_log_line(context, line)).collect();
                 lines.join("\n")
             }),
             false => Ok(()),
@@ -303,7 +304,7 @@ async fn log(
     let mut seen: Vec<OutputLine> = Vec::new();
     loop {
         for line in lines.iter().filter(|line| !seen.contains(line)) {
-            context.out.line(line, |line| shown(context, line))?;
+            context.out.line(line, |line| render_log_line(context, line))?;
         }
         if let Some(last) = lines.last() {
             // Overlap the polls, to catch lines with the same timestamp or from a server whose clock is
@@ -318,10 +319,10 @@ async fn log(
 }
 
 /// Renders a log line, with the program's own escape sequences neutralised.
-fn shown(context: &Context, line: &OutputLine) -> String {
+fn render_log_line(context: &Context, line: &OutputLine) -> String {
     let text = harmless(line.text.trim_end_matches('\r'), false);
-    let place = format!("{}  {}", line.at, line.server);
-    format!("{}  {text}", Style::Dim.paint(&place, context.out.color))
+    let prefix = format!("{}  {}", line.at, line.server);
+    format!("{}  {text}", Style::Dim.paint(&prefix, context.out.color))
 }
 
 async fn status(

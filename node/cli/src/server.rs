@@ -12,7 +12,7 @@ use tasuki_rpc::client::Client;
 use super::{
     Context,
     args::{EditOptions, WaitOptions},
-    cluster::{PowerOptions, accepted_as, show_token},
+    cluster::{PowerOptions, show_accepted, show_token},
     config,
     shutdown::{ShutdownTarget, ShutdownWatch},
     standby,
@@ -138,16 +138,16 @@ pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitC
             let server = ServerName::new(server);
             let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
             let accepted = client.server_shutdown(server, after.into()).await?;
-            return before.until_left(context, accepted, wait).await;
+            return before.wait_and_report(context, accepted, wait).await;
         }
         ServerVerb::Standby { server, lasts, force, because, wait } => {
-            let emptied = standby::ServerDrain::foresee(context, ServerName::new(server), force).await?;
-            return emptied.on_standby(context, lasts, because.unwrap_or_default(), wait).await;
+            let emptied = standby::ServerDrain::simulate(context, ServerName::new(server), force).await?;
+            return emptied.enter_standby(context, lasts, because.unwrap_or_default(), wait).await;
         }
         ServerVerb::Resume { server, because } => {
             let name = ServerName::new(server.as_str());
             let accepted = client.server_resume(name, because.unwrap_or_default()).await?;
-            accepted_as(context, accepted, &format!("{server} is no longer on standby"))?;
+            show_accepted(context, accepted, &format!("{server} is no longer on standby"))?;
         }
         ServerVerb::Add(new) => add(context, &client, new).await?,
         ServerVerb::Remove { server, stop, yes } => remove(context, &client, server, stop, yes).await?,
@@ -180,13 +180,13 @@ async fn remove(
     stop: bool,
     acknowledged: bool,
 ) -> Result<(), AppError> {
-    let mut told = false;
+    let mut announced = false;
     loop {
         match client.server_remove(ServerName::new(server.as_str()), stop, acknowledged).await? {
             Removal::Stopping(_) => {
-                if !told {
+                if !announced {
                     context.out.say(&format!("{server} is moving its groups away and will then stop\n"));
-                    told = true;
+                    announced = true;
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
@@ -198,7 +198,7 @@ async fn remove(
                          Its disk still holds the cluster's keys. Erase them there:  rm -r /var/lib/tasuki\n\
                          (a witness:  tasuki witness leave CLUSTER --yes). Until then, anyone with that disk can issue\n\
                          client certificates; `tasuki cluster certificate revoke --unlisted` refuses those.",
-                        config::pushed(&push, context.out.color)
+                        config::render_push(&push, context.out.color)
                     )
                 });
             }

@@ -20,25 +20,21 @@ use super::{Context, output::exactly};
 /// The exit code that agents read as "no such object".
 const NONE: u8 = 105;
 
-pub(super) async fn perform(
-    context: &Context,
-    command: &str,
-    words: &[String],
-) -> Result<ExitCode, AppError> {
-    let told = |name: &str| env::var(name).unwrap_or_default();
+pub(super) async fn perform(context: &Context, command: &str, args: &[String]) -> Result<ExitCode, AppError> {
+    let env_var = |name: &str| env::var(name).unwrap_or_default();
     let host = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_default();
     let by = Caller {
         // A clone instance has its number after a colon.
-        resource: told("OCF_RESOURCE_INSTANCE").split(':').next().unwrap_or_default().to_owned(),
-        server: Some(told("OCF_RESKEY_CRM_meta_on_node"))
+        resource: env_var("OCF_RESOURCE_INSTANCE").split(':').next().unwrap_or_default().to_owned(),
+        server: Some(env_var("OCF_RESKEY_CRM_meta_on_node"))
             .filter(|name| !name.is_empty())
             .or_else(own_name)
             .unwrap_or(host.clone()),
         host,
     };
-    let ask = shim::ask(command, words, &by).map_err(AppError::Invalid)?;
+    let ask = shim::ask(command, args, &by).map_err(AppError::Invalid)?;
     let alone = env::var_os(ALONE).is_some();
-    let said = match ask {
+    let output = match ask {
         ShimRequest::Say(text) => Some(text),
         ShimRequest::Note(..) if alone => return Ok(ExitCode::SUCCESS),
         ShimRequest::Note(AttributeKey { name, server }, value, until_reboot) => {
@@ -47,9 +43,9 @@ pub(super) async fn perform(
             return Ok(ExitCode::SUCCESS);
         }
         ShimRequest::Read(_, _, default) if alone => default,
-        ShimRequest::Read(place, form, default) => {
-            let noted = noted(&context.connect().await?, &place).await?;
-            noted.map(|value| shim::answer(&place, form, &value)).or(default)
+        ShimRequest::Read(key, form, default) => {
+            let noted = read_attribute(&context.connect().await?, &key).await?;
+            noted.map(|value| shim::answer(&key, form, &value)).or(default)
         }
         ShimRequest::Cluster if alone => Some(shim::cluster(&[], &[])),
         ShimRequest::Cluster => {
@@ -63,8 +59,8 @@ pub(super) async fn perform(
             Some(shim::servers(what, &servers(&status), &by))
         }
     };
-    let Some(said) = said else { return Ok(ExitCode::from(NONE)) };
-    exactly(&said)?;
+    let Some(output) = output else { return Ok(ExitCode::from(NONE)) };
+    exactly(&output)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -74,12 +70,12 @@ fn own_name() -> Option<String> {
     Some(identity.server().to_string())
 }
 
-async fn noted(client: &Client, place: &AttributeKey) -> Result<Option<String>, AppError> {
-    let (items, _) = client.registry_list(format!("notes/{}", place.name)).await?;
+async fn read_attribute(client: &Client, key: &AttributeKey) -> Result<Option<String>, AppError> {
+    let (items, _) = client.registry_list(format!("notes/{}", key.name)).await?;
     let Some(item) = items.into_iter().next() else { return Ok(None) };
     let noted: AgentAttribute = serde_json::from_value(item.value)
         .map_err(|error| AppError::Failed(format!("{} cannot be read: {error}", item.key)))?;
-    Ok(match &place.server {
+    Ok(match &key.server {
         Some(server) => noted.servers.get(&server.as_str().into()).map(|of| of.value.clone()),
         None => noted.cluster,
     })

@@ -52,9 +52,9 @@ enum Progress {
 
 /// The cluster's state before the shutdown was requested.
 pub(super) struct ShutdownWatch {
-    who: ShutdownTarget,
+    target: ShutdownTarget,
     incarnations: BTreeMap<ServerName, Incarnation>,
-    here: ServerName,
+    queried_server: ServerName,
     /// The queried node's guard, if it runs on this machine.
     guard: Option<ProcessId>,
 }
@@ -63,15 +63,15 @@ impl ShutdownWatch {
     pub(super) async fn capture(context: &Context, who: ShutdownTarget) -> Result<Self, AppError> {
         let now = status(context).await?;
         Ok(Self {
-            who,
+            target: who,
             incarnations: now.servers.iter().map(|one| (one.name.clone(), one.incarnation)).collect(),
-            here: now.seen_from,
+            queried_server: now.seen_from,
             guard: context.options.address.is_none().then(|| guard_of(&context.options.data)).flatten(),
         })
     }
 
     /// Waits as `waiting` specifies, and reports the outcome.
-    pub(super) async fn until_left(
+    pub(super) async fn wait_and_report(
         &self,
         context: &Context,
         accepted: Accepted,
@@ -96,7 +96,7 @@ impl ShutdownWatch {
     }
 
     fn name(&self) -> String {
-        match &self.who {
+        match &self.target {
             ShutdownTarget::Server(server) => server.to_string(),
             ShutdownTarget::Cluster => "the cluster".to_owned(),
         }
@@ -123,10 +123,10 @@ impl ShutdownWatch {
                     }
                 }
                 Err(error) if error.exit() == Exit::Unreachable => {
-                    if self.is_over(answered.elapsed(), stops) {
+                    if self.has_exited(answered.elapsed(), stops) {
                         break Ok(());
                     }
-                    let ends = self.asks_a_leaver() && self.guard.is_some();
+                    let ends = self.queried_node_is_leaving() && self.guard.is_some();
                     if !ends && answered.elapsed() > NODE_GONE {
                         break Err(error);
                     }
@@ -141,16 +141,16 @@ impl ShutdownWatch {
         done
     }
 
-    fn asks_a_leaver(&self) -> bool {
-        match &self.who {
-            ShutdownTarget::Server(server) => *server == self.here,
+    fn queried_node_is_leaving(&self) -> bool {
+        match &self.target {
+            ShutdownTarget::Server(server) => *server == self.queried_server,
             ShutdownTarget::Cluster => true,
         }
     }
 
     /// Whether an unresponsive node has finished shutting down.
-    fn is_over(&self, silent: Duration, stops: bool) -> bool {
-        self.asks_a_leaver()
+    fn has_exited(&self, silent: Duration, stops: bool) -> bool {
+        self.queried_node_is_leaving()
             && match self.guard {
                 // Wait until the guard's parent has reaped it: until then, a service manager would treat the
                 // next start as redundant.
@@ -166,11 +166,11 @@ impl ShutdownWatch {
         let is_new = |server: &ServerName, incarnation: Incarnation| {
             self.incarnations.get(server).is_none_or(|before| incarnation > *before)
         };
-        let mut leaving = now.servers.iter().filter(|server| match &self.who {
+        let mut leaving = now.servers.iter().filter(|server| match &self.target {
             ShutdownTarget::Server(name) => server.name == *name,
             ShutdownTarget::Cluster => matches!(server.state, ServerState::Up | ServerState::Leaving),
         });
-        match &self.who {
+        match &self.target {
             ShutdownTarget::Server(_) => {
                 // A node has exited once it is silent; the queried node still responds.
                 let gone = leaving.clone().all(|server| {
@@ -187,18 +187,18 @@ impl ShutdownWatch {
             }
             ShutdownTarget::Cluster => {}
         }
-        let groups = now.groups.iter().filter(|group| match &self.who {
+        let groups = now.groups.iter().filter(|group| match &self.target {
             ShutdownTarget::Server(name) => group.server.as_ref() == Some(name),
             ShutdownTarget::Cluster => group.server.is_some(),
         });
-        let (mut names, mut words) = (Vec::new(), Vec::new());
+        let (mut names, mut labels) = (Vec::new(), Vec::new());
         for group in groups {
             let stuck = group.resources.iter().find(|one| one.state == ResourceState::OfflineFailure);
             let stuck = stuck.map_or_else(String::new, |one| format!(" (its {} does not stop)", one.name));
             names.push(group.name.clone());
-            words.push(format!("{}{stuck}", group.name));
+            labels.push(format!("{}{stuck}", group.name));
         }
-        let what = if names.is_empty() { "the node to exit".to_owned() } else { words.join(", ") };
+        let what = if names.is_empty() { "the node to exit".to_owned() } else { labels.join(", ") };
         Progress::Underway(names, format!("{} is stopping, waiting for {what}", self.name()))
     }
 }

@@ -49,8 +49,8 @@ impl std::str::FromStr for InterfaceArg {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || format!("{text:?} is not NETWORK=ADDRESS/PREFIX, like public=10.1.0.85/24");
-        let (network, place) = text.split_once('=').ok_or_else(wrong)?;
-        let (address, prefix) = place.split_once('/').ok_or_else(wrong)?;
+        let (network, cidr) = text.split_once('=').ok_or_else(wrong)?;
+        let (address, prefix) = cidr.split_once('/').ok_or_else(wrong)?;
         let address: IpAddr = address.parse().map_err(|_| wrong())?;
         let longest = if address.is_ipv4() { 32 } else { 128 };
         let prefix = prefix.parse().ok().filter(|prefix| *prefix <= longest).ok_or_else(wrong)?;
@@ -65,11 +65,11 @@ impl InterfaceArg {
     fn network(&self) -> Network {
         let uses =
             if self.network.as_str() == "public" { NetworkUse::Public } else { NetworkUse::Interconnect };
-        Network { subnet: first_of(self.address, self.prefix), prefix: self.prefix, uses: vec![uses] }
+        Network { subnet: network_address(self.address, self.prefix), prefix: self.prefix, uses: vec![uses] }
     }
 }
 
-fn first_of(address: IpAddr, prefix: u8) -> IpAddr {
+fn network_address(address: IpAddr, prefix: u8) -> IpAddr {
     match address {
         IpAddr::V4(v4) => {
             let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
@@ -86,7 +86,7 @@ pub(super) async fn perform(context: &Context, verb: SingleVerb) -> Result<(), A
     match verb {
         SingleVerb::Init { file, server } => {
             let server = server.map_or_else(host_name, Ok)?;
-            let loaded = config::load_alone(context, &file, &server)?;
+            let loaded = config::load_single(context, &file, &server)?;
             let servers = loaded.config.servers.len();
             if servers != 1 {
                 let text =
@@ -94,7 +94,7 @@ pub(super) async fn perform(context: &Context, verb: SingleVerb) -> Result<(), A
                 return Err(AppError::Invalid(text));
             }
             // Put the addresses into the certificate now, for a later `single open`.
-            cluster::found(context, &loaded, &file, ServerName::new(server), own_addresses())
+            cluster::bootstrap_cluster(context, &loaded, &file, ServerName::new(server), own_addresses())
         }
         SingleVerb::Open { at, dry_run } => open(context, &at, dry_run).await,
     }
@@ -129,11 +129,13 @@ async fn open(context: &Context, at: &[InterfaceArg], dry_run: bool) -> Result<(
             before.servers.len()
         )));
     };
-    server.addresses = at.iter().map(|place| (place.network.clone(), place.address)).collect();
-    after.settings.networks =
-        at.iter().map(|place| (place.network.clone(), place.network())).collect::<BTreeMap<_, _>>();
+    server.addresses = at.iter().map(|interface| (interface.network.clone(), interface.address)).collect();
+    after.settings.networks = at
+        .iter()
+        .map(|interface| (interface.network.clone(), interface.network()))
+        .collect::<BTreeMap<_, _>>();
     after.settings.heartbeats =
-        at.iter().map(|place| HeartbeatPath::Lan { network: place.network.clone() }).collect();
+        at.iter().map(|interface| HeartbeatPath::Lan { network: interface.network.clone() }).collect();
     let origin = Origin::of(&shown.text);
     let text = rewrite(&Origin::unmark(&shown.text), &before, &after).unwrap_or_else(|| to_toml(&after));
     let text = origin.map_or_else(|| text.clone(), |origin| origin.mark(&text));
@@ -152,13 +154,13 @@ mod tests {
 
     #[test]
     fn a_place_is_an_address_with_its_network() {
-        let place: InterfaceArg = "public=10.1.7.85/20".parse().unwrap();
+        let interface: InterfaceArg = "public=10.1.7.85/20".parse().unwrap();
         assert_eq!(
-            (place.network().subnet.to_string().as_str(), place.network().uses[0]),
+            (interface.network().subnet.to_string().as_str(), interface.network().uses[0]),
             ("10.1.0.0", NetworkUse::Public)
         );
-        let place: InterfaceArg = "x=fd00::1:2/64".parse().unwrap();
-        assert_eq!(place.network().subnet.to_string(), "fd00::");
+        let interface: InterfaceArg = "x=fd00::1:2/64".parse().unwrap();
+        assert_eq!(interface.network().subnet.to_string(), "fd00::");
         assert_eq!("x=10.1.7.85/0".parse::<InterfaceArg>().unwrap().network().subnet.to_string(), "0.0.0.0");
         for wrong in ["", "10.1.0.85", "a=10.1.0.85", "a=10.1.0.85/33", "=10.1.0.85/24", "a=b/24"] {
             assert!(wrong.parse::<InterfaceArg>().unwrap_err().contains("public=10.1.0.85/24"), "{wrong}");

@@ -28,29 +28,29 @@ pub(super) struct ServerDrain {
     server: ServerName,
     force: bool,
     /// The groups that cannot move away.
-    stays: BTreeSet<GroupName>,
+    unmovable: BTreeSet<GroupName>,
 }
 
 impl ServerDrain {
     /// Simulates the standby to find the groups that would stay.
-    pub(super) async fn foresee(
+    pub(super) async fn simulate(
         context: &Context,
         server: ServerName,
         force: bool,
     ) -> Result<Self, AppError> {
-        let stays = staying(context, &server).await?;
-        Ok(Self { server, force, stays })
+        let stays = unmovable_groups(context, &server).await?;
+        Ok(Self { server, force, unmovable: stays })
     }
 
     /// Puts the server on standby, and waits as `waiting` specifies.
-    pub(super) async fn on_standby(
+    pub(super) async fn enter_standby(
         &self,
         context: &Context,
         lasts: Option<Duration>,
         because: String,
         waiting: WaitOptions,
     ) -> Result<ExitCode, AppError> {
-        let Self { server, force, stays } = self;
+        let Self { server, force, unmovable: stays } = self;
         for group in stays {
             context.out.say(&if *force {
                 format!("{group} stops: it, or a group that must run with it, can run nowhere else now")
@@ -96,12 +96,17 @@ impl ServerDrain {
             if !now.servers.iter().any(|one| one.name == self.server && one.standby) {
                 break Err(AppError::Failed(format!("the standby of {} was cancelled", self.server)));
             }
-            let here: BTreeSet<GroupName> = on(&now, &self.server).map(|group| group.name.clone()).collect();
-            let leaving: Vec<&str> =
-                on(&now, &self.server).filter(|group| group.releasing).map(|g| g.name.as_str()).collect();
+            let here: BTreeSet<GroupName> =
+                groups_on(&now, &self.server).map(|group| group.name.clone()).collect();
+            let leaving: Vec<&str> = groups_on(&now, &self.server)
+                .filter(|group| group.releasing)
+                .map(|g| g.name.as_str())
+                .collect();
             // The set of movable groups may have changed since the simulation.
             if here.is_empty()
-                || leaving.is_empty() && !self.force && here.is_subset(&staying(context, &self.server).await?)
+                || leaving.is_empty()
+                    && !self.force
+                    && here.is_subset(&unmovable_groups(context, &self.server).await?)
             {
                 break Ok(here);
             }
@@ -118,12 +123,12 @@ impl ServerDrain {
     }
 }
 
-fn on<'a>(now: &'a ClusterStatus, server: &'a ServerName) -> impl Iterator<Item = &'a GroupStatus> {
+fn groups_on<'a>(now: &'a ClusterStatus, server: &'a ServerName) -> impl Iterator<Item = &'a GroupStatus> {
     now.groups.iter().filter(move |group| group.server.as_ref() == Some(server))
 }
 
 /// The groups that would stay on a server if it were put on standby now.
-async fn staying(context: &Context, server: &ServerName) -> Result<BTreeSet<GroupName>, AppError> {
+async fn unmovable_groups(context: &Context, server: &ServerName) -> Result<BTreeSet<GroupName>, AppError> {
     let client = context.connect().await?;
     let now = client.cluster_status().await?;
     let supposed = PlanScenario { standby: vec![server.clone()], ..PlanScenario::default() };
@@ -135,6 +140,6 @@ async fn staying(context: &Context, server: &ServerName) -> Result<BTreeSet<Grou
                 && step.server.as_ref() == Some(server)
         })
     };
-    let stays = on(&now, server).filter(|group| !group.releasing && !leaves(&plan, &group.name));
+    let stays = groups_on(&now, server).filter(|group| !group.releasing && !leaves(&plan, &group.name));
     Ok(stays.map(|group| group.name.clone()).collect())
 }

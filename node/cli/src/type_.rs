@@ -11,7 +11,7 @@ use super::{
     args::EditOptions,
     config::show_push,
     output::{Cell, Style, table},
-    resource::text_of,
+    resource::read_optional_file,
 };
 /// `tasuki type …`
 #[derive(Debug, Subcommand)]
@@ -25,7 +25,7 @@ pub enum TypeVerb {
         base: Option<String>,
         /// An attribute, as NAME:KIND[=DEFAULT][,required][,MIN..MAX]; KIND is string, integer,
         /// boolean or duration
-        #[arg(long = "attribute", value_name = "ATTRIBUTE", value_parser = new_attribute)]
+        #[arg(long = "attribute", value_name = "ATTRIBUTE", value_parser = parse_attribute)]
         attributes: Vec<NewAttribute>,
         /// Also read keys from this TOML file (those of a [[type]] section)
         #[arg(long, value_name = "FILE")]
@@ -56,7 +56,7 @@ pub enum TypeVerb {
 pub struct NewAttribute(pub tasuki_app::edits::NewAttribute);
 
 /// Parses `NAME:KIND[=DEFAULT][,required][,MIN..MAX]`. Any other text after a comma is part of the default.
-fn new_attribute(text: &str) -> Result<NewAttribute, String> {
+fn parse_attribute(text: &str) -> Result<NewAttribute, String> {
     let expected = || {
         format!("{text:?} is not NAME:KIND[=DEFAULT][,required][,MIN..MAX], like port:integer=80,1..65535")
     };
@@ -97,7 +97,7 @@ pub(super) async fn perform(context: &Context, verb: TypeVerb) -> Result<(), App
     let push = match verb {
         TypeVerb::Add { name, base, attributes, file, edit } => {
             let attributes = attributes.into_iter().map(|new| new.0).collect();
-            let (base, text) = (base.unwrap_or_default(), text_of(file.as_deref())?);
+            let (base, text) = (base.unwrap_or_default(), read_optional_file(file.as_deref())?);
             client.type_add(name, base, attributes, text, edit.dry_run).await?
         }
         TypeVerb::Delete { name, edit } => client.type_delete(TypeName::new(name), edit.dry_run).await?,
@@ -113,17 +113,17 @@ pub(super) async fn perform(context: &Context, verb: TypeVerb) -> Result<(), App
 /// Renders each type with its base, in the format of Oracle's `crsctl status type`.
 #[must_use]
 pub fn list(types: &[TypeView]) -> String {
-    types.iter().map(pair).collect::<Vec<_>>().join("\n\n")
+    types.iter().map(render_header).collect::<Vec<_>>().join("\n\n")
 }
 
-fn pair(of: &TypeView) -> String {
+fn render_header(of: &TypeView) -> String {
     format!("TYPE_NAME={}\nBASE_TYPE={}", of.name, of.base.as_ref().map_or("", |base| base.as_str()))
 }
 
 /// Renders one type with its attributes.
 #[must_use]
 pub fn one(shown: &TypeView, color: bool) -> String {
-    let mut text = pair(shown);
+    let mut text = render_header(shown);
     if !shown.comment.is_empty() {
         text.push_str(&format!("\n\n{}", shown.comment));
     }
@@ -173,24 +173,24 @@ mod tests {
     #[test]
     fn type_attributes_are_given_as_one_argument() {
         let of = |text| {
-            let a = new_attribute(text).unwrap().0;
+            let a = parse_attribute(text).unwrap().0;
             (a.name, a.kind, a.default, a.required, a.min, a.max)
         };
         let some = |text: &str| Some(text.to_owned());
-        let word = |text: &str| text.to_owned();
+        let owned = |text: &str| text.to_owned();
         assert_eq!(
             of("port:integer=80,1..65535"),
-            (word("port"), word("integer"), some("80"), false, some("1"), some("65535"))
+            (owned("port"), owned("integer"), some("80"), false, some("1"), some("65535"))
         );
-        assert_eq!(of("site:string,required"), (word("site"), word("string"), None, true, None, None));
+        assert_eq!(of("site:string,required"), (owned("site"), owned("string"), None, true, None, None));
         assert_eq!(
             of("grace:duration,required,..5m"),
-            (word("grace"), word("duration"), None, true, None, some("5m"))
+            (owned("grace"), owned("duration"), None, true, None, some("5m"))
         );
         assert_eq!(of("list:string=a,b=c,required").2, some("a,b=c"));
         assert_eq!(of("path:string=/a..b").2, some("/a..b"));
         for wrong in ["port", "port:number", ":integer", "port:", "port:integer,maybe", "port:=80"] {
-            assert!(new_attribute(wrong).is_err(), "{wrong}");
+            assert!(parse_attribute(wrong).is_err(), "{wrong}");
         }
     }
 }

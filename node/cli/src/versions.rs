@@ -7,11 +7,11 @@ use super::{Context, output::Style, plan};
 
 pub(super) async fn diff(context: &Context, from: u64, to: Option<u64>) -> Result<(), AppError> {
     let text = context.connect().await?.config_diff(Revision(from), to.map(Revision)).await?;
-    context.out.show(&serde_json::json!({ "diff": text }), |_| painted(&text, context.out.color))
+    context.out.show(&serde_json::json!({ "diff": text }), |_| colour_diff(&text, context.out.color))
 }
 
 /// Colours a unified diff.
-fn painted(diff: &str, color: bool) -> String {
+fn colour_diff(diff: &str, color: bool) -> String {
     if diff.is_empty() {
         return "no difference".to_owned();
     }
@@ -32,7 +32,7 @@ pub(super) async fn rollback(context: &Context, revision: u64, yes: bool) -> Res
     let client = context.connect().await?;
     let planned = client.config_rollback(Revision(revision), false).await?;
     if !yes {
-        context.out.show(&planned, |planned| shown(planned, context.out.color))?;
+        context.out.show(&planned, |planned| render_rollback(planned, context.out.color))?;
         return Err(AppError::Coded {
             code: "TSK-1727".to_owned(),
             message: format!("nothing was changed: the rollback to revision {revision} was not confirmed"),
@@ -41,13 +41,13 @@ pub(super) async fn rollback(context: &Context, revision: u64, yes: bool) -> Res
         });
     }
     if !context.out.json {
-        context.out.text(&shown(&planned, context.out.color))?;
+        context.out.text(&render_rollback(&planned, context.out.color))?;
         context.out.text("")?;
     }
     let done = client.config_rollback(Revision(revision), true).await?;
-    context.out.show(&done, |done| super::config::pushed(&done.push, context.out.color))
+    context.out.show(&done, |done| super::config::render_push(&done.push, context.out.color))
 }
 
-pub(super) fn shown(rollback: &Rollback, color: bool) -> String {
-    format!("{}\n\n{}", painted(&rollback.diff, color), plan::steps(&rollback.plan, color))
+pub(super) fn render_rollback(rollback: &Rollback, color: bool) -> String {
+    format!("{}\n\n{}", colour_diff(&rollback.diff, color), plan::steps(&rollback.plan, color))
 }

@@ -67,27 +67,29 @@ pub(super) async fn perform(context: &Context, verb: VoteVerb) -> Result<(), App
         VoteVerb::Check => {
             return context.out.show(&client.vote_check().await?, |files| check(files, context.out.color));
         }
-        VoteVerb::Add { files, force, edit } => client.vote_add(rooted(&files), force, edit.dry_run).await?,
+        VoteVerb::Add { files, force, edit } => {
+            client.vote_add(absolute_paths(&files), force, edit.dry_run).await?
+        }
         VoteVerb::Remove { files, yes, edit } => {
-            client.vote_remove(rooted(&files), yes, edit.dry_run).await?
+            client.vote_remove(absolute_paths(&files), yes, edit.dry_run).await?
         }
         VoteVerb::Replace { old, new, force, edit } => {
-            client.vote_replace(from_root(&old), from_root(&new), force, edit.dry_run).await?
+            client.vote_replace(absolute_path(&old), absolute_path(&new), force, edit.dry_run).await?
         }
     };
     show_push(context, &push)
 }
 
 /// Resolves a relative path against the current directory.
-fn from_root(path: &Path) -> PathBuf {
+fn absolute_path(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-fn rooted(paths: &[PathBuf]) -> Vec<PathBuf> {
-    paths.iter().map(|path| from_root(path)).collect()
+fn absolute_paths(paths: &[PathBuf]) -> Vec<PathBuf> {
+    paths.iter().map(|path| absolute_path(path)).collect()
 }
 
-fn state(file: &VoteView) -> Cell {
+fn state_cell(file: &VoteView) -> Cell {
     match (file.online, file.lost) {
         (true, _) => Cell::new("ONLINE", Style::Good),
         (false, true) => Cell::new("LOST", Style::Bad),
@@ -95,7 +97,7 @@ fn state(file: &VoteView) -> Cell {
     }
 }
 
-fn micros(file: &VoteView) -> String {
+fn format_latency(file: &VoteView) -> String {
     if file.online { format!("{:.1} ms", Millis(file.latency_micros).value()) } else { "-".to_owned() }
 }
 
@@ -107,7 +109,7 @@ impl Millis {
     }
 }
 
-fn last(file: &VoteView) -> String {
+fn format_last_access(file: &VoteView) -> String {
     file.last_millis.map_or_else(|| "never".to_owned(), |millis| format!("{millis} ms ago"))
 }
 
@@ -119,11 +121,11 @@ pub fn list(files: &[VoteView], color: bool) -> String {
         .map(|file| {
             vec![
                 file.number.to_string().into(),
-                state(file),
+                state_cell(file),
                 file.id.as_str().into(),
                 file.path.display().to_string().into(),
-                micros(file).into(),
-                last(file).into(),
+                format_latency(file).into(),
+                format_last_access(file).into(),
                 file.problem.as_str().into(),
             ]
         })
@@ -146,11 +148,11 @@ pub fn check(files: &[VoteView], color: bool) -> String {
             vec![
                 file.server.as_ref().map(|server| server.to_string()).unwrap_or_default().into(),
                 file.number.to_string().into(),
-                state(file),
+                state_cell(file),
                 file.id.as_str().into(),
                 file.path.display().to_string().into(),
-                micros(file).into(),
-                last(file).into(),
+                format_latency(file).into(),
+                format_last_access(file).into(),
                 blocks(file).into(),
                 file.problem.as_str().into(),
             ]

@@ -18,7 +18,7 @@ use super::Context;
 const INTERRUPTED: u8 = 130;
 
 /// Waits until the group reaches its goal or fails to, the limit passes, or Ctrl-C is pressed.
-pub(super) async fn until(
+pub(super) async fn wait_for_group(
     context: &Context,
     group: GroupName,
     goal: Goal,
@@ -26,7 +26,9 @@ pub(super) async fn until(
 ) -> Result<ExitCode, AppError> {
     let hint = format!("`tasuki group status {group}` shows it");
     let goals = [(group, goal)];
-    let Some(reached) = each(context, &goals, limit, &hint).await? else { return Ok(interrupted()) };
+    let Some(reached) = wait_for_groups(context, &goals, limit, &hint).await? else {
+        return Ok(interrupted());
+    };
     for status in &reached {
         context.out.show(status, |status| tasuki_render::group(status, wall_now(), context.out.color))?;
     }
@@ -38,8 +40,8 @@ pub(super) fn interrupted() -> ExitCode {
     ExitCode::from(INTERRUPTED)
 }
 
-/// Like [`until`] for several groups. After Ctrl-C it prints `hint` and returns `None`.
-pub(super) async fn each(
+/// Like [`wait_for_group`] for several groups. After Ctrl-C it prints `hint` and returns `None`.
+pub(super) async fn wait_for_groups(
     context: &Context,
     goals: &[(GroupName, Goal)],
     limit: Option<Duration>,
@@ -87,7 +89,7 @@ pub(super) async fn wait_interruptibly<T>(
 }
 
 /// Awaits `work`, and shows the elapsed time on a terminal from two seconds on.
-pub(super) async fn counting<T>(context: &Context, what: &str, work: impl Future<Output = T>) -> T {
+pub(super) async fn with_elapsed_time<T>(context: &Context, what: &str, work: impl Future<Output = T>) -> T {
     let mut line = ProgressLine::new(context.out.json);
     let mut work = std::pin::pin!(work);
     for second in 1_u32.. {

@@ -65,11 +65,13 @@ impl Database {
         if rest.starts_with('/') {
             return Ok(Self { kind, values: vec![("address", text(rest))] });
         }
-        let (place, database) = rest.split_once('/').unwrap_or((rest, ""));
-        let (address, port) = match place.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        let (host_port, database) = rest.split_once('/').unwrap_or((rest, ""));
+        let (address, port) = match host_port.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             Some((address, port)) => (address, port.strip_prefix(':')),
-            None if place.parse::<Ipv6Addr>().is_ok() => (place, None),
-            None => place.split_once(':').map_or((place, None), |(address, port)| (address, Some(port))),
+            None if host_port.parse::<Ipv6Addr>().is_ok() => (host_port, None),
+            None => {
+                host_port.split_once(':').map_or((host_port, None), |(address, port)| (address, Some(port)))
+            }
         };
         if address.is_empty() {
             return Err(wrong());
@@ -109,7 +111,7 @@ impl Database {
 }
 
 /// Checks that a name is safe to put into a query unquoted.
-fn plain(what: &str, name: &str, also: &[char]) -> Result<(), AppError> {
+fn validate_identifier(what: &str, name: &str, also: &[char]) -> Result<(), AppError> {
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '_' || also.contains(&c);
     if !name.is_empty() && name.len() <= 64 && name.chars().all(fits) {
         return Ok(());
@@ -120,15 +122,15 @@ fn plain(what: &str, name: &str, also: &[char]) -> Result<(), AppError> {
 
 fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
     let WatchDatabaseArgs { id, connect, user, password, table, interval, retries, reply, .. } = arguments;
-    plain("watcher name", &id, &['-', '.'])?;
-    plain("table name", &table, &['.'])?;
+    validate_identifier("watcher name", &id, &['-', '.'])?;
+    validate_identifier("table name", &table, &['.'])?;
     let connect = connect.unwrap_or_default();
     let database = Database::parse(&connect).map_err(AppError::Invalid)?;
     let user = user.unwrap_or_else(|| match database.kind {
         "postgresql" => "postgres".to_owned(),
         _ => "root".to_owned(),
     });
-    let order = |query| {
+    let request = |query| {
         database.probe_request(
             &user,
             &password.clone().unwrap_or_default(),
@@ -136,21 +138,21 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
             Duration::from_secs(reply.into()),
         )
     };
-    let of = probe_type(database.kind).map(|look| (look.check)(&order(String::new()).what));
+    let of = probe_type(database.kind).map(|probe| (probe.check)(&request(String::new()).what));
     if let Some(Err(fault)) = of {
         return Err(AppError::Invalid(format!("{} of {connect:?} {}", fault.key, fault.why)));
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| AppError::Failed(format!("cannot start: {error}")))?;
     let watched = async {
-        let told_to_end = StopListener::open(&id)?;
+        let stop_listener = StopListener::open(&id)?;
         let looking = async {
             let mut bad = 0;
             loop {
                 let next = Instant::now() + Duration::from_secs(interval.into());
                 let mut found = Ok(());
                 for query in database.queries(&table, &id, wall_now().0) {
-                    found = probe_in_process(order(query), BlockingSlots::default()).await.map(drop);
+                    found = probe_in_process(request(query), BlockingSlots::default()).await.map(drop);
                     if found.is_err() {
                         break;
                     }
@@ -162,7 +164,7 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
                         bad += 1;
                         out.say(&format!("{id}: {error} ({bad} of {})", retries + 1));
                         if bad > retries {
-                            return gone(&id, &error);
+                            return unresponsive_error(&id, &error);
                         }
                     }
                 }
@@ -172,7 +174,7 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
         tokio::select! {
             error = looking => Err(error),
             // Keep the connection open: `--stop` detects the exit when it closes.
-            who = told_to_end.knock() => { std::mem::forget(who); Ok(()) }
+            who = stop_listener.accept_trusted() => { std::mem::forget(who); Ok(()) }
         }
     };
     let done = runtime.block_on(watched);
@@ -180,7 +182,7 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
     done
 }
 
-fn gone(id: &str, error: &ProbeError) -> AppError {
+fn unresponsive_error(id: &str, error: &ProbeError) -> AppError {
     AppError::Coded {
         code: "TSK-1795".to_owned(),
         message: format!("{id}: the database is not responding: {error}"),
@@ -216,7 +218,7 @@ impl StopListener {
     }
 
     /// Waits for a connection from the same user or root.
-    async fn knock(&self) -> UnixStream {
+    async fn accept_trusted(&self) -> UnixStream {
         loop {
             if let Ok((who, _)) = self.0.accept().await
                 && who.peer_cred().is_ok_and(|who| [0, nix::unistd::geteuid().as_raw()].contains(&who.uid()))
@@ -229,21 +231,21 @@ impl StopListener {
 
 /// Stops a watcher. It is no error if none is running, so that stop scripts are idempotent.
 fn stop(out: &Output, id: &str, wait: u32) -> Result<(), AppError> {
-    plain("watcher name", id, &['-', '.'])?;
-    let mut door = match address(id).and_then(|address| StdStream::connect_addr(&address)) {
-        Ok(door) => door,
+    validate_identifier("watcher name", id, &['-', '.'])?;
+    let mut stream = match address(id).and_then(|address| StdStream::connect_addr(&address)) {
+        Ok(stream) => stream,
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             out.say(&format!("no watcher named {id} is running"));
             return Ok(());
         }
         Err(error) => return Err(AppError::Failed(format!("cannot stop {id}: {error}"))),
     };
-    let asked = door.write_all(b"end\n");
+    let asked = stream.write_all(b"end\n");
     if wait == 0 {
         return asked.map_err(|error| AppError::Failed(format!("cannot stop {id}: {error}")));
     }
-    let limit = door.set_read_timeout(Some(Duration::from_secs(wait.into())));
-    match limit.and_then(|()| door.read(&mut [0])) {
+    let limit = stream.set_read_timeout(Some(Duration::from_secs(wait.into())));
+    match limit.and_then(|()| stream.read(&mut [0])) {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
             Err(AppError::TookTooLong(format!("{id} did not exit within {wait} s")))
         }
@@ -287,7 +289,7 @@ mod tests {
     #[test]
     fn names_that_would_end_a_query_are_refused() {
         for (table, fits) in [("watch", true), ("monitoring.watch", true), ("a; DROP", false), ("", false)] {
-            assert_eq!(plain("table name", table, &['.']).is_ok(), fits, "{table}");
+            assert_eq!(validate_identifier("table name", table, &['.']).is_ok(), fits, "{table}");
         }
     }
 }

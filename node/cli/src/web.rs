@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use tasuki_app::AppError;
 use tasuki_identity::Role;
 
-use super::{Context, certificate::RoleArg, cluster::accepted_as, password_prompt};
+use super::{Context, certificate::RoleArg, cluster::show_accepted, password_prompt};
 
 /// `tasuki web …`
 #[derive(Debug, Subcommand)]
@@ -36,15 +36,15 @@ pub(super) async fn perform(context: &Context, verb: WebVerb) -> Result<(), AppE
         WebVerb::Login => login(context).await,
         WebVerb::Password(PasswordArgs { name, role }) => {
             let role = Role::from(role).to_string();
-            let password = password_prompt::twice(&context.out, &format!("Password for {name}"))?;
+            let password = password_prompt::read_secret(&context.out, &format!("Password for {name}"))?;
             let accepted =
                 context.connect().await?.web_password(name.clone(), role.clone(), password).await?;
             let text = format!("{name} may log in to the web manager with this password, as {role}");
-            accepted_as(context, accepted, &text)
+            show_accepted(context, accepted, &text)
         }
         WebVerb::Withdraw { name } => {
             let accepted = context.connect().await?.web_withdraw(name.clone()).await?;
-            accepted_as(context, accepted, &format!("the password of {name} was removed"))
+            show_accepted(context, accepted, &format!("the password of {name} was removed"))
         }
     }
 }

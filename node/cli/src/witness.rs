@@ -19,7 +19,7 @@ use tasuki_rpc::client::JoinAttempt;
 
 use super::{
     args::{Options, WitnessArgs, WitnessVerb},
-    cluster::{is_busy, save},
+    cluster::{report_retry, save},
     output::{Cell, Output, table},
 };
 
@@ -27,25 +27,25 @@ use super::{
 #[must_use]
 pub fn run(options: &Options, arguments: WitnessArgs, serve: fn(&WitnessDirectory) -> ExitCode) -> ExitCode {
     let out = Output::new(options.json, options.color);
-    let place = if options.data == Path::new("/var/lib/tasuki") {
+    let dir = if options.data == Path::new("/var/lib/tasuki") {
         Path::new(DEFAULT_DIRECTORY)
     } else {
         options.data.as_path()
     };
-    let done = match (WitnessDirectory::new(place), arguments.verb) {
+    let done = match (WitnessDirectory::new(dir), arguments.verb) {
         (Err(error), _) => Err(error.into()),
-        (Ok(folder), None) => return serve(&folder),
-        (Ok(folder), Some(WitnessVerb::Join { member, others, token, name })) => {
+        (Ok(directory), None) => return serve(&directory),
+        (Ok(directory), Some(WitnessVerb::Join { member, others, token, name })) => {
             let members = [vec![member], others].concat();
-            let joining = join(&out, &folder, &members, &token, ServerName::new(name));
+            let joining = join(&out, &directory, &members, &token, ServerName::new(name));
             tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
                 .map_err(|error| AppError::Failed(format!("cannot start: {error}")))
                 .and_then(|runtime| runtime.block_on(joining))
         }
-        (Ok(folder), Some(WitnessVerb::List)) => list(&out, &folder),
-        (Ok(folder), Some(WitnessVerb::Leave { cluster, yes })) => leave(&out, &folder, &cluster, yes),
+        (Ok(directory), Some(WitnessVerb::List)) => list(&out, &directory),
+        (Ok(directory), Some(WitnessVerb::Leave { cluster, yes })) => leave(&out, &directory, &cluster, yes),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -55,40 +55,40 @@ pub fn run(options: &Options, arguments: WitnessArgs, serve: fn(&WitnessDirector
 
 async fn join(
     out: &Output,
-    folder: &WitnessDirectory,
+    dir: &WitnessDirectory,
     members: &[String],
     token: &str,
     name: ServerName,
 ) -> Result<(), AppError> {
     let token = Token::parse(token)?;
-    folder.is_new(&token)?;
+    dir.is_new(&token)?;
     // Prepared before anything is sent, as for a server.
-    let begun = folder.begin(&token)?;
+    let begun = dir.begin(&token)?;
     let request = KeyRequest::again(&begun, &name, &token)?;
     let joining = JoinAttempt { token: &token, server: &name, key: &request, witness: true };
-    let admission = joining.ask(members, is_busy).await?;
+    let admission = joining.ask(members, report_retry).await?;
     let raft_id = admission.welcome.raft_id;
     let admitted = request.check(admission.welcome, &token)?;
     save(&Bootstrap::Join { raft_id, config: admission.config, members: admission.members }, &begun)?;
     let identity = admitted.keep()?;
-    let place = folder.finish(&begun, identity.cluster(), identity.lineage())?;
-    let role = Membership::load(&place)?.role();
+    let cluster_dir = dir.finish(&begun, identity.cluster(), identity.lineage())?;
+    let role = Membership::load(&cluster_dir)?.role();
     let value = json!({
         "cluster": identity.cluster(),
         "name": name,
         "lineage": identity.lineage(),
         "kind": role,
-        "folder": place,
+        "folder": cluster_dir,
     });
     out.show(&value, |_| {
-        let next = if folder.is_served() {
+        let next = if dir.is_served() {
             "The running witness serves it immediately.".to_owned()
-        } else if folder.place() == Path::new(DEFAULT_DIRECTORY) {
+        } else if dir.place() == Path::new(DEFAULT_DIRECTORY) {
             "Start it:  systemctl enable --now tasuki-witness".to_owned()
         } else {
-            format!("Start it:  tasuki witness --data {}", folder.place().display())
+            format!("Start it:  tasuki witness --data {}", dir.place().display())
         };
-        format!("{name} is a witness ({}) of cluster {} now\n\n{next}", word(role), identity.cluster())
+        format!("{name} is a witness ({}) of cluster {} now\n\n{next}", role_name(role), identity.cluster())
     })
 }
 
@@ -108,19 +108,19 @@ struct WitnessRow {
     folder: String,
 }
 
-fn list(out: &Output, folder: &WitnessDirectory) -> Result<(), AppError> {
+fn list(out: &Output, dir: &WitnessDirectory) -> Result<(), AppError> {
     let mut listed = Vec::new();
-    for place in folder.clusters()? {
-        match Membership::load(&place) {
+    for cluster_dir in dir.clusters()? {
+        match Membership::load(&cluster_dir) {
             Ok(membership) => listed.push(row(&membership)),
             // Still list the other clusters.
-            Err(error) => eprintln!("{}: {error} ({})", place.display(), error.code()),
+            Err(error) => eprintln!("{}: {error} ({})", cluster_dir.display(), error.code()),
         }
     }
-    let served = folder.is_served();
+    let served = dir.is_served();
     out.show(&json!({ "served": served, "clusters": listed }), |_| {
         if listed.is_empty() {
-            return format!("{} has no cluster; `tasuki witness join` adds one", folder.place().display());
+            return format!("{} has no cluster; `tasuki witness join` adds one", dir.place().display());
         }
         let rows: Vec<Vec<Cell>> = listed
             .iter()
@@ -129,7 +129,7 @@ fn list(out: &Output, folder: &WitnessDirectory) -> Result<(), AppError> {
                 vec![
                     one.cluster.as_str().into(),
                     one.name.as_str().into(),
-                    word(one.role).into(),
+                    role_name(one.role).into(),
                     one.addresses.join(" ").into(),
                     note.into(),
                 ]
@@ -166,20 +166,20 @@ fn row(membership: &Membership) -> WitnessRow {
     }
 }
 
-fn leave(out: &Output, folder: &WitnessDirectory, cluster: &str, yes: bool) -> Result<(), AppError> {
-    let place = folder.find(cluster)?;
+fn leave(out: &Output, dir: &WitnessDirectory, cluster: &str, yes: bool) -> Result<(), AppError> {
+    let cluster_dir = dir.find(cluster)?;
     if !yes {
         return Err(AppError::Invalid(format!(
             "leaving {cluster} permanently deletes this witness's data for it; use --yes, preferably after removing its [[witness]] from the configuration"
         )));
     }
-    folder.remove(&place)?;
+    dir.remove(&cluster_dir)?;
     out.show(&json!({ "cluster": cluster, "left": true }), |_| {
         format!("this machine is no longer a witness of cluster {cluster}")
     })
 }
 
-fn word(role: Role) -> &'static str {
+fn role_name(role: Role) -> &'static str {
     match role {
         Role::Server => "server",
         Role::Voter { .. } => "voter",

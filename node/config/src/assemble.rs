@@ -20,7 +20,7 @@ use crate::{
         KindDraft, MirrorDraft, MonitorDraft, MonitorKindDraft, Name, PoolDraft, ResourceDraft,
         TieBreakKeyword, VotesDraft, WithSpan, WitnessDraft, WitnessKind,
     },
-    net::bits,
+    net::max_prefix,
     scripts::Owner,
     section::{types, votes::DEFAULT_DISK_TIMEOUT},
     source::Span,
@@ -31,7 +31,7 @@ pub(crate) type ScriptSpans = BTreeMap<(Owner, &'static str), Span>;
 
 /// `None` if a value is missing, which the reader must already have reported.
 pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
-    let numbers = draft.numbers();
+    let numbers = draft.server_numbers();
     let named = |level: Vec<&Name>| level.into_iter().map(|name| name.get_ref().as_str().into()).collect();
     let levels = draft.servers.iter().map(|server| draft.levels_of(server).into_iter().map(named).collect());
     let levels: Vec<Vec<Vec<FenceName>>> = levels.collect();
@@ -99,7 +99,7 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
     let mut resources = BTreeMap::new();
     for definition in draft.definitions {
         let name = ResourceName::new(definition.resource.name.as_ref()?.get_ref().as_str());
-        note_scripts(&definition.resource, &Owner::Resource(name.to_string()), &mut spans);
+        record_script_spans(&definition.resource, &Owner::Resource(name.to_string()), &mut spans);
         resources.insert(name, assemble_definition(definition, &settings.networks)?);
     }
     let targets = Targets { groups: &groups };
@@ -134,7 +134,7 @@ fn assemble_witness(
         let on = networks
             .iter()
             .find(|(name, network)| network.contains(address) && !addresses.contains_key(*name));
-        let outside = (1..).map(outside).find(|name| !addresses.contains_key(name));
+        let outside = (1..).map(outside_network).find(|name| !addresses.contains_key(name));
         addresses.insert(on.map(|(name, _)| name.clone()).or(outside)?, address);
     }
     let port = witness.port;
@@ -153,7 +153,7 @@ fn assemble_witness(
 }
 
 /// A reserved network name for an address that is in no `[[network]]`.
-fn outside(number: u32) -> NetworkName {
+fn outside_network(number: u32) -> NetworkName {
     NetworkName::new(if number == 1 { "@outside".to_owned() } else { format!("@outside-{number}") })
 }
 
@@ -176,7 +176,7 @@ fn assemble_votes(
     files: Vec<PathBuf>,
     servers: &BTreeMap<ServerName, ServerConfig>,
 ) -> Votes {
-    let unsaid = usual_tie_break(servers, &files);
+    let unsaid = default_tie_break(servers, &files);
     let Some(votes) = votes else {
         return Votes { tie_break: unsaid, files, disk_timeout: DEFAULT_DISK_TIMEOUT };
     };
@@ -196,7 +196,7 @@ fn assemble_votes(
 }
 
 /// The default tie-break: a witness of kind `register`, or else the voting files.
-pub(crate) fn usual_tie_break(servers: &BTreeMap<ServerName, ServerConfig>, files: &[PathBuf]) -> TieBreak {
+pub(crate) fn default_tie_break(servers: &BTreeMap<ServerName, ServerConfig>, files: &[PathBuf]) -> TieBreak {
     let voters = servers.values().filter(|server| server.role.may_vote()).count();
     match witness_as_tie_break(servers) {
         TieBreak::None if voters == 2 && !files.is_empty() => TieBreak::VotingFiles,
@@ -223,7 +223,7 @@ fn assemble_heartbeat(path: HeartbeatDraft) -> Option<HeartbeatPath> {
 }
 
 /// Records the spans of a resource's commands.
-fn note_scripts(resource: &ResourceDraft, owner: &Owner, spans: &mut ScriptSpans) {
+fn record_script_spans(resource: &ResourceDraft, owner: &Owner, spans: &mut ScriptSpans) {
     let Some(KindDraft::Exec(exec)) = &resource.kind else { return };
     let commands = [
         ("start", Some(exec.start.clone())),
@@ -255,7 +255,7 @@ fn pool_names(names: Vec<Name>) -> Vec<PoolName> {
     names.into_iter().map(|name| PoolName::new(name.into_inner())).collect()
 }
 
-fn values<T>(placed: Vec<WithSpan<T>>) -> Vec<T> {
+fn strip_spans<T>(placed: Vec<WithSpan<T>>) -> Vec<T> {
     placed.into_iter().map(|(value, _)| value).collect()
 }
 
@@ -263,12 +263,12 @@ fn assemble_definition(
     definition: DefinitionDraft,
     networks: &BTreeMap<NetworkName, Network>,
 ) -> Option<ResourceDefinition> {
-    let (mut start, mut stop) = (values(definition.start), values(definition.stop));
+    let (mut start, mut stop) = (strip_spans(definition.start), strip_spans(definition.stop));
     let type_name = definition.resource.type_name.as_ref()?.get_ref().as_str().into();
     let written = definition.resource.attributes.iter();
     let attributes = written.map(|(name, value)| (name.clone(), value.get_ref().clone())).collect();
     let resource = assemble_resource(definition.resource, networks)?;
-    needs_instances(&resource, &mut start, &mut stop);
+    add_promotion_dependencies(&resource, &mut start, &mut stop);
     Some(ResourceDefinition {
         type_name,
         attributes,
@@ -294,7 +294,7 @@ struct Targets<'a> {
 
 impl Targets<'_> {
     /// The servers that have a replica of a mirrored disk.
-    fn copies(&self, disk: Option<&Name>) -> Vec<ServerName> {
+    fn replica_servers(&self, disk: Option<&Name>) -> Vec<ServerName> {
         let Some(disk) = disk.map(|disk| ResourceName::new(disk.get_ref().as_str())) else {
             return Vec::new();
         };
@@ -322,10 +322,10 @@ fn assemble_monitor(monitor: MonitorDraft, targets: &Targets<'_>) -> Option<Moni
         name if targets.groups.contains_key(&GroupName::new(name)) => RecoveryTarget::Group(name.into()),
         name => RecoveryTarget::Resource(name.into()),
     };
-    let (restarts, failovers, last) = (recovery.restarts, recovery.failovers, recovery.last);
+    let (restarts, failovers, last) = (recovery.restarts, recovery.failovers, recovery.final_action);
     let mut servers = server_names(monitor.servers);
     if servers.is_empty() && kind.is_of_mirror() {
-        servers = targets.copies(monitor.target.as_ref());
+        servers = targets.replica_servers(monitor.target.as_ref());
     }
     Some(MonitorConfig {
         comment: monitor.comment,
@@ -354,11 +354,11 @@ fn assemble_group(
     let mut resources = BTreeMap::new();
     for resource in group.resources {
         let name = resource.name.as_ref()?.get_ref().clone();
-        note_scripts(&resource, &Owner::Member(group_name.clone(), name.clone()), spans);
+        record_script_spans(&resource, &Owner::Member(group_name.clone(), name.clone()), spans);
         resources.insert(ResourceName::new(name), assemble_resource(resource, networks)?);
     }
-    let (mut start, mut stop) = (values(group.start), values(group.stop));
-    resources.values().for_each(|resource| needs_instances(resource, &mut start, &mut stop));
+    let (mut start, mut stop) = (strip_spans(group.start), strip_spans(group.stop));
+    resources.values().for_each(|resource| add_promotion_dependencies(resource, &mut start, &mut stop));
     Some(GroupConfig {
         on_quorum_loss: group.on_quorum_loss.map(Spanned::into_inner).unwrap_or_default(),
         comment: group.comment,
@@ -379,7 +379,7 @@ fn assemble_group(
 }
 
 /// A `promoted` resource depends on the instance that it promotes, on the same server.
-fn needs_instances(
+fn add_promotion_dependencies(
     resource: &ResourceConfig,
     start: &mut Vec<StartDependency>,
     stop: &mut Vec<StopDependency>,
@@ -433,7 +433,7 @@ fn assemble_address(
         .map(|(server, address)| Some((ServerName::new(server.into_inner()), address?.into_inner())))
         .collect::<Option<_>>()?;
     let prefix = floating.prefix.map(Spanned::into_inner);
-    let prefix = prefix.or_else(|| network_prefix(address, networks)).unwrap_or_else(|| bits(address));
+    let prefix = prefix.or_else(|| network_prefix(address, networks)).unwrap_or_else(|| max_prefix(address));
     Some(FloatingIpConfig { address, prefix, device: floating.device, per_server, extras })
 }
 

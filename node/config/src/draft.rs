@@ -46,7 +46,7 @@ pub(crate) struct Draft {
 
 impl Draft {
     /// The servers' numbers: as given, else one more than the server's before it in the file.
-    pub(crate) fn numbers(&self) -> Vec<u32> {
+    pub(crate) fn server_numbers(&self) -> Vec<u32> {
         let next = |last: &mut u32, server: &ServerDraft| {
             *last = server.number.as_ref().map_or(last.saturating_add(1), |number| *number.get_ref());
             Some(*last)
@@ -57,7 +57,7 @@ impl Draft {
     /// The names of the servers, by number; each once.
     pub(crate) fn servers_by_number(&self) -> Vec<Name> {
         let mut numbered: Vec<(u32, &Name)> = self
-            .numbers()
+            .server_numbers()
             .into_iter()
             .zip(&self.servers)
             .filter_map(|(number, server)| Some((number, server.name.as_ref()?)))
@@ -208,7 +208,7 @@ pub(crate) struct TypeDraft {
     pub(crate) base: Option<Name>,
     pub(crate) attributes: Vec<AttributeDraft>,
     /// Some attributes failed to parse, so the valid keys of its resources are unknown.
-    pub(crate) unclear: bool,
+    pub(crate) has_invalid_attributes: bool,
 }
 
 pub(crate) struct AttributeDraft {
@@ -249,7 +249,7 @@ pub(crate) struct ResourceDraft {
     pub(crate) policies: PoliciesDraft,
     pub(crate) type_name: Option<Name>,
     /// The nearest built-in type in its chain of bases.
-    pub(crate) of: Option<&'static ResourceType>,
+    pub(crate) root_type: Option<&'static ResourceType>,
     /// The attributes that its type adds.
     pub(crate) attributes: BTreeMap<String, Spanned<Value>>,
     pub(crate) kind: Option<KindDraft>,
@@ -274,8 +274,9 @@ impl ResourceDraft {
     }
 
     /// Its implicit dependencies, each with the span of the key that implies it.
-    pub(crate) fn brings(&self) -> Vec<WithSpan<(Vec<StartDependency>, Vec<StopDependency>)>> {
-        let by_type = self.of.zip(self.type_name.as_ref()).map(|(of, name)| (of.brings(), name.span()));
+    pub(crate) fn implicit_dependencies(&self) -> Vec<WithSpan<(Vec<StartDependency>, Vec<StopDependency>)>> {
+        let by_type =
+            self.root_type.zip(self.type_name.as_ref()).map(|(of, name)| (of.brings(), name.span()));
         let of_address = match &self.kind {
             Some(KindDraft::FloatingIp(address)) => {
                 address.network.as_ref().map(|network| (address.extras().brings(), network.span()))
@@ -321,7 +322,7 @@ pub(crate) struct TypedDraft {
     /// The servers in `per_server`.
     pub(crate) servers: Vec<Name>,
     /// The span of each value; the resource's header for an absent one.
-    pub(crate) places: BTreeMap<&'static str, Span>,
+    pub(crate) spans: BTreeMap<&'static str, Span>,
     /// Every required key has a valid value.
     pub(crate) complete: bool,
 }
@@ -416,5 +417,5 @@ pub(crate) struct RecoveryDraft {
     pub(crate) target: Name,
     pub(crate) restarts: u32,
     pub(crate) failovers: u32,
-    pub(crate) last: FinalAction,
+    pub(crate) final_action: FinalAction,
 }

@@ -34,7 +34,7 @@ const MANAGERS: &[(&str, &[&str], &str)] = &[
 ];
 
 /// Subcommands that start nothing, whatever follows them.
-const OTHER_WORDS: &[&str] = &[
+const NON_STARTING_SUBCOMMANDS: &[&str] = &[
     "build", "cp", "down", "exec", "inspect", "kill", "load", "logs", "network", "ps", "pull", "reload",
     "rm", "status", "stop", "volume", "wait",
 ];
@@ -71,40 +71,39 @@ const BEFORE_COMMANDS: &[&str] = &["if", "then", "else", "elif", "while", "until
 /// `env`. Reports only certain cases.
 #[must_use]
 pub fn hands_over(command: &[String]) -> Option<Handover> {
-    let words: Vec<&str> = command.iter().map(String::as_str).collect();
-    of_words(&words)
+    let argv: Vec<&str> = command.iter().map(String::as_str).collect();
+    find_handover(&argv)
 }
 
-fn of_words(words: &[&str]) -> Option<Handover> {
-    let (program, arguments) = words.split_first()?;
+fn find_handover(argv: &[&str]) -> Option<Handover> {
+    let (program, arguments) = argv.split_first()?;
     if BEFORE_COMMANDS.contains(program) || is_assignment(program) {
-        return of_words(arguments);
+        return find_handover(arguments);
     }
     let name = program.rsplit('/').next().unwrap_or_default();
     if SHELLS.contains(&name)
-        && let Some(script) = script(arguments)
+        && let Some(script) = script_argument(arguments)
     {
-        return commands(script).iter().find_map(|command| hands_over(command));
+        return split_commands(script).iter().find_map(|command| hands_over(command));
     }
     if let Some((_, valued, positions)) = WRAPPERS.iter().find(|(wrapper, ..)| *wrapper == name) {
-        return of_words(after_options(arguments, valued).get(*positions..)?);
+        return find_handover(skip_options(arguments, valued).get(*positions..)?);
     }
-    let is_script =
-        program.contains("/init.d/") && arguments.first().is_some_and(|word| STARTS.contains(word));
+    let is_script = program.contains("/init.d/") && arguments.first().is_some_and(|arg| STARTS.contains(arg));
     if is_script {
         let command = format!("{program} {}", arguments[0]);
         return Some(Handover { command, to: "the init system" });
     }
     let (_, begins, to) = MANAGERS.iter().find(|(manager, ..)| *manager == name)?;
-    if arguments.iter().any(|word| STAYS_HERE.contains(word)) {
+    if arguments.iter().any(|arg| STAYS_HERE.contains(arg)) {
         return None;
     }
     let found = arguments
         .iter()
-        .take_while(|word| !OTHER_WORDS.contains(word))
-        .find(|word| begins.contains(word) && (**word != "enable" || arguments.contains(&"--now")));
+        .take_while(|arg| !NON_STARTING_SUBCOMMANDS.contains(arg))
+        .find(|arg| begins.contains(arg) && (**arg != "enable" || arguments.contains(&"--now")));
     match found {
-        Some(word) => Some(Handover { command: format!("{name} {word}"), to }),
+        Some(arg) => Some(Handover { command: format!("{name} {arg}"), to }),
         None => begins.is_empty().then(|| Handover { command: name.to_owned(), to }),
     }
 }
@@ -117,18 +116,18 @@ fn is_assignment(word: &str) -> bool {
 }
 
 /// The argument of `-c`, which may be combined with other options.
-fn script<'a>(arguments: &[&'a str]) -> Option<&'a str> {
-    let given = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.ends_with('c');
-    let at = arguments.iter().position(|word| given(word) || *word == "--command")?;
+fn script_argument<'a>(arguments: &[&'a str]) -> Option<&'a str> {
+    let given = |arg: &str| arg.starts_with('-') && !arg.starts_with("--") && arg.ends_with('c');
+    let at = arguments.iter().position(|arg| given(arg) || *arg == "--command")?;
     arguments.get(at + 1).copied()
 }
 
-fn after_options<'a, 'b>(mut arguments: &'a [&'b str], valued: &str) -> &'a [&'b str] {
-    while let Some(word) = arguments.first().filter(|word| word.starts_with('-')) {
+fn skip_options<'a, 'b>(mut arguments: &'a [&'b str], valued: &str) -> &'a [&'b str] {
+    while let Some(option) = arguments.first().filter(|option| option.starts_with('-')) {
         let has_value =
-            !word.starts_with("--") && word.len() == 2 && word.ends_with(|last| valued.contains(last));
+            !option.starts_with("--") && option.len() == 2 && option.ends_with(|last| valued.contains(last));
         arguments = arguments.get(1 + usize::from(has_value)..).unwrap_or_default();
-        if *word == "--" {
+        if *option == "--" {
             break;
         }
     }
@@ -136,7 +135,7 @@ fn after_options<'a, 'b>(mut arguments: &'a [&'b str], valued: &str) -> &'a [&'b
 }
 
 /// Splits a script into simple commands, including those in `$(…)`.
-fn commands(script: &str) -> Vec<Vec<String>> {
+fn split_commands(script: &str) -> Vec<Vec<String>> {
     let mut commands = vec![Vec::new()];
     let (mut word, mut begun, mut quote) = (String::new(), false, None);
     let mut letters = script.chars().peekable();

@@ -64,9 +64,9 @@ mod tests {
 
     use super::*;
 
-    fn said(content: &[u8]) -> String {
-        let folder = tempfile::tempdir().unwrap();
-        let script = folder.path().join("x.sh");
+    fn error_for(content: &[u8]) -> String {
+        let dir = tempfile::tempdir().unwrap();
+        let script = dir.path().join("x.sh");
         fs::write(&script, content).unwrap();
         check(&script, |name| name == "python3").err().map(|wrong| wrong.found).unwrap_or_default()
     }
@@ -83,7 +83,7 @@ mod tests {
             b"",
         ];
         for content in fine {
-            assert_eq!(said(content), "", "{}", String::from_utf8_lossy(content));
+            assert_eq!(error_for(content), "", "{}", String::from_utf8_lossy(content));
         }
     }
 
@@ -100,7 +100,12 @@ mod tests {
             (b"\xef\xbb\xbf#!/bin/sh\n", "begins with a byte order mark"),
         ];
         for (content, part) in wrong {
-            assert!(said(content).contains(part), "{}: {}", String::from_utf8_lossy(content), said(content));
+            assert!(
+                error_for(content).contains(part),
+                "{}: {}",
+                String::from_utf8_lossy(content),
+                error_for(content)
+            );
         }
     }
 }

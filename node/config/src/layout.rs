@@ -41,7 +41,7 @@ impl Layout<'_> {
 
     /// The range of a section with its subsections, the comment directly above it, and one blank line before
     /// that.
-    pub(crate) fn whole(&self, section: &Value<'_>) -> Range<usize> {
+    pub(crate) fn section_range(&self, section: &Value<'_>) -> Range<usize> {
         let mut start = self.line_start(section.span().start);
         let before = |start: usize| {
             let line = self.line_start(start.checked_sub(1)?);
@@ -53,22 +53,22 @@ impl Layout<'_> {
         if let Some((line, _)) = before(start).filter(|(_, text)| text.is_empty()) {
             start = line;
         }
-        start..self.whole_end(section)
+        start..self.section_end(section)
     }
 
     /// The end of the last line of a section and its subsections.
-    pub(crate) fn whole_end(&self, section: &Value<'_>) -> usize {
-        let inner = inside(section).filter(|value| self.is_section(value)).flat_map(|value| {
+    pub(crate) fn section_end(&self, section: &Value<'_>) -> usize {
+        let inner = child_values(section).filter(|value| self.is_section(value)).flat_map(|value| {
             let several = value.get_ref().as_array().into_iter().flat_map(|list| list.iter());
             let one = value.get_ref().is_table().then_some(value);
-            several.chain(one).map(|section| self.whole_end(section)).collect::<Vec<_>>()
+            several.chain(one).map(|section| self.section_end(section)).collect::<Vec<_>>()
         });
-        inner.max().unwrap_or(0).max(self.own_end(section))
+        inner.max().unwrap_or(0).max(self.own_keys_end(section))
     }
 
     /// The end of the last line with a key of the section itself.
-    pub(crate) fn own_end(&self, section: &Value<'_>) -> usize {
-        let own = inside(section).filter(|value| !self.is_section(value)).map(end);
+    pub(crate) fn own_keys_end(&self, section: &Value<'_>) -> usize {
+        let own = child_values(section).filter(|value| !self.is_section(value)).map(value_end);
         self.line_end(own.max().unwrap_or(0).max(section.span().end))
     }
 
@@ -92,11 +92,11 @@ impl Layout<'_> {
     }
 }
 
-pub(crate) fn inside<'a>(value: &'a Value<'a>) -> impl Iterator<Item = &'a Value<'a>> {
+pub(crate) fn child_values<'a>(value: &'a Value<'a>) -> impl Iterator<Item = &'a Value<'a>> {
     value.get_ref().as_table().into_iter().flat_map(|table| table.values())
 }
 
 /// Where a value ends, also one that is spread over keys with dots.
-pub(crate) fn end(value: &Value<'_>) -> usize {
-    inside(value).map(end).max().unwrap_or(0).max(value.span().end)
+pub(crate) fn value_end(value: &Value<'_>) -> usize {
+    child_values(value).map(value_end).max().unwrap_or(0).max(value.span().end)
 }

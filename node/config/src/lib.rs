@@ -109,7 +109,7 @@ const LARGEST_FILE: u64 = 4 * 1024 * 1024;
 /// # Errors
 /// Every problem in the file.
 pub fn load(path: impl AsRef<Path>) -> Result<Loaded, ConfigErrors> {
-    load_as(path.as_ref(), |text| text)
+    load_with(path.as_ref(), |text| text)
 }
 
 /// As [`load`], for a single server: adds the sections that only a cluster needs, if they are absent.
@@ -117,14 +117,16 @@ pub fn load(path: impl AsRef<Path>) -> Result<Loaded, ConfigErrors> {
 /// # Errors
 /// Every problem in the file.
 pub fn load_alone(path: impl AsRef<Path>, server: &str) -> Result<Loaded, ConfigErrors> {
-    load_as(path.as_ref(), |text| single_server::complete(&text, server))
+    load_with(path.as_ref(), |text| single_server::complete(&text, server))
 }
 
-fn load_as(path: &Path, means: impl FnOnce(String) -> String) -> Result<Loaded, ConfigErrors> {
+fn load_with(path: &Path, means: impl FnOnce(String) -> String) -> Result<Loaded, ConfigErrors> {
     let name = path.display().to_string();
     let refuse = |found: String, remedy: &str| {
         let message = "the configuration file cannot be read";
-        Err(ConfigErrors::one(Problem::nowhere(Code::Unreadable, &name, message).found(found).remedy(remedy)))
+        Err(ConfigErrors::one(
+            Problem::without_location(Code::Unreadable, &name, message).found(found).remedy(remedy),
+        ))
     };
     match fs::metadata(path) {
         Ok(meta) if meta.len() > LARGEST_FILE => {
@@ -147,9 +149,9 @@ fn load_as(path: &Path, means: impl FnOnce(String) -> String) -> Result<Loaded, 
         Err(error) => return refuse(error.to_string(), "check the path and the file's permissions"),
     };
     let mut loaded = parse(&means(text), &name)?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if let Ok(folder) = folder.canonicalize() {
-        scripts::make_absolute(&mut loaded.config, &folder);
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if let Ok(dir) = dir.canonicalize() {
+        scripts::make_absolute(&mut loaded.config, &dir);
     }
     Ok(loaded)
 }
@@ -165,8 +167,8 @@ pub fn parse(text: &str, file_name: &str) -> Result<Loaded, ConfigErrors> {
 
 /// As [`parse`], for a text generated from the configuration `before`. Problems have no line numbers.
 fn parse_unnumbered(text: &str, name: &str, before: &ClusterConfig) -> Result<Loaded, ConfigErrors> {
-    let running = scripts::programs(before).map(|(_, exec)| exec.start.clone()).collect();
-    read(text, Source::without_places(name, text), running)
+    let running = scripts::exec_resources(before).map(|(_, exec)| exec.start.clone()).collect();
+    read(text, Source::without_locations(name, text), running)
 }
 
 fn read(text: &str, source: Source, running: BTreeSet<Vec<String>>) -> Result<Loaded, ConfigErrors> {
@@ -181,10 +183,10 @@ fn read(text: &str, source: Source, running: BTreeSet<Vec<String>>) -> Result<Lo
         check::check(&reading, draft);
         warnings = warn::warnings(&reading, draft);
     }
-    let places = draft.as_ref().map(check::assembled::ConfigSpans::of);
+    let config_spans = draft.as_ref().map(check::assembled::ConfigSpans::of);
     let assembled = draft.and_then(assemble::assemble);
-    if let (Some(places), Some((config, _))) = (places, &assembled) {
-        warnings.extend(check::assembled::check(&reading, &places, config));
+    if let (Some(config_spans), Some((config, _))) = (config_spans, &assembled) {
+        warnings.extend(check::assembled::check(&reading, &config_spans, config));
     }
     let (source, problems) = reading.into_problems();
     let (noted, mut problems): (Vec<_>, Vec<_>) =
@@ -199,7 +201,7 @@ fn read(text: &str, source: Source, running: BTreeSet<Vec<String>>) -> Result<Lo
         Some((config, spans)) => Ok(Loaded { config, warnings, source, spans }),
         None => Err(ConfigErrors::one(
             // This is a bug in the checks, but a partial configuration must never be used.
-            Problem::nowhere(Code::Missing, &file_name, "the configuration is incomplete")
+            Problem::without_location(Code::Missing, &file_name, "the configuration is incomplete")
                 .remedy("compare it with the sample configurations, and report this message"),
         )),
     }

@@ -19,7 +19,7 @@ impl Subnet {
 
     /// Whether this is the subnet's network or broadcast address (IPv4).
     pub(crate) fn is_reserved(&self, address: IpAddr) -> bool {
-        let host_bits = bits(address).saturating_sub(self.prefix);
+        let host_bits = max_prefix(address).saturating_sub(self.prefix);
         if host_bits < 2 {
             return false;
         }
@@ -41,7 +41,7 @@ impl fmt::Display for Subnet {
 }
 
 /// The longest prefix of the address's family.
-pub(crate) fn bits(address: IpAddr) -> u8 {
+pub(crate) fn max_prefix(address: IpAddr) -> u8 {
     if address.is_ipv4() { 32 } else { 128 }
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn parse_address(text: &str) -> Result<IpAddr, String> {
             Ok(address.to_canonical())
         };
     }
-    if let Some(hint) = around(text, |bare| bare.parse::<IpAddr>().is_ok()) {
+    if let Some(hint) = stray_characters_hint(text, |bare| bare.parse::<IpAddr>().is_ok()) {
         return Err(hint);
     }
     if let Ok(with_port) = text.parse::<SocketAddr>() {
@@ -96,7 +96,7 @@ pub(crate) fn parse_address(text: &str) -> Result<IpAddr, String> {
 }
 
 /// A remedy for a text that is valid but for spaces or brackets around it.
-fn around(text: &str, right: impl Fn(&str) -> bool) -> Option<String> {
+fn stray_characters_hint(text: &str, right: impl Fn(&str) -> bool) -> Option<String> {
     let bare: String = text.chars().filter(|c| !c.is_whitespace() && !"[]".contains(*c)).collect();
     if bare == text || !right(&bare) {
         return None;
@@ -109,14 +109,14 @@ fn around(text: &str, right: impl Fn(&str) -> bool) -> Option<String> {
 
 /// Reads `ADDRESS/PREFIX`; the error says what to do about it.
 pub(crate) fn parse_subnet(text: &str) -> Result<Subnet, String> {
-    if let Some(hint) = around(text, |bare| parse_subnet(bare).is_ok()) {
+    if let Some(hint) = stray_characters_hint(text, |bare| parse_subnet(bare).is_ok()) {
         return Err(hint);
     }
     let Some((address, prefix)) = text.split_once('/') else {
         return Err(format!("add the prefix, such as \"{text}/24\""));
     };
     let address = address.parse::<IpAddr>().or_else(|_| parse_address(address))?;
-    let most = bits(address);
+    let most = max_prefix(address);
     let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
     let range = format!("the prefix of an {family} subnet is a number from 1 to {most}");
     let prefix: u8 = prefix.parse().map_err(|_| range.clone())?;

@@ -20,7 +20,7 @@ impl Origin {
     /// Reads the origin line of a file.
     #[must_use]
     pub fn of(text: &str) -> Option<Self> {
-        place(text).map(|(_, origin)| origin)
+        find_origin(text).map(|(_, origin)| origin)
     }
 
     /// The comment line. Its length is constant, so that it can be updated in place.
@@ -32,7 +32,7 @@ impl Origin {
     /// The text with its origin line replaced by this one, or with this one prepended.
     #[must_use]
     pub fn mark(&self, text: &str) -> String {
-        match place(text) {
+        match find_origin(text) {
             Some((at, _)) => format!("{}{}{}", &text[..at.start], self.line(), &text[at.end..]),
             None => format!("{}\n{text}", self.line()),
         }
@@ -41,27 +41,27 @@ impl Origin {
     /// The text without any such line.
     #[must_use]
     pub fn unmark(text: &str) -> String {
-        text.split_inclusive('\n').filter(|line| read(line.trim_end()).is_none()).collect()
+        text.split_inclusive('\n').filter(|line| parse_line(line.trim_end()).is_none()).collect()
     }
 
     /// The range of the origin line, without its newline.
     #[must_use]
     pub fn place(text: &str) -> Option<Range<usize>> {
-        place(text).map(|(at, _)| at)
+        find_origin(text).map(|(at, _)| at)
     }
 }
 
-fn place(text: &str) -> Option<(Range<usize>, Origin)> {
+fn find_origin(text: &str) -> Option<(Range<usize>, Origin)> {
     let mut start = 0;
     text.split_inclusive('\n').find_map(|whole| {
         let line = whole.trim_end();
         let at = start..start + line.len();
         start += whole.len();
-        Some((at, read(line)?))
+        Some((at, parse_line(line)?))
     })
 }
 
-fn read(line: &str) -> Option<Origin> {
+fn parse_line(line: &str) -> Option<Origin> {
     let (revision, rest) = line.strip_prefix(BEGIN)?.split_once(" of ")?;
     let lineage = rest.split(':').next()?.trim();
     let revision = Revision(revision.trim().parse().ok()?);

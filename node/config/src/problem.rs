@@ -231,7 +231,7 @@ pub(crate) struct Excerpt {
 
 impl Problem {
     /// A problem that is not about a place in a file.
-    pub(crate) fn nowhere(code: Code, file: &str, message: impl Into<String>) -> Self {
+    pub(crate) fn without_location(code: Code, file: &str, message: impl Into<String>) -> Self {
         Self {
             code,
             file: file.to_owned(),
@@ -274,11 +274,11 @@ impl Problem {
         let margin = " ".repeat(number.len().max(1));
         let bar = paint("34", "|");
         if !self.file.is_empty() {
-            let place = match (self.line, self.column) {
+            let location = match (self.line, self.column) {
                 (Some(line), Some(column)) => format!("{}:{line}:{column}", self.file),
                 _ => self.file.clone(),
             };
-            out += &format!("\n{margin}{} {place}", paint("34", "-->"));
+            out += &format!("\n{margin}{} {location}", paint("34", "-->"));
         }
         if let (Some(excerpt), Some(column)) = (&self.excerpt, self.column) {
             let caret = paint(style, &"^".repeat(excerpt.width));

@@ -30,9 +30,9 @@ pub(crate) struct Section<'a> {
     pub(crate) defaults: BTreeMap<String, &'a Spanned<DeValue<'a>>>,
     /// The whole file: its keys are sections.
     pub(crate) is_file: bool,
-    asked: RefCell<Vec<String>>,
+    known_keys: RefCell<Vec<String>>,
     /// Keys that were already reported as not allowed here.
-    judged: RefCell<Vec<String>>,
+    rejected_keys: RefCell<Vec<String>>,
     missing: RefCell<Vec<(String, Problem)>>,
 }
 
@@ -45,8 +45,8 @@ impl<'a> Section<'a> {
             table,
             defaults: BTreeMap::new(),
             is_file: false,
-            asked: RefCell::default(),
-            judged: RefCell::default(),
+            known_keys: RefCell::default(),
+            rejected_keys: RefCell::default(),
             missing: RefCell::default(),
         }
     }
@@ -62,18 +62,18 @@ impl<'a> Section<'a> {
     }
 
     fn report_keys(self, only_for_missing: bool) {
-        let asked = self.asked.into_inner();
-        let judged = self.judged.into_inner();
+        let asked = self.known_keys.into_inner();
+        let rejected_keys = self.rejected_keys.into_inner();
         let noun = if self.is_file { "section" } else { "key" };
         let mut missing = self.missing.into_inner();
         for key in self.table.keys() {
-            let word: &str = key.get_ref();
-            if asked.iter().chain(&judged).any(|key| key == word) {
+            let key_name: &str = key.get_ref();
+            if asked.iter().chain(&rejected_keys).any(|key| key == key_name) {
                 continue;
             }
             let absent = asked.iter().map(String::as_str).filter(|key| !self.table.contains_key(*key));
             // Only keys that are not there yet can have been meant.
-            let near = nearest(word, absent);
+            let near = nearest(key_name, absent);
             let before = missing.len();
             missing.retain(|(key, _)| Some(key.as_str()) != near);
             if only_for_missing && missing.len() == before {
@@ -81,8 +81,12 @@ impl<'a> Section<'a> {
             }
             let problem = self
                 .reading
-                .problem(Code::UnknownKey, &key.span(), format!("unknown {noun} `{word}` in {}", self.what))
-                .found(format!("`{word}`"))
+                .problem(
+                    Code::UnknownKey,
+                    &key.span(),
+                    format!("unknown {noun} `{key_name}` in {}", self.what),
+                )
+                .found(format!("`{key_name}`"))
                 .expected(one_of(asked.iter().map(String::as_str)))
                 .remedy(did_you_mean(near, "remove it"));
             self.reading.add(problem);
@@ -93,7 +97,7 @@ impl<'a> Section<'a> {
     }
 
     /// Marks a key as required.
-    pub(crate) fn need(&self, key: &str, example: &str) {
+    pub(crate) fn require(&self, key: &str, example: &str) {
         if self.table.contains_key(key) || self.defaults.contains_key(key) {
             return;
         }
@@ -108,7 +112,7 @@ impl<'a> Section<'a> {
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&'a Spanned<DeValue<'a>>> {
-        let mut asked = self.asked.borrow_mut();
+        let mut asked = self.known_keys.borrow_mut();
         if !asked.iter().any(|one| one == key) {
             asked.push(key.to_owned());
         }
@@ -116,14 +120,14 @@ impl<'a> Section<'a> {
     }
 
     /// Whether the key is set in this section, rather than by a default.
-    pub(crate) fn writes(&self, key: &str) -> bool {
+    pub(crate) fn has_key(&self, key: &str) -> bool {
         self.table.contains_key(key)
     }
 
     /// Rejects a key that is valid elsewhere, but not here.
     pub(crate) fn refuse(&self, key: &str, message: String, expected: &str, remedy: &str) {
-        self.judged.borrow_mut().push(key.to_owned());
-        if self.writes(key) {
+        self.rejected_keys.borrow_mut().push(key.to_owned());
+        if self.has_key(key) {
             let problem = self
                 .reading
                 .problem(Code::NotOfThisType, &self.key_span(key), message)

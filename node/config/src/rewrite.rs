@@ -10,9 +10,9 @@ use toml::de::DeTable;
 
 use crate::{
     edit::MEMBER,
-    layout::{Edit, Layout, Value, apply, end},
+    layout::{Edit, Layout, Value, apply, value_end},
     parse_unnumbered,
-    write::{Item, TomlSection, sheets},
+    write::{Item, TomlSection, to_sections},
 };
 
 /// The longest text that is stored, in bytes.
@@ -47,7 +47,7 @@ struct Id {
     name: String,
 }
 
-fn named(config: &ClusterConfig) -> Vec<(Id, TomlSection)> {
+fn sections_by_id(config: &ClusterConfig) -> Vec<(Id, TomlSection)> {
     let (mut group, mut nameless) = (String::new(), 0);
     let mut id = |sheet: &TomlSection| {
         let name = match &sheet.name {
@@ -64,13 +64,13 @@ fn named(config: &ClusterConfig) -> Vec<(Id, TomlSection)> {
         let group = if sheet.header == MEMBER { group.clone() } else { String::new() };
         Id { header: sheet.header, group, name }
     };
-    sheets(config).into_iter().map(|sheet| (id(&sheet), sheet)).collect()
+    to_sections(config).into_iter().map(|sheet| (id(&sheet), sheet)).collect()
 }
 
 fn edits(text: &str, from: &ClusterConfig, to: &ClusterConfig, spelling: bool) -> Option<Vec<Edit>> {
     let root = DeTable::parse(text).ok()?;
-    let places = SectionLocator { layout: Layout { text }, root: root.get_ref(), spelling };
-    let (mut before, mut after) = (named(from), named(to));
+    let locator = SectionLocator { layout: Layout { text }, root: root.get_ref(), keep_formatting: spelling };
+    let (mut before, mut after) = (sections_by_id(from), sections_by_id(to));
     // The group that `[web]` creates has no section of its own.
     if root.get_ref().contains_key("web") {
         let is_made = |id: &Id| id.group == WEB_GROUP || (id.header == GROUP && id.name == WEB_GROUP);
@@ -81,12 +81,12 @@ fn edits(text: &str, from: &ClusterConfig, to: &ClusterConfig, spelling: bool) -
     for (id, old) in &before {
         match after.iter().find(|(other, _)| other == id) {
             Some((_, new)) if new.lines == old.lines => {}
-            Some((_, new)) => edits.extend(places.change(places.find(id)?, old, new)?),
-            None => edits.push((places.layout.whole(places.find(id)?), String::new())),
+            Some((_, new)) => edits.extend(locator.section_edits(locator.find(id)?, old, new)?),
+            None => edits.push((locator.layout.section_range(locator.find(id)?), String::new())),
         }
     }
     for (id, new) in after.iter().filter(|(id, _)| !before.iter().any(|(other, _)| other == id)) {
-        edits.push(places.layout.insert(places.for_new(id), &format!("\n{}", new.render())));
+        edits.push(locator.layout.insert(locator.insertion_offset(id), &format!("\n{}", new.render())));
     }
     Some(edits)
 }
@@ -96,7 +96,7 @@ struct SectionLocator<'a> {
     layout: Layout<'a>,
     root: &'a DeTable<'a>,
     /// Keep the formatting of command lines.
-    spelling: bool,
+    keep_formatting: bool,
 }
 
 impl<'a> SectionLocator<'a> {
@@ -111,7 +111,12 @@ impl<'a> SectionLocator<'a> {
     }
 
     /// Gives a section the values that have changed.
-    fn change(&self, section: &'a Value<'a>, old: &TomlSection, new: &TomlSection) -> Option<Vec<Edit>> {
+    fn section_edits(
+        &self,
+        section: &'a Value<'a>,
+        old: &TomlSection,
+        new: &TomlSection,
+    ) -> Option<Vec<Edit>> {
         let table = section.get_ref().as_table()?;
         let mut added = String::new();
         let mut edits = Vec::new();
@@ -122,7 +127,7 @@ impl<'a> SectionLocator<'a> {
             }
             match table.get(key.as_str()) {
                 Some(there) if self.layout.is_section(there) => return None,
-                Some(there) => edits.push((there.span(), self.written(there, before, value))),
+                Some(there) => edits.push((there.span(), self.render_value(there, before, value))),
                 None => {
                     let _ = writeln!(added, "{key} = {}", value.render());
                 }
@@ -132,7 +137,8 @@ impl<'a> SectionLocator<'a> {
             match table.get_key_value(key.as_str()) {
                 Some((_, there)) if self.layout.is_section(there) => return None,
                 Some((name, there)) => {
-                    let line = self.layout.line_start(name.span().start)..self.layout.line_end(end(there));
+                    let line =
+                        self.layout.line_start(name.span().start)..self.layout.line_end(value_end(there));
                     edits.push((line, String::new()));
                 }
                 None => {}
@@ -142,13 +148,13 @@ impl<'a> SectionLocator<'a> {
             if !self.layout.is_section(section) {
                 return None;
             }
-            edits.push(self.layout.insert(self.layout.own_end(section), &added));
+            edits.push(self.layout.insert(self.layout.own_keys_end(section), &added));
         }
         Some(edits)
     }
 
     /// The new text of a value.
-    fn written(&self, there: &Value<'_>, before: Option<&Item>, now: &Item) -> String {
+    fn render_value(&self, there: &Value<'_>, before: Option<&Item>, now: &Item) -> String {
         let spelled = || {
             let (Some(Item::Value(before)), Item::Value(now)) = (before, now) else { return None };
             let ((old, rest), (new, same)) = (first_word(before)?, first_word(now)?);
@@ -156,19 +162,19 @@ impl<'a> SectionLocator<'a> {
             let fits = rest == same && !old.is_empty() && text.contains(old);
             fits.then(|| text.replacen(old, new, 1))
         };
-        spelled().filter(|_| self.spelling).unwrap_or_else(|| now.render())
+        spelled().filter(|_| self.keep_formatting).unwrap_or_else(|| now.render())
     }
 
     /// The offset for a new section: after the last of its kind.
-    fn for_new(&self, id: &Id) -> usize {
+    fn insertion_offset(&self, id: &Id) -> usize {
         if !id.group.is_empty()
             && let Some(group) = section(self.root, "group", &id.group)
         {
-            return self.layout.whole_end(group);
+            return self.layout.section_end(group);
         }
         let kind = if id.group.is_empty() { id.header.trim_matches(['[', ']']) } else { "group" };
         let last = self.root.get(kind).and_then(|list| list.get_ref().as_array()?.last());
-        last.map_or(self.layout.text.len(), |last| self.layout.whole_end(last))
+        last.map_or(self.layout.text.len(), |last| self.layout.section_end(last))
     }
 }
 

@@ -52,7 +52,7 @@ impl fmt::Display for Owner {
 /// # Errors
 /// Each script that is missing, is no file, or is not executable.
 pub fn check_scripts(config: &ClusterConfig, base: &Path) -> Result<(), ConfigErrors> {
-    check(config, base, |_, _, message| Problem::nowhere(Code::Script, "", message))
+    check(config, base, |_, _, message| Problem::without_location(Code::Script, "", message))
 }
 
 impl Loaded {
@@ -63,7 +63,7 @@ impl Loaded {
     pub fn check_scripts(&self, base: &Path) -> Result<(), ConfigErrors> {
         check(&self.config, base, |owner, key, message| match self.spans.get(&(owner.clone(), key)) {
             Some(span) => self.source.problem(Code::Script, span, message),
-            None => Problem::nowhere(Code::Script, self.source.file(), message),
+            None => Problem::without_location(Code::Script, self.source.file(), message),
         })
     }
 }
@@ -74,7 +74,7 @@ fn check(
     problem: impl Fn(&Owner, &'static str, String) -> Problem,
 ) -> Result<(), ConfigErrors> {
     let mut problems = Vec::new();
-    let own_path = programs(config).filter(|(_, exec)| exec.environment.contains_key("PATH"));
+    let own_path = exec_resources(config).filter(|(_, exec)| exec.environment.contains_key("PATH"));
     let own_path: BTreeSet<Owner> = own_path.map(|(owner, _)| owner).collect();
     let commands = all_commands(config);
     let commands = commands.iter().map(|(owner, key, command)| (owner.clone(), *key, &command[..]));
@@ -87,9 +87,9 @@ fn check(
         let finds = |name: &str| own_path.contains(&owner) || find_program(name, base).is_ok();
         let runs = find_program(program, base).and_then(|path| interpreter::check(&path, finds));
         if let Err(mut wrong) = runs {
-            if let Some(path) = torn_path(command, base) {
+            if let Some(path) = existing_split_path(command, base) {
                 wrong.remedy = format!("quote the path, which has a space: '{path}'");
-            } else if let Some(path) = perhaps_torn(command) {
+            } else if let Some(path) = guess_split_path(command) {
                 wrong.remedy.push_str(&format!("; if it is a path with a space, quote it: '{path}'"));
             }
             let message = format!("`{key}` of {owner} cannot be run");
@@ -106,7 +106,7 @@ fn check(
 }
 
 /// Every resource, in a group or standalone.
-fn kinds(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &ResourceKind)> {
+fn resource_kinds(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &ResourceKind)> {
     let members = config.groups.iter().flat_map(|(group, value)| {
         let owner = move |resource: &ResourceName| Owner::Member(group.to_string(), resource.to_string());
         value.resources.iter().map(move |(name, value)| (owner(name), &value.kind))
@@ -117,15 +117,15 @@ fn kinds(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &ResourceKind)>
 }
 
 /// Every exec resource, in a group or standalone.
-pub(crate) fn programs(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &ExecConfig)> {
-    kinds(config).filter_map(|(owner, kind)| match kind {
+pub(crate) fn exec_resources(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &ExecConfig)> {
+    resource_kinds(config).filter_map(|(owner, kind)| match kind {
         ResourceKind::Exec(exec) => Some((owner, exec)),
         _ => None,
     })
 }
 
 fn action_scripts(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &'static str, String)> {
-    kinds(config).filter_map(|(owner, kind)| match kind {
+    resource_kinds(config).filter_map(|(owner, kind)| match kind {
         ResourceKind::Typed(typed) if typed.name.as_str() == SCRIPT => {
             Some((owner, "action_script", typed.text("action_script").to_owned()))
         }
@@ -135,7 +135,7 @@ fn action_scripts(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &'stat
 
 fn all_commands(config: &ClusterConfig) -> Vec<(Owner, &'static str, &Vec<String>)> {
     let mut found = Vec::new();
-    for (owner, exec) in programs(config) {
+    for (owner, exec) in exec_resources(config) {
         found.extend(commands(exec).map(|(key, command)| (owner.clone(), key, command)));
     }
     for (monitor, value) in &config.monitors {
@@ -169,12 +169,12 @@ fn commands(exec: &ExecConfig) -> impl Iterator<Item = (&'static str, &Vec<Strin
 fn find_program(program: &str, base: &Path) -> Result<PathBuf, ProgramError> {
     if program.contains('/') {
         let path = base.join(program);
-        return executable(&path).map(|()| path);
+        return check_executable(&path).map(|()| path);
     }
     let search = env::var_os("PATH").filter(|path| !path.is_empty()).unwrap_or_else(|| DEFAULT_PATH.into());
     env::split_paths(&search)
-        .map(|folder| folder.join(program))
-        .find(|path| executable(path).is_ok())
+        .map(|dir| dir.join(program))
+        .find(|path| check_executable(path).is_ok())
         .ok_or_else(|| {
             let remedy = if base.join(program).exists() {
                 format!("write \"./{program}\" for the file next to the configuration")
@@ -186,20 +186,20 @@ fn find_program(program: &str, base: &Path) -> Result<PathBuf, ProgramError> {
 }
 
 /// The path of an existing file that the command line split at its spaces.
-fn torn_path(command: &[String], base: &Path) -> Option<String> {
-    let paths = (2..=command.len()).map(|words| command[..words].join(" "));
+fn existing_split_path(command: &[String], base: &Path) -> Option<String> {
+    let paths = (2..=command.len()).map(|count| command[..count].join(" "));
     let mut paths = paths.filter(|path| path.contains('/'));
     paths.find(|path| base.join(path).is_file())
 }
 
 /// Guesses a path that was split at a space, when no such file exists.
-fn perhaps_torn(command: &[String]) -> Option<String> {
+fn guess_split_path(command: &[String]) -> Option<String> {
     let [program, next, ..] = command else { return None };
-    let goes_on = next.contains('/') && !next.starts_with(['/', '-', '.']) && !next.contains("://");
-    (goes_on && !program.contains('/')).then(|| format!("{program} {next}"))
+    let continues_path = next.contains('/') && !next.starts_with(['/', '-', '.']) && !next.contains("://");
+    (continues_path && !program.contains('/')).then(|| format!("{program} {next}"))
 }
 
-fn executable(path: &Path) -> Result<(), ProgramError> {
+fn check_executable(path: &Path) -> Result<(), ProgramError> {
     let shown = path.display();
     let meta = path.metadata().map_err(|error| ProgramError {
         found: format!("{shown}: {error}"),

@@ -10,32 +10,32 @@ struct Word {
     /// As it is written.
     text: String,
     /// Without the characters that any quoting protects.
-    bare: String,
+    unquoted: String,
     /// Without the characters that single quotes and backslashes protect; variables expand in the rest.
-    soft: String,
+    expandable: String,
 }
 
 /// The first word of a command line that only a shell understands.
-pub(crate) fn only_for_a_shell(line: &str) -> Option<String> {
-    find(&split(line))
+pub(crate) fn shell_syntax_in_line(line: &str) -> Option<String> {
+    find_shell_syntax(&split(line))
 }
 
 /// The same, for a command given as a list of arguments.
-pub(crate) fn word_for_a_shell(words: &[String]) -> Option<String> {
-    let plain = |text: &String| Word { text: text.clone(), bare: text.clone(), soft: text.clone() };
+pub(crate) fn shell_syntax_in_args(words: &[String]) -> Option<String> {
+    let plain = |text: &String| Word { text: text.clone(), unquoted: text.clone(), expandable: text.clone() };
     let words: Vec<Word> = words.iter().map(plain).collect();
-    if has_shell(&words) { None } else { find(&words) }
+    if invokes_shell(&words) { None } else { find_shell_syntax(&words) }
 }
 
-fn has_shell(words: &[Word]) -> bool {
+fn invokes_shell(words: &[Word]) -> bool {
     let program = words.first().and_then(|word| word.text.rsplit('/').next()).unwrap_or_default();
     SHELLS.contains(&program)
         && words.iter().any(|word| word.text.starts_with('-') && word.text.ends_with('c'))
 }
 
-fn find(words: &[Word]) -> Option<String> {
-    let reads = has_shell(words);
-    let found = words.iter().find(|word| is_operator(&word.bare) || !reads && is_replaced(word));
+fn find_shell_syntax(words: &[Word]) -> Option<String> {
+    let reads = invokes_shell(words);
+    let found = words.iter().find(|word| is_operator(&word.unquoted) || !reads && has_expansion(word));
     found.map(|word| word.text.clone())
 }
 
@@ -44,12 +44,12 @@ fn is_operator(bare: &str) -> bool {
     matches!(bare, "&&" | "||" | "|" | "&") || redirects.starts_with(['>', '<']) || bare.ends_with(';')
 }
 
-fn is_replaced(word: &Word) -> bool {
+fn has_expansion(word: &Word) -> bool {
     let name = |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphabetic() || "_{(".contains(c));
-    word.soft.split('$').skip(1).any(name)
-        || word.soft.contains('`')
-        || word.bare == "~"
-        || word.bare.starts_with("~/")
+    word.expandable.split('$').skip(1).any(name)
+        || word.expandable.contains('`')
+        || word.unquoted == "~"
+        || word.unquoted.starts_with("~/")
 }
 
 /// Each protected character becomes a NUL in `bare` and `soft`.
@@ -81,8 +81,8 @@ fn split(line: &str) -> Vec<Word> {
             (Some('"'), _) => ('\0', c),
             (Some(_), _) => ('\0', '\0'),
         };
-        word.bare.push(bare);
-        word.soft.push(soft);
+        word.unquoted.push(bare);
+        word.expandable.push(soft);
     }
     words.push(word);
     words.retain(|word| !word.text.is_empty());
@@ -108,10 +108,10 @@ mod tests {
             ("a | b", "|"),
             ("sh -c 'a' > log", ">"),
         ] {
-            assert_eq!(only_for_a_shell(line).as_deref(), Some(found), "{line}");
+            assert_eq!(shell_syntax_in_line(line).as_deref(), Some(found), "{line}");
         }
         let list = ["x", "-D", "$PGDATA"].map(str::to_owned);
-        assert_eq!(word_for_a_shell(&list).as_deref(), Some("$PGDATA"));
+        assert_eq!(shell_syntax_in_args(&list).as_deref(), Some("$PGDATA"));
     }
 
     #[test]
@@ -124,9 +124,9 @@ mod tests {
             "/bin/bash -lc \"exec x $HOME ~/y\"",
             "",
         ] {
-            assert_eq!(only_for_a_shell(line), None, "{line}");
+            assert_eq!(shell_syntax_in_line(line), None, "{line}");
         }
         let list = ["sh", "-c", "> log; x $HOME;"].map(str::to_owned);
-        assert_eq!(word_for_a_shell(&list), None);
+        assert_eq!(shell_syntax_in_args(&list), None);
     }
 }

@@ -43,7 +43,7 @@ fn with_servers(text: &str, root: &DeTable<'_>, server: &str) -> String {
     if text.lines().filter(|line| is_header(line)).count() != groups.len() {
         return text.to_owned();
     }
-    let says = |group: &DeValue<'_>| match group {
+    let has_servers = |group: &DeValue<'_>| match group {
         DeValue::Table(group) => ["servers", "server_pools"].iter().any(|key| group.contains_key(*key)),
         _ => true,
     };
@@ -51,7 +51,7 @@ fn with_servers(text: &str, root: &DeTable<'_>, server: &str) -> String {
     let mut completed = String::new();
     for line in text.split_inclusive('\n') {
         completed += line;
-        if is_header(line) && !groups.next().is_none_or(|group| says(group.get_ref())) {
+        if is_header(line) && !groups.next().is_none_or(|group| has_servers(group.get_ref())) {
             let end = if line.ends_with('\n') { "" } else { "\n" };
             completed += &format!("{end}servers = [{}]\n", quoted(server));
         }

@@ -13,21 +13,21 @@ pub(crate) struct Source {
     file: String,
     text: String,
     /// The offset of each line, because a file may have thousands of problems.
-    lines: Vec<usize>,
+    line_starts: Vec<usize>,
     /// The text is generated, so locations in it are not shown.
-    hidden: bool,
+    generated: bool,
 }
 
 impl Source {
     pub(crate) fn new(file: &str, text: &str) -> Self {
         let after = text.match_indices('\n').map(|(at, _)| at + 1);
         let lines = std::iter::once(0).chain(after).collect();
-        Self { file: file.to_owned(), text: text.to_owned(), lines, hidden: false }
+        Self { file: file.to_owned(), text: text.to_owned(), line_starts: lines, generated: false }
     }
 
     /// A generated text, whose problems have no line numbers.
-    pub(crate) fn without_places(file: &str, text: &str) -> Self {
-        Self { hidden: true, ..Self::new(file, text) }
+    pub(crate) fn without_locations(file: &str, text: &str) -> Self {
+        Self { generated: true, ..Self::new(file, text) }
     }
 
     pub(crate) fn file(&self) -> &str {
@@ -40,8 +40,8 @@ impl Source {
 
     /// A problem at a place of this text.
     pub(crate) fn problem(&self, code: Code, span: &Span, message: impl Into<String>) -> Problem {
-        if self.hidden {
-            return Problem::nowhere(code, &self.file, message);
+        if self.generated {
+            return Problem::without_location(code, &self.file, message);
         }
         let (line, column, excerpt) = self.locate(span);
         Problem {
@@ -64,27 +64,28 @@ impl Source {
     }
 
     /// " in line 7"; empty for a generated text.
-    pub(crate) fn in_line(&self, span: &Span) -> String {
-        if self.hidden { String::new() } else { format!(" in line {}", self.locate(span).0) }
+    pub(crate) fn line_suffix(&self, span: &Span) -> String {
+        if self.generated { String::new() } else { format!(" in line {}", self.locate(span).0) }
     }
 
     /// The line of a place, and that of the section header before it (0 when there is none).
     pub(crate) fn line_and_section(&self, span: &Span) -> (usize, usize) {
         let line = self.line(span.start);
-        let starts = self.lines.iter().take(line).rposition(|start| self.text[*start..].starts_with('['));
+        let starts =
+            self.line_starts.iter().take(line).rposition(|start| self.text[*start..].starts_with('['));
         (line, starts.map_or(0, |before| before + 1))
     }
 
     /// The offset and text of the line that contains a span, without its newline.
     pub(crate) fn whole_line(&self, span: &Span) -> (usize, &str) {
-        let start = self.lines.get(self.line(span.start) - 1).copied().unwrap_or(0);
+        let start = self.line_starts.get(self.line(span.start) - 1).copied().unwrap_or(0);
         let line = self.text[start..].split('\n').next().unwrap_or_default();
         (start, line.trim_end_matches('\r'))
     }
 
     /// The line of a byte, from 1.
     fn line(&self, at: usize) -> usize {
-        self.lines.partition_point(|start| *start <= at.min(self.text.len())).max(1)
+        self.line_starts.partition_point(|start| *start <= at.min(self.text.len())).max(1)
     }
 
     /// Line and column, both from 1, the column in characters.
@@ -113,18 +114,18 @@ fn floor_char(text: &str, at: usize) -> usize {
 pub(crate) struct Reading {
     pub(crate) source: Source,
     /// The start commands in the running configuration, which stay accepted.
-    running: BTreeSet<Vec<String>>,
+    existing_commands: BTreeSet<Vec<String>>,
     problems: RefCell<Vec<Problem>>,
 }
 
 impl Reading {
     pub(crate) fn new(source: Source, running: BTreeSet<Vec<String>>) -> Self {
-        Self { source, running, problems: RefCell::default() }
+        Self { source, existing_commands: running, problems: RefCell::default() }
     }
 
     /// Whether the cluster that is being changed has this command already.
-    pub(crate) fn runs_already(&self, command: &[String]) -> bool {
-        self.running.contains(command)
+    pub(crate) fn is_already_configured(&self, command: &[String]) -> bool {
+        self.existing_commands.contains(command)
     }
 
     pub(crate) fn add(&self, problem: Problem) {
@@ -144,7 +145,7 @@ impl Reading {
 mod tests {
     use super::*;
 
-    fn place(text: &str, span: Span) -> (usize, usize, usize) {
+    fn position(text: &str, span: Span) -> (usize, usize, usize) {
         let problem = Source::new("f", text).problem(Code::Syntax, &span, "");
         let width = problem.excerpt.as_ref().map_or(0, |e| e.width);
         (problem.line.unwrap_or(0), problem.column.unwrap_or(0), width)
@@ -152,11 +153,11 @@ mod tests {
 
     #[test]
     fn places_count_characters_from_one() {
-        assert_eq!(place("a = 1\nb = 2\n", 6..7), (2, 1, 1));
-        assert_eq!(place("é = \"襷\" x", 5..10), (1, 5, 3));
-        assert_eq!(place("a\n", 2..2), (2, 1, 1));
-        assert_eq!(place("", 0..0), (1, 1, 1));
-        assert_eq!(place("ab\ncd\n", 1..5), (1, 2, 1));
-        assert_eq!(place("ab", 70..90), (1, 3, 1));
+        assert_eq!(position("a = 1\nb = 2\n", 6..7), (2, 1, 1));
+        assert_eq!(position("é = \"襷\" x", 5..10), (1, 5, 3));
+        assert_eq!(position("a\n", 2..2), (2, 1, 1));
+        assert_eq!(position("", 0..0), (1, 1, 1));
+        assert_eq!(position("ab\ncd\n", 1..5), (1, 2, 1));
+        assert_eq!(position("ab", 70..90), (1, 3, 1));
     }
 }

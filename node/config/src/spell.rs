@@ -9,7 +9,7 @@ pub(crate) fn did_you_mean(near: Option<&str>, otherwise: impl Into<String>) -> 
 }
 
 /// The boolean that a word such as `yes` or `off` stands for.
-pub(crate) fn truth(word: &str) -> Option<bool> {
+pub(crate) fn parse_bool_like(word: &str) -> Option<bool> {
     match word.to_lowercase().as_str() {
         "true" | "yes" | "on" | "y" | "1" => Some(true),
         "false" | "no" | "off" | "n" | "0" => Some(false),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::{
     problem::Code,
     source::{Reading, Span},
-    spell::truth,
+    spell::parse_bool_like,
     write::text::quoted,
 };
 
@@ -45,9 +45,9 @@ pub(crate) fn report(reading: &Reading, errors: &[toml::de::Error]) -> bool {
             if whole && list.is_some() {
                 continue;
             }
-            (Code::DuplicateName, twice(&span, list))
+            (Code::DuplicateName, duplicate_key_hint(&span, list))
         } else {
-            (Code::Syntax, slip(reading, &span, error.message()))
+            (Code::Syntax, syntax_hint(reading, &span, error.message()))
         };
         let mut problem = reading.problem(code, &slip.span, slip.message).remedy(slip.remedy);
         problem.found = slip.found;
@@ -69,7 +69,7 @@ fn list_in_single_brackets<'a>(reading: &'a Reading, span: &Span) -> Option<&'a 
     LISTS.contains(&name).then_some(name)
 }
 
-fn twice(span: &Span, list: Option<&str>) -> SyntaxHint {
+fn duplicate_key_hint(span: &Span, list: Option<&str>) -> SyntaxHint {
     let (message, remedy) = match list {
         Some(name) => (
             format!("a second section [{name}]"),
@@ -80,10 +80,10 @@ fn twice(span: &Span, list: Option<&str>) -> SyntaxHint {
     SyntaxHint { span: span.clone(), message, found: None, remedy }
 }
 
-fn slip(reading: &Reading, span: &Span, parser: &str) -> SyntaxHint {
+fn syntax_hint(reading: &Reading, span: &Span, parser: &str) -> SyntaxHint {
     let (start, line) = reading.source.whole_line(span);
     let at = span.start.saturating_sub(start).min(line.len());
-    character(start, line).or_else(|| value(start, line, at)).unwrap_or_else(|| SyntaxHint {
+    look_alike_hint(start, line).or_else(|| value_hint(start, line, at)).unwrap_or_else(|| SyntaxHint {
         span: span.clone(),
         message: format!("invalid TOML: {parser}"),
         found: None,
@@ -94,8 +94,8 @@ fn slip(reading: &Reading, span: &Span, parser: &str) -> SyntaxHint {
 }
 
 /// Detects a look-alike of a TOML character, as pasted from a word processor or a web page.
-fn character(start: usize, line: &str) -> Option<SyntaxHint> {
-    let (at, found) = stray(line)?;
+fn look_alike_hint(start: usize, line: &str) -> Option<SyntaxHint> {
+    let (at, found) = find_look_alike(line)?;
     let (name, instead) = look_alike(found)?;
     let shown = if name.contains("space") || name.contains("invisible") {
         String::new()
@@ -115,7 +115,7 @@ fn character(start: usize, line: &str) -> Option<SyntaxHint> {
 }
 
 /// The first look-alike outside strings and comments, or in an unterminated string.
-fn stray(line: &str) -> Option<(usize, char)> {
+fn find_look_alike(line: &str) -> Option<(usize, char)> {
     let mut open = None;
     let mut inside = None;
     let mut chars = line.char_indices();
@@ -151,7 +151,7 @@ fn look_alike(c: char) -> Option<(&'static str, Option<char>)> {
 }
 
 /// Detects an unquoted string, or a boolean in another spelling.
-fn value(start: usize, line: &str, at: usize) -> Option<SyntaxHint> {
+fn value_hint(start: usize, line: &str, at: usize) -> Option<SyntaxHint> {
     let from = line.get(..at)?.rfind(['=', ',', '[', '{']).map(|at| at + 1)?;
     // Not in a header, nor in a list over several lines.
     let key = line[..from].split_once('=')?.0.trim();
@@ -166,7 +166,7 @@ fn value(start: usize, line: &str, at: usize) -> Option<SyntaxHint> {
         return slip(format!("`{key}` has no value"), "add a value after the `=`".to_owned())
             .filter(|_| empty);
     }
-    if let Some(truth) = truth(text) {
+    if let Some(truth) = parse_bool_like(text) {
         return slip(format!("`{text}` is not a valid TOML value"), format!("write {truth}"));
     }
     let number = text.bytes().all(|b| b.is_ascii_digit() || b"+-_".contains(&b));
@@ -180,10 +180,10 @@ mod tests {
 
     #[test]
     fn strings_and_comments_are_left_to_their_author() {
-        assert_eq!(stray("a = \"“so”\" # – and so"), None);
-        assert_eq!(stray("a = 'x' ”"), Some((8, '”')));
-        assert_eq!(stray("a = \"so”"), Some((7, '”')), "nothing else closes it");
-        assert_eq!(stray("a = \"\\\"“\""), None);
+        assert_eq!(find_look_alike("a = \"“so”\" # – and so"), None);
+        assert_eq!(find_look_alike("a = 'x' ”"), Some((8, '”')));
+        assert_eq!(find_look_alike("a = \"so”"), Some((7, '”')), "nothing else closes it");
+        assert_eq!(find_look_alike("a = \"\\\"“\""), None);
     }
 
     #[test]

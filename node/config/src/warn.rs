@@ -39,10 +39,10 @@ pub(crate) fn warnings(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     warnings.extend(bound_to_servers(reading, draft));
     let last = draft.servers.last().map_or(0..0, |server| server.span.clone());
     warnings.extend(voters(reading, draft, &last));
-    warnings.extend(witnesses::idle(reading, draft));
-    warnings.extend(votes::unsafe_ping(reading, draft));
-    warnings.extend(fences::idle(reading, draft));
-    warnings.extend(mirrors::restart(reading, draft));
+    warnings.extend(witnesses::unused_warning(reading, draft));
+    warnings.extend(votes::unsafe_ping_warning(reading, draft));
+    warnings.extend(fences::unused_warnings(reading, draft));
+    warnings.extend(mirrors::restart_warning(reading, draft));
     warnings.extend(agents::slow_stops(reading, draft));
     warnings.extend(draft.groups.iter().flat_map(|group| quorum_loss::read_only(reading, group)));
     warnings
@@ -68,9 +68,9 @@ fn no_interconnect(reading: &Reading, draft: &Draft) -> Option<Problem> {
 
 /// Settings for single servers, where the servers come from pools and change.
 fn bound_to_servers(reading: &Reading, draft: &Draft) -> Vec<Problem> {
-    let warning = |place: &Name, message: String, found: &str, remedy: &str| {
+    let warning = |setting: &Name, message: String, found: &str, remedy: &str| {
         reading
-            .problem(Code::BoundToServer, &place.span(), message)
+            .problem(Code::BoundToServer, &setting.span(), message)
             .found(found)
             .expected("settings that apply to every server of its pools")
             .remedy(remedy)
@@ -104,7 +104,7 @@ fn bound_to_servers(reading: &Reading, draft: &Draft) -> Vec<Problem> {
 
 fn voters(reading: &Reading, draft: &Draft, last: &Span) -> Option<Problem> {
     let last = draft.witnesses.last().map_or(last, |witness| &witness.span);
-    let votes = draft.votes();
+    let votes = draft.voter_count();
     match votes {
         2 if draft.has_tie_break() => None,
         // The witness lowers availability: without it, one server is its own quorum.
@@ -138,7 +138,7 @@ fn voters(reading: &Reading, draft: &Draft, last: &Span) -> Option<Problem> {
                     last,
                     "an even number of voters tolerates no more failures than one voter fewer",
                 )
-                .found(found_four(draft))
+                .found(describe_four_voters(draft))
                 .expected("an odd number of voters")
                 .remedy("add a fifth server, or keep the fourth only for its capacity"),
         ),
@@ -146,9 +146,9 @@ fn voters(reading: &Reading, draft: &Draft, last: &Span) -> Option<Problem> {
     }
 }
 
-fn found_four(draft: &Draft) -> String {
+fn describe_four_voters(draft: &Draft) -> String {
     let servers = draft.servers.len();
-    match draft.votes() - servers {
+    match draft.voter_count() - servers {
         0 => format!("{servers} servers: one may fail, as with 3"),
         1 => format!("{servers} servers and a voting witness: one may fail, as with 3"),
         more => format!("{servers} servers and {more} voting witnesses: one may fail, as with 3"),
@@ -163,7 +163,7 @@ pub fn host_warnings(config: &ClusterConfig, watchdog: &Path) -> Vec<Problem> {
     if !watchdog.exists() && config.runners().len() > 1 {
         let message = format!("this machine has no watchdog ({} is missing)", watchdog.display());
         warnings.push(
-            Problem::nowhere(Code::NoWatchdog, "", message)
+            Problem::without_location(Code::NoWatchdog, "", message)
                 .found("no watchdog device")
                 .expected("a watchdog that resets the machine when its guard dies or hangs")
                 .remedy("load the driver of the machine's watchdog, or `softdog`: modprobe softdog"),
@@ -178,7 +178,7 @@ pub fn host_warnings(config: &ClusterConfig, watchdog: &Path) -> Vec<Problem> {
             format_duration(cost)
         );
         warnings.push(
-            Problem::nowhere(Code::SlowWatchdog, "", message)
+            Problem::without_location(Code::SlowWatchdog, "", message)
                 .found(format!("a failover after {}", format_duration(timing.takeover_wait())))
                 .expected(format!("a timeout of at most {}", format_duration(timing.watchdog - cost)))
                 .remedy("use a shorter watchdog timeout or a larger `detect`, or accept the delay"),

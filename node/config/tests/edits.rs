@@ -15,7 +15,7 @@ fn cluster() -> ClusterConfig {
     parse(text, "cluster.toml").unwrap_or_else(|errors| panic!("{errors}")).config
 }
 
-fn said(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
+fn owned_pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
@@ -27,7 +27,7 @@ fn one(errors: &ConfigErrors) -> Code {
 
 #[test]
 fn a_resource_is_added_with_values_typed_by_its_type() {
-    let attributes = said(&[
+    let attributes = owned_pairs(&[
         ("TYPE", "web_service"),
         ("START", "/bin/shop --serve 'a b'"),
         ("site", "shop.example"),
@@ -92,7 +92,8 @@ fn one_edit_changes_one_definition() {
     assert_eq!(one(&errors), Code::BadValue);
     // A table that breaks out of its line changes something else too.
     let broken = "{ target = \"web\" }\n[[pool]]\nname = \"x\"";
-    let errors = edit_modify(&cluster(), Kind::Monitor, "watch", &said(&[("recovery", broken)])).unwrap_err();
+    let errors =
+        edit_modify(&cluster(), Kind::Monitor, "watch", &owned_pairs(&[("recovery", broken)])).unwrap_err();
     assert_eq!(one(&errors), Code::BadValue);
 }
 
@@ -100,7 +101,7 @@ fn one_edit_changes_one_definition() {
 fn a_change_names_only_what_changes() {
     let before = cluster();
     let edited =
-        edit_modify(&before, Kind::Resource, "db", &said(&[("restart_attempts", "7"), ("load", "3")]))
+        edit_modify(&before, Kind::Resource, "db", &owned_pairs(&[("restart_attempts", "7"), ("load", "3")]))
             .unwrap();
     let mut expected = before.clone();
     let db = expected.resources.get_mut(&"db".into()).unwrap();
@@ -108,14 +109,15 @@ fn a_change_names_only_what_changes() {
     db.load = 3;
     assert_eq!(edited, expected);
     // An empty value restores the default.
-    let again = edit_modify(&edited, Kind::Resource, "db", &said(&[("load", "")])).unwrap();
+    let again = edit_modify(&edited, Kind::Resource, "db", &owned_pairs(&[("load", "")])).unwrap();
     assert_eq!(again.resources[&"db".into()].load, 1);
 }
 
 #[test]
 fn a_member_of_a_group_can_be_changed_too() {
     let edited =
-        edit_modify(&cluster(), Kind::Resource, "web-server", &said(&[("start_timeout", "5m")])).unwrap();
+        edit_modify(&cluster(), Kind::Resource, "web-server", &owned_pairs(&[("start_timeout", "5m")]))
+            .unwrap();
     let ResourceKind::Exec(exec) = &edited.groups[&"web".into()].resources[&"web-server".into()].kind else {
         panic!()
     };
@@ -128,7 +130,7 @@ fn resources_follow_the_default_of_their_type() {
         &cluster(),
         Kind::Type,
         "web_service",
-        &said(&[
+        &owned_pairs(&[
             ("attributes.patience", "duration default=20s max=5m"),
             ("attributes.mode", "string default=fast"),
         ]),
@@ -146,7 +148,7 @@ fn types_pools_and_monitors_are_added_and_changed() {
         &cluster(),
         Kind::Type,
         "batch_job",
-        &said(&[
+        &owned_pairs(&[
             ("base", "cluster_resource"),
             ("attributes.lines", "integer default=10 min=1 comment='how many'"),
             ("attributes.queue", "string required"),
@@ -161,20 +163,21 @@ fn types_pools_and_monitors_are_added_and_changed() {
         &config,
         Kind::Resource,
         "nightly",
-        &said(&[("type", "batch_job"), ("start", "/bin/job"), ("queue", "night")]),
+        &owned_pairs(&[("type", "batch_job"), ("start", "/bin/job"), ("queue", "night")]),
     )
     .unwrap();
     let nightly = &config.resources[&"nightly".into()];
     assert_eq!(nightly.resource.on_start_failure.retries, 4, "the default of its type");
     let config =
-        edit_modify(&config, Kind::Pool, "online", &said(&[("min", "0"), ("servers", "momo,lala")])).unwrap();
+        edit_modify(&config, Kind::Pool, "online", &owned_pairs(&[("min", "0"), ("servers", "momo,lala")]))
+            .unwrap();
     let pool = &config.pools[&"online".into()];
     assert_eq!((pool.min, pool.importance, pool.servers.len()), (0, 3, 2));
     let config = edit_modify(
         &config,
         Kind::Monitor,
         "watch",
-        &said(&[("recovery.restarts", "5"), ("interval", "10"), ("nice", "-3")]),
+        &owned_pairs(&[("recovery.restarts", "5"), ("interval", "10"), ("nice", "-3")]),
     )
     .unwrap();
     let watch = &config.monitors[&"watch".into()];
@@ -184,7 +187,7 @@ fn types_pools_and_monitors_are_added_and_changed() {
         &config,
         Kind::Monitor,
         "gateway",
-        &said(&[("type", "ip"), ("addresses", "10.1.0.1 10.1.0.2"), ("recovery.target", "web")]),
+        &owned_pairs(&[("type", "ip"), ("addresses", "10.1.0.1 10.1.0.2"), ("recovery.target", "web")]),
     )
     .unwrap();
     let MonitorKind::Ip { addresses } = &config.monitors[&"gateway".into()].kind else { panic!() };
@@ -193,7 +196,7 @@ fn types_pools_and_monitors_are_added_and_changed() {
         &config,
         Kind::Monitor,
         "shop",
-        &said(&[
+        &owned_pairs(&[
             ("type", "http"),
             ("url", "http://10.1.0.88/"),
             ("status", "200,401"),
@@ -233,8 +236,10 @@ fn objects_with_dependents_are_not_removed() {
 fn refusals_name_the_attribute() {
     let config = cluster();
     let program = ("start", "/bin/x");
-    let add = |attributes: &[(&str, &str)]| edit_define(&config, Kind::Resource, "new", &said(attributes));
-    let modify = |kind, name, changes: &[(&str, &str)]| edit_modify(&config, kind, name, &said(changes));
+    let add =
+        |attributes: &[(&str, &str)]| edit_define(&config, Kind::Resource, "new", &owned_pairs(attributes));
+    let modify =
+        |kind, name, changes: &[(&str, &str)]| edit_modify(&config, kind, name, &owned_pairs(changes));
     let tried = [
         ("unknown type", add(&[("type", "web_servce"), program])),
         ("unknown attribute", add(&[("type", "web_service"), program, ("site", "s"), ("prot", "8080")])),
@@ -248,7 +253,10 @@ fn refusals_name_the_attribute() {
             "placement of a local resource",
             add(&[("type", "local_resource"), program, ("PLACEMENT", "favored")]),
         ),
-        ("name taken", edit_define(&config, Kind::Resource, "DB", &said(&[("type", "exec"), program]))),
+        (
+            "name taken",
+            edit_define(&config, Kind::Resource, "DB", &owned_pairs(&[("type", "exec"), program])),
+        ),
         ("no such resource", modify(Kind::Resource, "dbb", &[("load", "1")])),
         ("another name", modify(Kind::Resource, "db", &[("name", "db2")])),
         ("another type", modify(Kind::Resource, "db", &[("TYPE", "web_service")])),
@@ -335,11 +343,12 @@ fn a_program_of_another_service_manager_from_before_stays_and_a_new_one_is_refus
     let ResourceKind::Exec(exec) = &mut mysql.resource.kind else { panic!() };
     exec.only_configures = false;
 
-    let edited = edit_modify(&before, Kind::Resource, "mysql", &said(&[("comment", "the old one")])).unwrap();
+    let edited =
+        edit_modify(&before, Kind::Resource, "mysql", &owned_pairs(&[("comment", "the old one")])).unwrap();
     assert_eq!(edited.resources[&"mysql".into()].resource.comment, "the old one");
     let keys = "name = \"redis\"\ntype = \"exec\"\nstart = \"systemctl start redis\"\n";
     assert_eq!(one(&edit_add(&before, Kind::Resource, keys).unwrap_err()), Code::HandsOver);
-    let other = said(&[("start", "service mysqld start")]);
+    let other = owned_pairs(&[("start", "service mysqld start")]);
     assert_eq!(one(&edit_modify(&before, Kind::Resource, "mysql", &other).unwrap_err()), Code::HandsOver);
     assert_eq!(parse(&to_toml(&before), "whole.toml").unwrap_err().problems()[0].code, Code::HandsOver);
 }

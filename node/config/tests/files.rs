@@ -126,12 +126,12 @@ fn scripts_of_checks_standalone_resources_and_monitors_are_checked_too() {
     fs::write(&file, text).unwrap();
     let loaded = load(&file).unwrap();
     let shown = loaded.check_scripts(dir.path()).unwrap_err().to_string();
-    for (line, place) in [
+    for (line, message) in [
         ("check = \"scripts/db/check.sh\"", "`check` of resource db cannot be run"),
         ("start = \"scripts/agent/start.sh\"", "`start` of resource ora.agent.lsnr cannot be run"),
         ("command = \"scripts/look.sh --all\"", "`command` of monitor look cannot be run"),
     ] {
-        assert!(shown.contains(line) && shown.contains(place), "{shown}");
+        assert!(shown.contains(line) && shown.contains(message), "{shown}");
     }
     for script in
         ["web/start.sh", "web/stop.sh", "shop/start.sh", "shop2/start.sh", "db/start.sh", "db/check.sh"]

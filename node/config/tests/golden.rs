@@ -43,13 +43,13 @@ pub(crate) fn patched(diff: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-fn compare(folder: &str, render: impl Fn(&str, &str) -> String) -> Vec<String> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(folder);
+fn compare(dir: &str, render: impl Fn(&str, &str) -> String) -> Vec<String> {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(dir);
     let mut wrong = Vec::new();
-    let mut files: Vec<_> = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<_> = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "diff" || extension == "toml"));
     files.sort();
-    assert!(!files.is_empty(), "no files in {}", folder.display());
+    assert!(!files.is_empty(), "no files in {}", dir.display());
     let mut shown_all = Vec::new();
     for path in files {
         let name = format!("{}.toml", path.file_stem().unwrap().to_str().unwrap());

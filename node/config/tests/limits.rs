@@ -59,8 +59,8 @@ recover = "/bin/clean up"
     assert_eq!(parse(&written, "").unwrap_or_else(|errors| panic!("{errors}")).config, config, "{written}");
 
     assert!(limits_warning(&config, &[]).is_none());
-    let said = limits_warning(&config, &["cpu"]).unwrap().to_string();
-    assert!(said.contains("TSK-1084") && said.contains("resource web"), "{said}");
+    let warning = limits_warning(&config, &["cpu"]).unwrap().to_string();
+    assert!(warning.contains("TSK-1084") && warning.contains("resource web"), "{warning}");
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn duration() -> impl Strategy<Value = Duration> {
 }
 
 /// Arbitrary text, with quotes, control characters and other alphabets.
-fn words() -> impl Strategy<Value = String> {
+fn any_text() -> impl Strategy<Value = String> {
     "[ -~\n\t\r\u{1}\u{7f}\"\\\\éß襷'#]{0,12}"
 }
 
@@ -94,8 +94,8 @@ fn timing() -> impl Strategy<Value = Timing> {
 const SHORTEST: Duration = Duration::from_millis(100);
 
 fn exec() -> impl Strategy<Value = ExecConfig> {
-    let command = || ("[a-z./]{1,12}", collection::vec(words(), 0..3));
-    let environment = collection::btree_map("[A-Z]{1,4}[ -<>-~]{0,4}", words(), 0..3);
+    let command = || ("[a-z./]{1,12}", collection::vec(any_text(), 0..3));
+    let environment = collection::btree_map("[A-Z]{1,4}[ -<>-~]{0,4}", any_text(), 0..3);
     (
         command(),
         option::of(command()),
@@ -156,7 +156,7 @@ type Loose = (Option<ExecConfig>, String, (u32, u32, FinalAction), (u32, FinalAc
 
 fn resource() -> impl Strategy<Value = Loose> {
     let start = (0u32..9, 0u32..9, final_action());
-    (option::of(exec()), words(), start, (0u32..9, final_action()), any::<bool>(), any::<bool>())
+    (option::of(exec()), any_text(), start, (0u32..9, final_action()), any::<bool>(), any::<bool>())
 }
 
 type LooseGroup = (String, usize, (Startup, Automatic, Automatic), Vec<Loose>);
@@ -169,10 +169,10 @@ fn whole() -> impl Strategy<Value = ClusterConfig> {
 
 fn config() -> impl Strategy<Value = ClusterConfig> {
     let group =
-        (words(), 0usize..9, (startup(), automatic(), automatic()), collection::vec(resource(), 1..4));
-    let cluster = ("[a-z][a-z0-9-]{0,10}[a-z0-9]", words(), timing(), duration(), 1u16.., 1u16..);
+        (any_text(), 0usize..9, (startup(), automatic(), automatic()), collection::vec(resource(), 1..4));
+    let cluster = ("[a-z][a-z0-9-]{0,10}[a-z0-9]", any_text(), timing(), duration(), 1u16.., 1u16..);
     let networks = collection::vec((any::<bool>(), any::<bool>()), 1..4);
-    (cluster, networks, 1u16..7, words(), collection::vec(group, 0..4)).prop_map(
+    (cluster, networks, 1u16..7, any_text(), collection::vec(group, 0..4)).prop_map(
         |(cluster, networks, servers, comment, groups)| build(cluster, &networks, servers, &comment, groups),
     )
 }

@@ -183,10 +183,10 @@ fn table(of: &ResourceType) -> Part {
 }
 
 /// Documents a table-defined kind of monitor.
-fn look(look: &ProbeType) -> Part {
-    let mut text = format!("`[[monitor]]` with `type = \"{}\"`: {}.\n\n", look.name, look.doc);
+fn probe_part(probe_type: &ProbeType) -> Part {
+    let mut text = format!("`[[monitor]]` with `type = \"{}\"`: {}.\n\n", probe_type.name, probe_type.doc);
     text.push_str("| key | meaning | default |\n|---|---|---|\n");
-    for row in look.keys {
+    for row in probe_type.keys {
         writeln!(text, "| `{}` | {} | {} |", row.name, meaning(row), default(row)).unwrap();
     }
     part(text.trim_end())
@@ -195,8 +195,8 @@ fn look(look: &ProbeType) -> Part {
 fn meaning(row: &BuiltIn) -> String {
     let doc = row.doc.trim_end_matches('.');
     let values = match row.kind {
-        AttributeKind::Word(words) => {
-            words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
+        AttributeKind::Word(keywords) => {
+            keywords.iter().map(|keyword| format!("`{keyword}`")).collect::<Vec<_>>().join(", ")
         }
         AttributeKind::Value(_) if row.range.is_none() => return doc.to_owned(),
         AttributeKind::Value(_) if matches!(row.default, Preset::Seconds(_)) => return doc.to_owned(),
@@ -223,7 +223,7 @@ fn parts() -> Vec<Part> {
     let at = SECTIONS.iter().position(|name| *name == "resource_type").unwrap();
     parts.splice(at..at, TYPES.into_iter().filter(|of| of.gives_way()).map(table));
     let at = parts.iter().position(|part| part.title == "`[[monitor]]`").unwrap() + 1;
-    parts.splice(at..at, PROBE_TYPES.iter().filter(|look| !look.keys.is_empty()).map(look));
+    parts.splice(at..at, PROBE_TYPES.iter().filter(|probe| !probe.keys.is_empty()).map(probe_part));
     parts
 }
 
@@ -285,7 +285,7 @@ fn every_key_that_is_read_has_its_row() {
         for key in keys {
             // `on_start_failure.retries` stands for its table.
             let row =
-                [format!("`{key}`"), format!("`{key}.")].iter().any(|word| rows.contains(word.as_str()));
+                [format!("`{key}`"), format!("`{key}.")].iter().any(|needle| rows.contains(needle.as_str()));
             assert!(row, "`{key}` of {what} stands in no table");
         }
     }

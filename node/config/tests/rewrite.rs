@@ -83,7 +83,7 @@ fn means(text: &str) -> ClusterConfig {
     parse(text, "cluster.toml").unwrap_or_else(|errors| panic!("{errors}\n{text}")).config
 }
 
-fn said(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
+fn owned_pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
@@ -111,7 +111,7 @@ fn difference(change: impl FnOnce(&ClusterConfig) -> ClusterConfig) -> (Vec<Stri
 #[test]
 fn a_value_is_changed_where_it_stands() {
     let (went, came) = difference(|config| {
-        let changes = said(&[("start", "/srv/app --port 443"), ("stop", "/srv/stop")]);
+        let changes = owned_pairs(&[("start", "/srv/app --port 443"), ("stop", "/srv/stop")]);
         edit_modify(config, Kind::Resource, "app", &changes).unwrap()
     });
     assert_eq!(went, ["start = \"scripts/start.sh --port 80\"  # 443 comes later"]);
@@ -123,16 +123,17 @@ fn a_value_is_changed_where_it_stands() {
 
 #[test]
 fn a_key_that_has_its_default_again_goes_with_its_line() {
-    let (went, came) =
-        difference(|config| edit_modify(config, Kind::Resource, "app", &said(&[("wait", "true")])).unwrap());
+    let (went, came) = difference(|config| {
+        edit_modify(config, Kind::Resource, "app", &owned_pairs(&[("wait", "true")])).unwrap()
+    });
     assert_eq!((went, came), (vec!["wait = false".to_owned()], Vec::new()));
 }
 
 #[test]
 fn new_sections_follow_those_of_their_kind() {
     let (went, came) = difference(|config| {
-        let config = edit_define(config, Kind::Pool, "front", &said(&[("min", "1")])).unwrap();
-        let more = said(&[("type", "exec"), ("start", "/bin/more")]);
+        let config = edit_define(config, Kind::Pool, "front", &owned_pairs(&[("min", "1")])).unwrap();
+        let more = owned_pairs(&[("type", "exec"), ("start", "/bin/more")]);
         let config = edit_member_add(&config, "web", "more", &more, "resource add").unwrap();
         let watch = "name = \"gate\"\ntype = \"ip\"\naddresses = [\"10.1.0.1\"]\n\
                      recovery = { target = \"web\", restarts = 0, failovers = 1, final = \"none\" }\n";
@@ -169,7 +170,7 @@ fn servers_come_and_go() {
 #[test]
 fn complex_rewrites_are_not_attempted() {
     let before = means(OWN);
-    let changes = said(&[("environment.LANG", "de")]);
+    let changes = owned_pairs(&[("environment.LANG", "de")]);
     let after = edit_modify(&before, Kind::Resource, "app", &changes).unwrap();
     assert_eq!(rewrite(OWN, &before, &after), None, "a table under a header of its own");
     assert_eq!(rewrite(OWN, &after, &before), None, "a text that means something else");
@@ -178,16 +179,16 @@ fn complex_rewrites_are_not_attempted() {
 
 #[test]
 fn a_pushed_file_is_the_operators_own_with_paths_that_mean_the_same_everywhere() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let pushed = |text: &str| {
-        let file = folder.path().join("cluster.toml");
+        let file = dir.path().join("cluster.toml");
         fs::write(&file, text).unwrap();
         let loaded = load(&file).unwrap();
         let pushed = loaded.to_push();
         assert_eq!(means(&pushed), loaded.config, "{pushed}");
         pushed
     };
-    let here = folder.path().canonicalize().unwrap();
+    let here = dir.path().canonicalize().unwrap();
     let absolute = |path: &str| Path::new(&here).join(path).display().to_string();
     assert_eq!(pushed(OWN), OWN.replace("scripts/start.sh", &absolute("scripts/start.sh")));
 
@@ -197,7 +198,7 @@ fn a_pushed_file_is_the_operators_own_with_paths_that_mean_the_same_everywhere()
     let long = format!("{line}\n{OWN}{}", "# more\n".repeat(20_000));
     assert_eq!(
         pushed(&long),
-        format!("{line}\n{}", to_toml(&load(folder.path().join("cluster.toml")).unwrap().config))
+        format!("{line}\n{}", to_toml(&load(dir.path().join("cluster.toml")).unwrap().config))
     );
 }
 

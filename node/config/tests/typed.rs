@@ -178,8 +178,8 @@ fn agents_have_the_rank_of_what_they_run() {
     let more = "\n[[group.resource]]\nname = \"app\"\ntype = \"ocf:heartbeat:nginx\"\n";
     let ip = "name = \"ip\"\ntype = \"ocf:heartbeat:IPaddr2\"\n";
     parse(&with(&format!("{ip}{more}")), "web.toml").unwrap_or_else(|errors| panic!("{errors}"));
-    let circle = with(&format!("{ip}depends_on = [\"app\"]\n{more}depends_on = [\"ip\"]"));
-    assert!(parse(&circle, "web.toml").unwrap_err().to_string().contains("dependency cycle"));
+    let cycle = with(&format!("{ip}depends_on = [\"app\"]\n{more}depends_on = [\"ip\"]"));
+    assert!(parse(&cycle, "web.toml").unwrap_err().to_string().contains("dependency cycle"));
     let last = with(&format!("{ip}depends_on = [\"app\"]\n{more}"));
     parse(&last, "web.toml").unwrap_or_else(|errors| panic!("an address may come last: {errors}"));
 }

@@ -30,8 +30,8 @@ use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use super::{
     Caller, IdentityError, RevocationCheck, Token,
-    caller::names_of,
-    dates::in_any_year,
+    caller::caller_and_lineage,
+    dates::fixed_verification_time,
     member_verifier::MemberVerifier,
     pki,
     tls::{explain_tls, server_domain},
@@ -52,8 +52,8 @@ impl Authority {
     pub fn way(&self, endpoint: Endpoint) -> Result<Endpoint, IdentityError> {
         let roots = RootCertStore::from_iter([self.anchor.clone()]);
         let answering = MemberVerifier::of(roots, RevocationCheck::default())?;
-        let way = answering.configure_endpoint(endpoint, &self.server, ClientTlsConfig::new());
-        way.map_err(|error| IdentityError::Crypto(error.to_string()))
+        let configured = answering.configure_endpoint(endpoint, &self.server, ClientTlsConfig::new());
+        configured.map_err(|error| IdentityError::Crypto(error.to_string()))
     }
 }
 
@@ -61,11 +61,11 @@ impl Authority {
 /// nothing of the token.
 ///
 /// # Errors
-/// If nothing answers within the timeout `patience`, or another cluster does.
+/// If nothing answers within the timeout `time_limit`, or another cluster does.
 pub async fn verify_authority(
     address: SocketAddr,
     token: &Token,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Authority, IdentityError> {
     let no_answer = |why: String| IdentityError::NoAnswer { address: address.to_string(), why };
     let verifier = Arc::new(TokenVerifier {
@@ -73,7 +73,7 @@ pub async fn verify_authority(
         algorithms: ring::default_provider().signature_verification_algorithms,
         provider: Arc::new(ring::default_provider()),
         found: Mutex::new(None),
-        refused: Mutex::new(None),
+        rejection: Mutex::new(None),
     });
     let mut config = ClientConfig::builder_with_provider(verifier.provider.clone())
         .with_safe_default_protocol_versions()
@@ -86,12 +86,12 @@ pub async fn verify_authority(
         let stream = TcpStream::connect(address).await?;
         TlsConnector::from(Arc::new(config)).connect(TlsName::from(address.ip()), stream).await
     };
-    let outcome = timeout(patience, connect).await;
-    if let Some(why) = verifier.refused.lock().unwrap_or_else(PoisonError::into_inner).take() {
+    let outcome = timeout(time_limit, connect).await;
+    if let Some(why) = verifier.rejection.lock().unwrap_or_else(PoisonError::into_inner).take() {
         return Err(IdentityError::WrongCluster { address: address.to_string(), why });
     }
     match outcome {
-        Err(_) => return Err(no_answer(format!("no answer within {patience:?}"))),
+        Err(_) => return Err(no_answer(format!("no answer within {time_limit:?}"))),
         Ok(Err(e)) => return Err(no_answer(explain_tls(&e).unwrap_or_else(|| e.to_string()))),
         Ok(Ok(_)) => {}
     }
@@ -106,7 +106,7 @@ struct TokenVerifier {
     algorithms: WebPkiSupportedAlgorithms,
     provider: Arc<CryptoProvider>,
     found: Mutex<Option<Authority>>,
-    refused: Mutex<Option<String>>,
+    rejection: Mutex<Option<String>>,
 }
 
 impl TokenVerifier {
@@ -121,7 +121,7 @@ impl TokenVerifier {
             .ok_or("its certificate authority does not match the token")?
             .clone()
             .into_owned();
-        let (Caller::Server(server), _) = names_of(certificate)? else {
+        let (Caller::Server(server), _) = caller_and_lineage(certificate)? else {
             return Err("its certificate is not a server's".into());
         };
         let mut roots = RootCertStore::empty();
@@ -130,7 +130,7 @@ impl TokenVerifier {
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
             .build()
             .map_err(|e| e.to_string())?
-            .verify_server_cert(certificate, &[], &name, &[], in_any_year())
+            .verify_server_cert(certificate, &[], &name, &[], fixed_verification_time())
             .map_err(|e| e.to_string())?;
         let anchor = webpki::anchor_from_trusted_cert(&authority).map_err(|e| e.to_string())?.to_owned();
         Ok(Authority { server, anchor })
@@ -152,7 +152,7 @@ impl ServerCertVerifier for TokenVerifier {
                 Ok(ServerCertVerified::assertion())
             }
             Err(why) => {
-                *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
+                *self.rejection.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
                 Err(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))
             }
         }

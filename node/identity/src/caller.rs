@@ -10,7 +10,7 @@ use tonic::{
     transport::server::{TcpConnectInfo, TlsConnectInfo, UdsConnectInfo},
 };
 
-use super::{IdentityError, pki::key_in, recoveries};
+use super::{IdentityError, pki::key_fingerprint, recovery_count};
 
 /// An authenticated caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,8 +50,8 @@ pub fn caller_from_certificates(
     lineage: &Lineage,
 ) -> Result<Caller, IdentityError> {
     let Some(first) = chain.first() else { return Ok(Caller::Anonymous) };
-    let (caller, found) = names_of(first).map_err(IdentityError::ForeignCertificate)?;
-    if recoveries(&found) < recoveries(lineage) {
+    let (caller, found) = caller_and_lineage(first).map_err(IdentityError::ForeignCertificate)?;
+    if recovery_count(&found) < recovery_count(lineage) {
         return Err(IdentityError::GivenUp(caller.to_string()));
     }
     if found != *lineage {
@@ -85,18 +85,18 @@ pub fn caller_of(extensions: &Extensions, lineage: &Lineage) -> Result<Caller, I
 #[must_use]
 pub fn key_of(extensions: &Extensions) -> Option<Fingerprint> {
     let tls = extensions.get::<TlsConnectInfo<TcpConnectInfo>>();
-    key_in(tls.and_then(TlsConnectInfo::peer_certs)?.first()?)
+    key_fingerprint(tls.and_then(TlsConnectInfo::peer_certs)?.first()?)
 }
 
 /// The holder of a connection's certificate, without checking its cluster ID or revocation.
 #[must_use]
 pub fn certificate_holder(extensions: &Extensions) -> Option<Caller> {
     let chain = extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?;
-    names_of(chain.first()?).ok().map(|(caller, _)| caller)
+    caller_and_lineage(chain.first()?).ok().map(|(caller, _)| caller)
 }
 
 /// The holder and the cluster ID that a certificate names.
-pub(super) fn names_of(certificate: &CertificateDer<'_>) -> Result<(Caller, Lineage), String> {
+pub(super) fn caller_and_lineage(certificate: &CertificateDer<'_>) -> Result<(Caller, Lineage), String> {
     let parsed = webpki::EndEntityCert::try_from(certificate).map_err(|e| e.to_string())?;
     let (mut caller, mut lineage) = (None, None);
     for name in parsed.valid_dns_names() {

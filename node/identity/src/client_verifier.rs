@@ -10,9 +10,9 @@ use tokio_rustls::rustls::{
 
 use super::{
     RevocationCheck,
-    caller::{Caller, Role, names_of},
+    caller::{Caller, Role, caller_and_lineage},
     keys::Keys,
-    pki::key_in,
+    pki::key_fingerprint,
 };
 
 /// Accepts certificates signed by a CA that the cluster trusts at the time of the handshake.
@@ -36,11 +36,11 @@ pub(super) struct ExportAccess {
 }
 
 impl ExportAccess {
-    fn are_for(&self, certificate: &CertificateDer<'_>) -> bool {
-        match names_of(certificate) {
+    fn allows(&self, certificate: &CertificateDer<'_>) -> bool {
+        match caller_and_lineage(certificate) {
             Ok((caller @ (Caller::Server(_) | Caller::Operator { role: Role::Admin, .. }), lineage)) => {
                 let is_good = |key| self.registered.judge(&caller, &key).is_ok();
-                lineage == self.lineage && key_in(certificate).is_some_and(is_good)
+                lineage == self.lineage && key_fingerprint(certificate).is_some_and(is_good)
             }
             _ => false,
         }
@@ -63,7 +63,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         let verified = self.keys.current_ring().check(certificate, chain, now)?;
-        let may = self.exports.as_ref().is_none_or(|exports| exports.are_for(certificate));
+        let may = self.exports.as_ref().is_none_or(|exports| exports.allows(certificate));
         may.then_some(verified).ok_or_else(|| CertificateError::ApplicationVerificationFailure.into())
     }
 
@@ -73,7 +73,7 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.keys.current_ring().signed.verify_tls12_signature(message, certificate, signature)
+        self.keys.current_ring().client_verifier.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -82,10 +82,10 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.keys.current_ring().signed.verify_tls13_signature(message, certificate, signature)
+        self.keys.current_ring().client_verifier.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.keys.current_ring().signed.supported_verify_schemes()
+        self.keys.current_ring().client_verifier.supported_verify_schemes()
     }
 }

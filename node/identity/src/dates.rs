@@ -8,20 +8,20 @@ use tasuki_core::time::WallTime;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
 /// The time at which members' certificates are verified, 2000-01-02: all of them are valid then.
-pub(super) fn in_any_year() -> UnixTime {
+pub(super) fn fixed_verification_time() -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_secs(946_771_200))
 }
 
 /// A certificate's `notAfter`.
-pub(super) fn end_of(certificate: &CertificateDer<'_>) -> Option<WallTime> {
-    let (_, whole, _) = element(certificate)?;
-    let (_, mut rest, _) = element(whole)?;
+pub(super) fn not_after(certificate: &CertificateDer<'_>) -> Option<WallTime> {
+    let (_, whole, _) = split_der_element(certificate)?;
+    let (_, mut rest, _) = split_der_element(whole)?;
     // Skips the version, serial number, algorithm and issuer.
     for _ in 0..4 {
-        rest = element(rest)?.2;
+        rest = split_der_element(rest)?.2;
     }
-    let (_, dates, _) = element(rest)?;
-    let (kind, end, _) = element(element(dates)?.2)?;
+    let (_, dates, _) = split_der_element(rest)?;
+    let (kind, end, _) = split_der_element(split_der_element(dates)?.2)?;
     let digits = std::str::from_utf8(end).ok()?.strip_suffix('Z')?;
     // A year before 2050 has two digits.
     let text = if kind == UTC_TIME { format!("20{digits}") } else { digits.to_owned() };
@@ -35,7 +35,7 @@ pub(super) fn end_of(certificate: &CertificateDer<'_>) -> Option<WallTime> {
 const UTC_TIME: u8 = 0x17;
 
 /// Splits the first DER element into its tag, its content and the remaining input.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+fn split_der_element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let [kind, first, rest @ ..] = der else { return None };
     let (length, rest) = match first.checked_sub(0x80) {
         None => (usize::from(*first), rest),

@@ -20,7 +20,7 @@ use tasuki_system::layout::make_private;
 
 use super::{
     Identity, IdentityError, IdentityRecord, Role,
-    caller::{Caller, names_of},
+    caller::{Caller, caller_and_lineage},
     keys::Keys,
     pki::{self, Credentials, Pki},
     renewal::PendingRenewal,
@@ -54,51 +54,50 @@ pub fn identity_folder(data: &Path) -> PathBuf {
 /// # Errors
 /// If there is no identity, or the counter cannot be read or written.
 pub fn next_incarnation(data: &Path) -> Result<Incarnation, IdentityError> {
-    let folder = IdentityDirectory::open(data)?;
-    let text = folder.read_text(INCARNATION)?;
-    let last: u64 =
-        text.trim().parse().map_err(|_| folder.damaged(INCARNATION, "it is not a number".into()))?;
+    let dir = IdentityDirectory::open(data)?;
+    let text = dir.read_text(INCARNATION)?;
+    let last: u64 = text.trim().parse().map_err(|_| dir.damaged(INCARNATION, "it is not a number".into()))?;
     let next = Incarnation(last).next();
-    folder.write(INCARNATION, format!("{next}\n").as_bytes())?;
+    dir.write(INCARNATION, format!("{next}\n").as_bytes())?;
     Ok(next)
 }
 
 pub(super) struct IdentityDirectory {
-    place: PathBuf,
+    path: PathBuf,
 }
 
 impl IdentityDirectory {
     /// Creates the directory for a new identity.
     pub fn create(data: &Path) -> Result<Self, IdentityError> {
-        let folder = Self { place: identity_folder(data) };
-        let files = |source| IdentityError::Files { place: folder.place.clone(), source };
-        if folder.place.join(FACTS).try_exists().map_err(files)? {
-            let holds = folder.facts().map_or_else(
+        let dir = Self { path: identity_folder(data) };
+        let files = |source| IdentityError::Files { place: dir.path.clone(), source };
+        if dir.path.join(FACTS).try_exists().map_err(files)? {
+            let holds = dir.read_record().map_or_else(
                 |_| "a server".into(),
                 |facts| format!("server {} of cluster {}", facts.server, facts.cluster),
             );
-            return Err(IdentityError::Exists { place: folder.place, holds });
+            return Err(IdentityError::Exists { place: dir.path, holds });
         }
         make_private(data).map_err(files)?;
-        match fs::DirBuilder::new().mode(0o700).create(&folder.place) {
+        match fs::DirBuilder::new().mode(0o700).create(&dir.path) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(files(e)),
-            _ => Ok(folder),
+            _ => Ok(dir),
         }
     }
 
     /// Creates an empty output directory for an operator's certificate.
-    pub fn empty(place: &Path) -> Result<Self, IdentityError> {
-        let files = |source| IdentityError::Files { place: place.to_owned(), source };
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(place).map_err(files)?;
-        if fs::read_dir(place).map_err(files)?.next().is_some() {
-            return Err(IdentityError::NotEmpty { place: place.to_owned() });
+    pub fn empty(path: &Path) -> Result<Self, IdentityError> {
+        let files = |source| IdentityError::Files { place: path.to_owned(), source };
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(files)?;
+        if fs::read_dir(path).map_err(files)?.next().is_some() {
+            return Err(IdentityError::NotEmpty { place: path.to_owned() });
         }
-        Ok(Self { place: place.to_owned() })
+        Ok(Self { path: path.to_owned() })
     }
 
     /// An operator's existing certificate directory.
-    pub fn of(place: &Path) -> Self {
-        Self { place: place.to_owned() }
+    pub fn of(path: &Path) -> Self {
+        Self { path: path.to_owned() }
     }
 
     /// Writes the CA certificate, with which a client verifies servers.
@@ -108,24 +107,24 @@ impl IdentityDirectory {
 
     /// Opens the directory of an existing identity.
     pub fn open(data: &Path) -> Result<Self, IdentityError> {
-        let place = identity_folder(data);
-        match fs::metadata(place.join(FACTS)) {
-            Ok(_) => Ok(Self { place }),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Err(IdentityError::Missing { place }),
-            Err(source) => Err(IdentityError::Files { place, source }),
+        let path = identity_folder(data);
+        match fs::metadata(path.join(FACTS)) {
+            Ok(_) => Ok(Self { path }),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Err(IdentityError::Missing { place: path }),
+            Err(source) => Err(IdentityError::Files { place: path, source }),
         }
     }
 
     pub fn store(&self, identity: &Identity, last: Incarnation) -> Result<(), IdentityError> {
-        let (facts, held) = (&identity.facts, identity.keys.current_ring().held.clone());
-        self.write_first(&held.first)?;
-        self.write_second(held.second.as_ref())?;
+        let (facts, held) = (&identity.record, identity.keys.current_ring().key_sets.clone());
+        self.write_key_set(&held.first)?;
+        self.write_second_key_set(held.second.as_ref())?;
         self.write(INCARNATION, format!("{last}\n").as_bytes())?;
         self.write_json(FACTS, facts)?;
         self.remove(JOINING)
     }
 
-    fn write_first(&self, pki: &Pki) -> Result<(), IdentityError> {
+    fn write_key_set(&self, pki: &Pki) -> Result<(), IdentityError> {
         self.write(CA_PEM, pki.ca_pem.as_bytes())?;
         self.write(CA_KEY, pki.ca_key.as_bytes())?;
         self.write(SERVER_PEM, pki.server_pem.as_bytes())?;
@@ -133,7 +132,7 @@ impl IdentityDirectory {
         self.write(LINK_KEY, &pki.link_key)
     }
 
-    fn write_second(&self, second: Option<&(Arc<Pki>, Stage)>) -> Result<(), IdentityError> {
+    fn write_second_key_set(&self, second: Option<&(Arc<Pki>, Stage)>) -> Result<(), IdentityError> {
         let Some((pki, stage)) = second else { return self.remove(SECOND) };
         self.write_json(SECOND, &SecondKeySet::new(pki, *stage))
     }
@@ -143,11 +142,11 @@ impl IdentityDirectory {
     pub fn store_keys(&self, held: &MemberKeySets<Arc<Pki>>) -> Result<(), IdentityError> {
         let kept = self.read_text(CA_PEM).ok().filter(|pem| *pem == held.first.ca_pem);
         if kept.is_none() {
-            self.write_second(Some(&(held.first.clone(), Stage::Alone)))?;
-            self.write_first(&held.first)?;
+            self.write_second_key_set(Some(&(held.first.clone(), Stage::Alone)))?;
+            self.write_key_set(&held.first)?;
             self.renew_admin(&held.first)?;
         }
-        self.write_second(held.second.as_ref())
+        self.write_second_key_set(held.second.as_ref())
     }
 
     /// Stores this server's new key and certificates. They span several files, so for crash safety they are
@@ -179,10 +178,10 @@ impl IdentityDirectory {
 
     /// Reads an optional file, which must be accessible only to its owner.
     fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, IdentityError> {
-        let text = match fs::read(self.place.join(name)) {
+        let text = match fs::read(self.path.join(name)) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(source) => return Err(IdentityError::Files { place: self.place.join(name), source }),
+            Err(source) => return Err(IdentityError::Files { place: self.path.join(name), source }),
         };
         self.check_mode(name, 0o077)?;
         serde_json::from_slice(&text).map(Some).map_err(|e| self.damaged(name, e.to_string()))
@@ -193,13 +192,13 @@ impl IdentityDirectory {
         let Some(key) = self.read_text(ADMIN_KEY).ok().and_then(|pem| KeyPair::from_pem(&pem).ok()) else {
             return Ok(());
         };
-        let facts = self.facts()?;
-        let (name, role, end) = ("admin", Role::Admin, pki::from_now(pki::LONGEST));
+        let facts = self.read_record()?;
+        let (name, role, end) = ("admin", Role::Admin, pki::expiry_after(pki::LONGEST));
         let certificate = pki.certify(&facts.cluster, &facts.lineage, name, role, end, &key)?;
         self.write(ADMIN_PEM, certificate.as_bytes())
     }
 
-    fn second(&self, server_key: &str) -> Result<Option<(Arc<Pki>, Stage)>, IdentityError> {
+    fn read_second_key_set(&self, server_key: &str) -> Result<Option<(Arc<Pki>, Stage)>, IdentityError> {
         let Some(second) = self.read_json::<SecondKeySet>(SECOND)? else { return Ok(None) };
         let stage = second.stage;
         let pki = second.offer.into_pki(server_key).map_err(|why| self.damaged(SECOND, why))?;
@@ -207,9 +206,9 @@ impl IdentityDirectory {
     }
 
     fn remove(&self, name: &str) -> Result<(), IdentityError> {
-        match fs::remove_file(self.place.join(name)) {
+        match fs::remove_file(self.path.join(name)) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {
-                Err(IdentityError::Files { place: self.place.join(name), source })
+                Err(IdentityError::Files { place: self.path.join(name), source })
             }
             _ => Ok(()),
         }
@@ -236,10 +235,10 @@ impl IdentityDirectory {
         for (name, forbidden) in [("", 0o022), (CA_KEY, 0o077), (SERVER_KEY, 0o077), (LINK_KEY, 0o077)] {
             self.check_mode(name, forbidden)?;
         }
-        let facts = self.facts()?;
+        let facts = self.read_record()?;
         self.finish_renewal()?;
         let server_key = self.read_text(SERVER_KEY)?;
-        let mut second = self.second(&server_key)?;
+        let mut second = self.read_second_key_set(&server_key)?;
         if let Some((alone, Stage::Alone)) = second.take_if(|(_, stage)| *stage == Stage::Alone) {
             // A crash interrupted the replacement of the first set.
             self.store_keys(&MemberKeySets { first: alone, second: None })?;
@@ -260,13 +259,13 @@ impl IdentityDirectory {
         if let Some((pki, _)) = &second {
             self.check_parts(&facts, pki)?;
         }
-        Ok(Identity { facts, keys: Keys::new(MemberKeySets { first: Arc::new(pki), second })? })
+        Ok(Identity { record: facts, keys: Keys::new(MemberKeySets { first: Arc::new(pki), second })? })
     }
 
     /// Detects files mixed from two identities, which would otherwise cause a puzzling TLS error later.
     pub fn check_parts(&self, facts: &IdentityRecord, pki: &Pki) -> Result<(), IdentityError> {
         let chain = self.certificates(SERVER_PEM, &pki.server_pem)?;
-        let (holder, lineage) = names_of(&chain[0]).map_err(|e| self.damaged(SERVER_PEM, e))?;
+        let (holder, lineage) = caller_and_lineage(&chain[0]).map_err(|e| self.damaged(SERVER_PEM, e))?;
         if lineage != facts.lineage {
             return Err(self.damaged(
                 SERVER_PEM,
@@ -298,7 +297,7 @@ impl IdentityDirectory {
         Ok(())
     }
 
-    fn facts(&self) -> Result<IdentityRecord, IdentityError> {
+    fn read_record(&self) -> Result<IdentityRecord, IdentityError> {
         serde_json::from_slice(&self.read(FACTS)?).map_err(|e| self.damaged(FACTS, e.to_string()))
     }
 
@@ -311,7 +310,7 @@ impl IdentityDirectory {
     }
 
     fn check_mode(&self, name: &str, forbidden: u32) -> Result<(), IdentityError> {
-        let place = if name.is_empty() { self.place.clone() } else { self.place.join(name) };
+        let place = if name.is_empty() { self.path.clone() } else { self.path.join(name) };
         match fs::metadata(&place) {
             Ok(found) if found.mode() & forbidden != 0 => {
                 Err(IdentityError::Exposed { place, mode: found.mode() & 0o7777 })
@@ -322,7 +321,7 @@ impl IdentityDirectory {
     }
 
     fn read(&self, name: &str) -> Result<Vec<u8>, IdentityError> {
-        let place = self.place.join(name);
+        let place = self.path.join(name);
         fs::read(&place).map_err(|source| IdentityError::Files { place, source })
     }
 
@@ -332,8 +331,8 @@ impl IdentityDirectory {
 
     /// Replaces a file atomically and durably.
     pub fn write(&self, name: &str, content: &[u8]) -> Result<(), IdentityError> {
-        let place = self.place.join(name);
-        let draft = self.place.join(format!(".{name}.new"));
+        let place = self.path.join(name);
+        let draft = self.path.join(format!(".{name}.new"));
         let write = || {
             // A temporary file left by a crash may have other permissions.
             match fs::remove_file(&draft) {
@@ -344,13 +343,13 @@ impl IdentityDirectory {
             file.write_all(content)?;
             file.sync_all()?;
             fs::rename(&draft, &place)?;
-            File::open(&self.place)?.sync_all()
+            File::open(&self.path)?.sync_all()
         };
         write().map_err(|source| IdentityError::Files { place: place.clone(), source })
     }
 
     fn damaged(&self, name: &str, why: String) -> IdentityError {
-        IdentityError::Damaged { place: self.place.join(name), why }
+        IdentityError::Damaged { place: self.path.join(name), why }
     }
 }
 

@@ -24,7 +24,7 @@ use super::{
 pub struct KeyRequest {
     server: ServerName,
     key: KeyPair,
-    folder: IdentityDirectory,
+    dir: IdentityDirectory,
 }
 
 /// The response to a join: the new member's identity and keys.
@@ -76,9 +76,9 @@ impl KeyRequest {
     /// If `data` already holds an identity or cannot be written, or the name is invalid in a certificate.
     pub fn new(data: &Path, server: &ServerName) -> Result<Self, IdentityError> {
         check_server_name(server)?;
-        let folder = IdentityDirectory::create(data)?;
-        let key = KeyPair::generate().map_err(pki::crypto)?;
-        Ok(Self { server: server.clone(), key, folder })
+        let dir = IdentityDirectory::create(data)?;
+        let key = KeyPair::generate().map_err(pki::crypto_error)?;
+        Ok(Self { server: server.clone(), key, dir })
     }
 
     /// Like [`KeyRequest::new`], but reuses the key of an earlier attempt with this token. The cluster
@@ -88,10 +88,10 @@ impl KeyRequest {
     /// As [`KeyRequest::new`].
     pub fn again(data: &Path, server: &ServerName, token: &Token) -> Result<Self, IdentityError> {
         let request = Self::new(data, server)?;
-        if let Some(key) = request.folder.begun_with(&token.id) {
+        if let Some(key) = request.dir.begun_with(&token.id) {
             return Ok(Self { key, ..request });
         }
-        request.folder.begin_with(&token.id, &request.key)?;
+        request.dir.begin_with(&token.id, &request.key)?;
         Ok(request)
     }
 
@@ -138,9 +138,9 @@ impl KeyRequest {
             lineage: welcome.lineage,
             cluster: welcome.cluster,
         };
-        held.trusted().iter().try_for_each(|pki| self.folder.check_parts(&facts, pki))?;
-        let identity = Identity { facts, keys: Keys::new(held)? };
-        Ok(AdmittedIdentity { identity, last: welcome.last_incarnation, folder: self.folder })
+        held.trusted().iter().try_for_each(|pki| self.dir.check_parts(&facts, pki))?;
+        let identity = Identity { record: facts, keys: Keys::new(held)? };
+        Ok(AdmittedIdentity { identity, last_incarnation: welcome.last_incarnation, dir: self.dir })
     }
 }
 
@@ -148,8 +148,8 @@ impl KeyRequest {
 pub struct AdmittedIdentity {
     /// The new identity.
     pub identity: Identity,
-    last: Incarnation,
-    folder: IdentityDirectory,
+    last_incarnation: Incarnation,
+    dir: IdentityDirectory,
 }
 
 impl AdmittedIdentity {
@@ -158,7 +158,7 @@ impl AdmittedIdentity {
     /// # Errors
     /// When it cannot be written. Nothing counts as joined then.
     pub fn keep(self) -> Result<Identity, IdentityError> {
-        self.folder.store(&self.identity, self.last)?;
+        self.dir.store(&self.identity, self.last_incarnation)?;
         Ok(self.identity)
     }
 }

@@ -19,29 +19,29 @@ use tokio_rustls::rustls::{
 
 use super::{
     IdentityError, RevocationCheck,
-    caller::{Caller, names_of},
-    dates::in_any_year,
+    caller::{Caller, caller_and_lineage},
+    dates::fixed_verification_time,
     directory::IdentityDirectory,
     member_verifier::MemberVerifier,
     pki::{self, Pki},
     renewal::PendingRenewal,
-    tls::choose_provider,
+    tls::install_provider,
 };
 
 /// The current key sets, with the verifiers derived from them.
 pub struct KeyRing {
-    pub(super) held: MemberKeySets<Arc<Pki>>,
+    pub(super) key_sets: MemberKeySets<Arc<Pki>>,
     /// Verifies client certificates against the trusted CAs.
-    pub(super) signed: Arc<dyn ClientCertVerifier>,
+    pub(super) client_verifier: Arc<dyn ClientCertVerifier>,
     authorities: RootCertStore,
     /// The certificate and key that this server presents.
-    shown: Arc<CertifiedKey>,
-    links: HmacKeys,
+    certified_key: Arc<CertifiedKey>,
+    hmac_keys: HmacKeys,
 }
 
 impl KeyRing {
     pub fn new(held: MemberKeySets<Arc<Pki>>) -> Result<Self, IdentityError> {
-        choose_provider();
+        install_provider();
         let wrong = |error: &dyn fmt::Display| IdentityError::Crypto(error.to_string());
         let mut authorities = RootCertStore::empty();
         for pki in held.trusted() {
@@ -56,11 +56,11 @@ impl KeyRing {
         let chain = pki::certificates(&used.server_pem).map_err(IdentityError::Crypto)?;
         let link = |pki: &Arc<Pki>| hmac::Key::new(hmac::HMAC_SHA256, &pki.link_key);
         Ok(Self {
-            signed: signed.map_err(|error| wrong(&error))?,
+            client_verifier: signed.map_err(|error| wrong(&error))?,
             authorities,
-            shown: Arc::new(CertifiedKey::new(chain, key)),
-            links: HmacKeys { used: link(used), other: held.trusted().get(1).map(|other| link(other)) },
-            held,
+            certified_key: Arc::new(CertifiedKey::new(chain, key)),
+            hmac_keys: HmacKeys { active: link(used), other: held.trusted().get(1).map(|other| link(other)) },
+            key_sets: held,
         })
     }
 
@@ -71,13 +71,17 @@ impl KeyRing {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        let is_member = matches!(names_of(certificate), Ok((Caller::Server(_), _)));
-        self.signed.verify_client_cert(certificate, chain, if is_member { in_any_year() } else { now })
+        let is_member = matches!(caller_and_lineage(certificate), Ok((Caller::Server(_), _)));
+        self.client_verifier.verify_client_cert(
+            certificate,
+            chain,
+            if is_member { fixed_verification_time() } else { now },
+        )
     }
 
     /// The PEM certificates of all trusted CAs.
     pub fn authorities(&self) -> String {
-        self.held.trusted().into_iter().map(|pki| pki.ca_pem.as_str()).collect()
+        self.key_sets.trusted().into_iter().map(|pki| pki.ca_pem.as_str()).collect()
     }
 }
 
@@ -115,11 +119,11 @@ impl Keys {
     /// Stores new key sets and switches to them.
     pub fn change(
         &self,
-        folder: &IdentityDirectory,
+        dir: &IdentityDirectory,
         held: MemberKeySets<Arc<Pki>>,
     ) -> Result<(), IdentityError> {
         let ring = KeyRing::new(held)?;
-        folder.store_keys(&ring.held)?;
+        dir.store_keys(&ring.key_sets)?;
         self.ring.send_replace(Arc::new(ring));
         Ok(())
     }
@@ -127,19 +131,19 @@ impl Keys {
     /// Stores a new server key and its certificates, and switches to them.
     pub fn renew(
         &self,
-        folder: &IdentityDirectory,
+        dir: &IdentityDirectory,
         renewed: &PendingRenewal,
         held: MemberKeySets<Arc<Pki>>,
     ) -> Result<(), IdentityError> {
         let ring = KeyRing::new(held)?;
-        folder.store_renewed(renewed)?;
+        dir.store_renewed(renewed)?;
         self.ring.send_replace(Arc::new(ring));
         Ok(())
     }
 
     /// The CA fingerprint of each key set.
     pub fn ca_fingerprints(&self) -> MemberKeySets<Fingerprint> {
-        let held = &self.current_ring().held;
+        let held = &self.current_ring().key_sets;
         let name = |pki: &Arc<Pki>| Fingerprint::new(pki.fingerprint.as_str());
         MemberKeySets {
             first: name(&held.first),
@@ -189,7 +193,7 @@ impl fmt::Debug for Keys {
 
 impl ResolvesServerCert for Keys {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.current_ring().shown.clone())
+        Some(self.current_ring().certified_key.clone())
     }
 }
 
@@ -197,7 +201,7 @@ impl ResolvesServerCert for Keys {
 #[derive(Clone)]
 struct HmacKeys {
     /// Signs outgoing heartbeats.
-    used: hmac::Key,
+    active: hmac::Key,
     /// Also accepted, during a key rotation.
     other: Option<hmac::Key>,
 }
@@ -220,12 +224,15 @@ impl LinkKeys {
     #[doc(hidden)]
     #[must_use]
     pub fn fixed(key: &[u8; 32]) -> Self {
-        Self(Source::Fixed(Box::new(HmacKeys { used: hmac::Key::new(hmac::HMAC_SHA256, key), other: None })))
+        Self(Source::Fixed(Box::new(HmacKeys {
+            active: hmac::Key::new(hmac::HMAC_SHA256, key),
+            other: None,
+        })))
     }
 
     fn with<T>(&self, act: impl FnOnce(&HmacKeys) -> T) -> T {
         match &self.0 {
-            Source::Ring(ring) => act(&ring.borrow().links),
+            Source::Ring(ring) => act(&ring.borrow().hmac_keys),
             Source::Fixed(links) => act(links),
         }
     }
@@ -233,14 +240,14 @@ impl LinkKeys {
     /// Computes the HMAC of an outgoing message.
     #[must_use]
     pub fn sign(&self, content: &[u8]) -> hmac::Tag {
-        self.with(|links| hmac::sign(&links.used, content))
+        self.with(|links| hmac::sign(&links.active, content))
     }
 
     /// Whether the HMAC is valid under either key.
     #[must_use]
     pub fn have_signed(&self, content: &[u8], tag: &[u8]) -> bool {
         self.with(|links| {
-            let mut keys = [Some(&links.used), links.other.as_ref()].into_iter().flatten();
+            let mut keys = [Some(&links.active), links.other.as_ref()].into_iter().flatten();
             keys.any(|key| hmac::verify(key, content, tag).is_ok())
         })
     }

@@ -104,14 +104,14 @@ struct IdentityRecord {
 /// This server's identity and keys. `Debug` omits the keys.
 #[derive(Clone)]
 pub struct Identity {
-    facts: IdentityRecord,
+    record: IdentityRecord,
     /// Shared by all clones, so that a change reaches every part of the node.
     keys: Keys,
 }
 
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Identity").field("facts", &self.facts).finish_non_exhaustive()
+        f.debug_struct("Identity").field("facts", &self.record).finish_non_exhaustive()
     }
 }
 
@@ -126,11 +126,11 @@ pub fn create_cluster(
     server: &ServerName,
     addresses: &[IpAddr],
 ) -> Result<Identity, IdentityError> {
-    let folder = IdentityDirectory::create(data)?;
+    let dir = IdentityDirectory::create(data)?;
     let lineage = Lineage::new(pki::hex(&pki::random::<16>()?));
     let (pki, admin) = Pki::create(cluster, &lineage, server, addresses)?;
     let identity = Identity {
-        facts: IdentityRecord {
+        record: IdentityRecord {
             format: Format::default(),
             server: server.clone(),
             raft_id: FOUNDER,
@@ -139,8 +139,8 @@ pub fn create_cluster(
         },
         keys: Keys::from_single(pki)?,
     };
-    folder.write_credentials("admin", &admin)?;
-    folder.store(&identity, Incarnation(0))?;
+    dir.write_credentials("admin", &admin)?;
+    dir.store(&identity, Incarnation(0))?;
     Ok(identity)
 }
 
@@ -148,7 +148,7 @@ pub fn create_cluster(
 const RECOVERED: char = '-';
 
 /// The number of forced recoveries, as encoded in a cluster ID.
-fn recoveries(lineage: &Lineage) -> u32 {
+fn recovery_count(lineage: &Lineage) -> u32 {
     lineage.as_str().rsplit_once(RECOVERED).and_then(|(_, number)| number.parse().ok()).unwrap_or(0)
 }
 
@@ -167,20 +167,20 @@ impl Identity {
         addresses: &[IpAddr],
         last: Incarnation,
     ) -> Result<Self, IdentityError> {
-        let IdentityRecord { server, cluster, .. } = &self.facts;
-        let (pki, admin) = self.used().renew(cluster, &lineage, server, addresses)?;
-        let facts = IdentityRecord { raft_id, lineage, ..self.facts.clone() };
-        let identity = Self { facts, keys: Keys::from_single(pki)? };
-        let folder = IdentityDirectory::create(to)?;
-        folder.write_credentials("admin", &admin)?;
-        folder.store(&identity, last)?;
+        let IdentityRecord { server, cluster, .. } = &self.record;
+        let (pki, admin) = self.active_pki().renew(cluster, &lineage, server, addresses)?;
+        let facts = IdentityRecord { raft_id, lineage, ..self.record.clone() };
+        let identity = Self { record: facts, keys: Keys::from_single(pki)? };
+        let dir = IdentityDirectory::create(to)?;
+        dir.write_credentials("admin", &admin)?;
+        dir.store(&identity, last)?;
         Ok(identity)
     }
 
     /// Verifies `other` as a caller.
     #[doc(hidden)]
     pub fn judges(&self, other: &Self) -> Result<Caller, IdentityError> {
-        let chain = pki::certificates(&other.used().server_pem).map_err(IdentityError::Crypto)?;
+        let chain = pki::certificates(&other.active_pki().server_pem).map_err(IdentityError::Crypto)?;
         let now = tokio_rustls::rustls::pki_types::UnixTime::now();
         let checked = self.keys.current_ring().check(&chain[0], &chain[1..], now);
         checked.map_err(|error| IdentityError::Crypto(error.to_string()))?;
@@ -192,7 +192,7 @@ impl Identity {
     /// # Errors
     /// If the system's random number generator fails.
     pub fn next_lineage(&self) -> Result<Lineage, IdentityError> {
-        let number = recoveries(&self.facts.lineage) + 1;
+        let number = recovery_count(&self.record.lineage) + 1;
         Ok(Lineage::new(format!("{}{RECOVERED}{number}", pki::hex(&pki::random::<16>()?))))
     }
 
@@ -214,18 +214,18 @@ impl Identity {
         cluster: Option<&str>,
         server: Option<&ServerName>,
     ) -> Result<(), IdentityError> {
-        let same =
-            cluster.is_none_or(|c| c == self.facts.cluster) && server.is_none_or(|s| *s == self.facts.server);
+        let same = cluster.is_none_or(|c| c == self.record.cluster)
+            && server.is_none_or(|s| *s == self.record.server);
         if same {
             return Ok(());
         }
         Err(IdentityError::Another {
             place: identity_folder(data),
-            holds: format!("server {} of cluster {}", self.facts.server, self.facts.cluster),
+            holds: format!("server {} of cluster {}", self.record.server, self.record.cluster),
             wanted: format!(
                 "server {} of cluster {}",
-                server.unwrap_or(&self.facts.server),
-                cluster.unwrap_or(&self.facts.cluster)
+                server.unwrap_or(&self.record.server),
+                cluster.unwrap_or(&self.record.cluster)
             ),
         })
     }
@@ -233,25 +233,25 @@ impl Identity {
     /// This server's name.
     #[must_use]
     pub fn server(&self) -> &ServerName {
-        &self.facts.server
+        &self.record.server
     }
 
     /// The Raft id under which its store votes (R23).
     #[must_use]
     pub fn raft_id(&self) -> RaftId {
-        self.facts.raft_id
+        self.record.raft_id
     }
 
     /// The cluster ID (R24).
     #[must_use]
     pub fn lineage(&self) -> &Lineage {
-        &self.facts.lineage
+        &self.record.lineage
     }
 
     /// The cluster's name.
     #[must_use]
     pub fn cluster(&self) -> &str {
-        &self.facts.cluster
+        &self.record.cluster
     }
 
     /// From now on, checks other members' keys against this registry.
@@ -260,8 +260,8 @@ impl Identity {
     }
 
     /// The active key set.
-    fn used(&self) -> Arc<Pki> {
-        self.keys.current_ring().held.used().clone()
+    fn active_pki(&self) -> Arc<Pki> {
+        self.keys.current_ring().key_sets.used().clone()
     }
 
     /// The HMAC keys for heartbeats.
@@ -273,7 +273,7 @@ impl Identity {
     /// The fingerprint of this server's key.
     #[must_use]
     pub fn key(&self) -> Option<Fingerprint> {
-        pki::key_in(pki::certificates(&self.used().server_pem).ok()?.first()?)
+        pki::key_fingerprint(pki::certificates(&self.active_pki().server_pem).ok()?.first()?)
     }
 
     /// The CA certificate in PEM; both CAs during a key rotation.
@@ -285,7 +285,7 @@ impl Identity {
     /// SHA-256 of the authority's certificate, in hexadecimal.
     #[must_use]
     pub fn ca_fingerprint(&self) -> String {
-        self.used().fingerprint.clone()
+        self.active_pki().fingerprint.clone()
     }
 
     /// Generates a join token. The registry stores its id and digest; the operator sees its text once.
@@ -293,7 +293,7 @@ impl Identity {
     /// # Errors
     /// If the system's random number generator fails.
     pub fn new_token(&self) -> Result<Token, IdentityError> {
-        Token::create(&self.used().fingerprint)
+        Token::create(&self.active_pki().fingerprint)
     }
 
     /// Issues a certificate with a role, for an operator or an external program, and returns its expiry. It
@@ -307,9 +307,9 @@ impl Identity {
         role: Role,
         valid: Duration,
     ) -> Result<(Credentials, WallTime), IdentityError> {
-        let end = pki::from_now(valid);
-        let pki = self.keys.current_ring().held.for_people().clone();
-        let issued = pki.issue_operator(&self.facts.cluster, &self.facts.lineage, name, role, end)?;
+        let end = pki::expiry_after(valid);
+        let pki = self.keys.current_ring().key_sets.for_people().clone();
+        let issued = pki.issue_operator(&self.record.cluster, &self.record.lineage, name, role, end)?;
         Ok((issued, end))
     }
 
@@ -327,8 +327,8 @@ impl Identity {
         public_key: &[u8],
         last: Incarnation,
     ) -> Result<JoinGrant, IdentityError> {
-        let IdentityRecord { cluster, lineage, .. } = &self.facts;
-        let (held, ends) = (self.keys.current_ring().held.clone(), self.keys.registered.end());
+        let IdentityRecord { cluster, lineage, .. } = &self.record;
+        let (held, ends) = (self.keys.current_ring().key_sets.clone(), self.keys.registered.end());
         let offer = |pki: &Pki| pki.offer(cluster, lineage, server, addresses, public_key, ends);
         let second = match &held.second {
             Some((second, stage)) => Some(NextKeys { keys: offer(second)?, stage: *stage }),

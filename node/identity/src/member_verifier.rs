@@ -15,25 +15,25 @@ use tonic::transport::{self, ClientTlsConfig, Endpoint};
 
 use super::{
     IdentityError, RevocationCheck,
-    dates::in_any_year,
-    pki::key_in,
-    tls::{choose_provider, server_domain},
+    dates::fixed_verification_time,
+    pki::key_fingerprint,
+    tls::{install_provider, server_domain},
 };
 
 /// Accepts the certificate of the expected server, ignoring its validity dates, unless the registry has
 /// revoked its key.
 #[derive(Debug)]
 pub(super) struct MemberVerifier {
-    signed: Arc<WebPkiServerVerifier>,
-    registered: RevocationCheck,
+    chain_verifier: Arc<WebPkiServerVerifier>,
+    revocation: RevocationCheck,
 }
 
 impl MemberVerifier {
     pub fn of(authorities: RootCertStore, registered: RevocationCheck) -> Result<Self, IdentityError> {
-        choose_provider();
+        install_provider();
         let signed = WebPkiServerVerifier::builder(Arc::new(authorities)).build();
         let signed = signed.map_err(|error| IdentityError::Crypto(error.to_string()))?;
-        Ok(Self { signed, registered })
+        Ok(Self { chain_verifier: signed, revocation: registered })
     }
 
     /// Configures `endpoint` to verify the server `to`, and to present the client identity in `shown`.
@@ -56,9 +56,15 @@ impl ServerCertVerifier for MemberVerifier {
         ocsp: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let verified = self.signed.verify_server_cert(certificate, chain, name, ocsp, in_any_year())?;
-        match key_in(certificate) {
-            Some(key) if !self.registered.has_given_up(&key) => Ok(verified),
+        let verified = self.chain_verifier.verify_server_cert(
+            certificate,
+            chain,
+            name,
+            ocsp,
+            fixed_verification_time(),
+        )?;
+        match key_fingerprint(certificate) {
+            Some(key) if !self.revocation.has_given_up(&key) => Ok(verified),
             _ => Err(CertificateError::Revoked.into()),
         }
     }
@@ -69,7 +75,7 @@ impl ServerCertVerifier for MemberVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signed.verify_tls12_signature(message, certificate, signature)
+        self.chain_verifier.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -78,10 +84,10 @@ impl ServerCertVerifier for MemberVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signed.verify_tls13_signature(message, certificate, signature)
+        self.chain_verifier.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signed.supported_verify_schemes()
+        self.chain_verifier.supported_verify_schemes()
     }
 }

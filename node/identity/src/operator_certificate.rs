@@ -7,7 +7,7 @@ use tasuki_core::{ids::Fingerprint, time::WallTime};
 use super::{Identity, IdentityError, Role, directory::IdentityDirectory};
 
 impl Identity {
-    /// Creates `folder` with the CA certificate (`ca.pem`), a new certificate (`NAME.pem`) and its key
+    /// Creates `dir` with the CA certificate (`ca.pem`), a new certificate (`NAME.pem`) and its key
     /// (`NAME.key`). Returns the expiry and the key's fingerprint. Existing files are never overwritten, so
     /// that a key in use cannot be lost.
     ///
@@ -15,7 +15,7 @@ impl Identity {
     /// If the name is invalid, this member is a witness, or the directory is not empty or cannot be written.
     pub fn hand_out(
         &self,
-        folder: &Path,
+        dir: &Path,
         name: &str,
         role: Role,
         valid: Duration,
@@ -27,9 +27,9 @@ impl Identity {
         }
         // Issue first, so that a failure writes nothing.
         let (issued, end) = self.issue_operator(name, role, valid)?;
-        let folder = IdentityDirectory::empty(folder)?;
-        folder.write_authority(&self.ca_pem())?;
-        folder.write_credentials(name, &issued)?;
+        let dir = IdentityDirectory::empty(dir)?;
+        dir.write_authority(&self.ca_pem())?;
+        dir.write_credentials(name, &issued)?;
         Ok((end, issued.fingerprint()))
     }
 }
@@ -40,7 +40,7 @@ impl Identity {
 /// # Errors
 /// If a file cannot be written.
 pub fn replace(certificate: &Path, with: &str, authorities: &str) -> Result<(), IdentityError> {
-    let folder = IdentityDirectory::of(certificate.parent().unwrap_or(Path::new(".")));
-    folder.write_authority(authorities)?;
-    folder.write(&certificate.file_name().unwrap_or_default().to_string_lossy(), with.as_bytes())
+    let dir = IdentityDirectory::of(certificate.parent().unwrap_or(Path::new(".")));
+    dir.write_authority(authorities)?;
+    dir.write(&certificate.file_name().unwrap_or_default().to_string_lossy(), with.as_bytes())
 }

@@ -16,9 +16,9 @@ const KIND: &str = "pbkdf2-sha256";
 const LONG: usize = 32;
 
 /// A dummy hash, so that an unknown user takes as long to reject as a wrong password.
-static DUMMY_HASH: LazyLock<String> = LazyLock::new(|| written(ROUNDS, &[0; 16], &[0; LONG]));
+static DUMMY_HASH: LazyLock<String> = LazyLock::new(|| encode_digest(ROUNDS, &[0; 16], &[0; LONG]));
 
-fn written(rounds: u32, salt: &[u8], digest: &[u8]) -> String {
+fn encode_digest(rounds: u32, salt: &[u8], digest: &[u8]) -> String {
     format!("${KIND}$i={rounds}${}${}", BASE64.encode(salt), BASE64.encode(digest))
 }
 
@@ -30,18 +30,18 @@ pub fn digest_of(password: &str) -> Result<String, IdentityError> {
     let (salt, mut digest) = (random::<16>()?, [0; LONG]);
     let rounds = NonZeroU32::new(ROUNDS).unwrap_or(NonZeroU32::MAX);
     pbkdf2::derive(PBKDF2_HMAC_SHA256, rounds, &salt, password.as_bytes(), &mut digest);
-    Ok(written(ROUNDS, &salt, &digest))
+    Ok(encode_digest(ROUNDS, &salt, &digest))
 }
 
 /// Verifies a password. Without a digest it returns `false`, and takes just as long.
 #[must_use]
 pub fn verify_password(password: &str, digest: Option<&str>) -> bool {
-    let fits = fits(password, digest.unwrap_or(&DUMMY_HASH));
+    let fits = matches_digest(password, digest.unwrap_or(&DUMMY_HASH));
     fits == Some(true) && digest.is_some()
 }
 
 /// `None` if the digest is malformed or unsupported.
-fn fits(password: &str, digest: &str) -> Option<bool> {
+fn matches_digest(password: &str, digest: &str) -> Option<bool> {
     let mut parts = digest.strip_prefix('$')?.split('$');
     let (kind, rounds) = (parts.next()?, parts.next()?.strip_prefix("i=")?.parse::<NonZeroU32>().ok()?);
     let (salt, digest) = (BASE64.decode(parts.next()?).ok()?, BASE64.decode(parts.next()?).ok()?);
@@ -58,14 +58,14 @@ mod tests {
 
     #[test]
     fn only_the_password_fits_and_two_digests_of_it_differ() {
-        let word = "a sash over both shoulders";
-        let (one, other) = (digest_of(word).unwrap(), digest_of(word).unwrap());
+        let password = "a sash over both shoulders";
+        let (one, other) = (digest_of(password).unwrap(), digest_of(password).unwrap());
         assert!(
             one != other && one.starts_with("$pbkdf2-sha256$i=600000$") && !one.contains("sash"),
             "{one}"
         );
-        assert!(verify_password(word, Some(&one)));
-        assert!(!verify_password("a sash over one shoulder", Some(&one)) && !verify_password(word, None));
+        assert!(verify_password(password, Some(&one)));
+        assert!(!verify_password("a sash over one shoulder", Some(&one)) && !verify_password(password, None));
     }
 
     #[test]
@@ -74,14 +74,14 @@ mod tests {
         let digest = "55ac046e56e3089fec1691c22544b605f94185216dde0465e68b9d57c20dacbc";
         let bytes: Vec<u8> =
             (0..64).step_by(2).map(|at| u8::from_str_radix(&digest[at..at + 2], 16).unwrap()).collect();
-        assert_eq!(fits("passwd", &written(1, b"salt", &bytes)), Some(true));
-        assert_eq!(fits("passwd", &written(2, b"salt", &bytes)), Some(false));
+        assert_eq!(matches_digest("passwd", &encode_digest(1, b"salt", &bytes)), Some(true));
+        assert_eq!(matches_digest("passwd", &encode_digest(2, b"salt", &bytes)), Some(false));
     }
 
     #[test]
     fn an_invalid_digest_matches_nothing() {
         let no_rounds = "$pbkdf2-sha256$i=0$AAAA$AAAA";
-        let too_many = written(u32::MAX, &[0; 16], &[0; LONG]);
+        let too_many = encode_digest(u32::MAX, &[0; 16], &[0; LONG]);
         for wrong in ["", "$", "x", "$scrypt$i=1$AAAA$AAAA", no_rounds, "$pbkdf2-sha256$i=1$AAAA$", &too_many]
         {
             assert!(!verify_password("", Some(wrong)), "{wrong}");

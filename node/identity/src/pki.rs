@@ -59,9 +59,9 @@ impl Pki {
         server: &ServerName,
         addresses: &[IpAddr],
     ) -> Result<(Self, Credentials), IdentityError> {
-        let key = KeyPair::generate().map_err(crypto)?;
+        let key = KeyPair::generate().map_err(crypto_error)?;
         let pki = Self::create_for(&key, cluster, lineage, server, addresses)?;
-        let admin = pki.issue_operator(cluster, lineage, "admin", Role::Admin, from_now(LONGEST))?;
+        let admin = pki.issue_operator(cluster, lineage, "admin", Role::Admin, expiry_after(LONGEST))?;
         Ok((pki, admin))
     }
 
@@ -73,8 +73,8 @@ impl Pki {
         server: &ServerName,
         addresses: &[IpAddr],
     ) -> Result<Self, IdentityError> {
-        let key = KeyPair::generate().map_err(crypto)?;
-        let ca = authority(cluster, lineage).self_signed(&key).map_err(crypto)?;
+        let key = KeyPair::generate().map_err(crypto_error)?;
+        let ca = ca_params(cluster, lineage).self_signed(&key).map_err(crypto_error)?;
         let mut pki = Self {
             ca_pem: ca.pem(),
             ca_key: key.serialize_pem(),
@@ -83,7 +83,7 @@ impl Pki {
             server_key: server_key.serialize_pem(),
             link_key: random::<32>()?,
         };
-        let end = Some(from_now(GOOD_FOR));
+        let end = Some(expiry_after(GOOD_FOR));
         pki.server_pem =
             pki.issue_server(cluster, lineage, server, addresses, server_key.public_key_raw(), end)?;
         Ok(pki)
@@ -98,10 +98,10 @@ impl Pki {
         server: &ServerName,
         addresses: &[IpAddr],
     ) -> Result<(Self, Credentials), IdentityError> {
-        let key = KeyPair::generate().map_err(crypto)?;
-        let end = Some(from_now(GOOD_FOR));
+        let key = KeyPair::generate().map_err(crypto_error)?;
+        let end = Some(expiry_after(GOOD_FOR));
         let server_pem = self.issue_server(cluster, lineage, server, addresses, key.public_key_raw(), end)?;
-        let admin = self.issue_operator(cluster, lineage, "admin", Role::Admin, from_now(LONGEST))?;
+        let admin = self.issue_operator(cluster, lineage, "admin", Role::Admin, expiry_after(LONGEST))?;
         let link_key = random::<32>()?;
         Ok((Self { server_pem, server_key: key.serialize_pem(), link_key, ..self.clone() }, admin))
     }
@@ -119,8 +119,8 @@ impl Pki {
     ) -> Result<String, IdentityError> {
         check_label("server", server.as_str())?;
         let public_key = RawKey::checked(public_key)?;
-        let mut params = leaf(lineage, server.as_str(), &format!("{server}.server.tasuki"))?;
-        params.subject_alt_names.push(dns("localhost")?);
+        let mut params = leaf_params(lineage, server.as_str(), &format!("{server}.server.tasuki"))?;
+        params.subject_alt_names.push(dns_san("localhost")?);
         let mut all = vec![IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)];
         all.extend(addresses);
         all.sort_unstable();
@@ -129,7 +129,7 @@ impl Pki {
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         if let Some(end) = ends {
-            ends_at(&mut params, end);
+            set_expiry(&mut params, end);
         }
         self.sign(cluster, &params, &public_key)
     }
@@ -143,7 +143,7 @@ impl Pki {
         role: Role,
         end: WallTime,
     ) -> Result<Credentials, IdentityError> {
-        let key = KeyPair::generate().map_err(crypto)?;
+        let key = KeyPair::generate().map_err(crypto_error)?;
         let certificate = self.certify(cluster, lineage, name, role, end, &key)?;
         Ok(Credentials { certificate, key: key.serialize_pem() })
     }
@@ -162,11 +162,11 @@ impl Pki {
             return Err(IdentityError::NoAuthority);
         }
         check_label("operator", name)?;
-        let mut params = leaf(lineage, name, &format!("{name}.{role}.operator.tasuki"))?;
+        let mut params = leaf_params(lineage, name, &format!("{name}.{role}.operator.tasuki"))?;
         // Only `clientAuth`: no operator can pass for a server.
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         // The expiry is rounded down to a whole second.
-        ends_at(&mut params, end);
+        set_expiry(&mut params, end);
         self.sign(cluster, &params, key)
     }
 
@@ -176,14 +176,14 @@ impl Pki {
         params: &CertificateParams,
         public_key: &impl PublicKeyData,
     ) -> Result<String, IdentityError> {
-        let key = KeyPair::from_pem(&self.ca_key).map_err(crypto)?;
-        let issuer = Issuer::new(authority(cluster, &self.first_lineage()?), key);
-        let certificate = params.signed_by(public_key, &issuer).map_err(crypto)?;
+        let key = KeyPair::from_pem(&self.ca_key).map_err(crypto_error)?;
+        let issuer = Issuer::new(ca_params(cluster, &self.original_lineage()?), key);
+        let certificate = params.signed_by(public_key, &issuer).map_err(crypto_error)?;
         Ok(format!("{}{}", certificate.pem(), self.ca_pem))
     }
 
     /// The cluster ID in the CA's own certificate. A forced recovery changes the cluster ID but keeps the CA.
-    fn first_lineage(&self) -> Result<Lineage, IdentityError> {
+    fn original_lineage(&self) -> Result<Lineage, IdentityError> {
         let authority = certificates(&self.ca_pem).map_err(IdentityError::Crypto)?;
         let der: &[u8] = authority.first().map(AsRef::as_ref).unwrap_or_default();
         let at = der.windows(ORGANIZATION.len()).position(|bytes| bytes == ORGANIZATION);
@@ -203,18 +203,18 @@ impl Credentials {
     /// # Errors
     /// When the key cannot be read.
     pub fn public_key(&self) -> Result<Vec<u8>, IdentityError> {
-        Ok(KeyPair::from_pem(&self.key).map_err(crypto)?.public_key_raw().to_vec())
+        Ok(KeyPair::from_pem(&self.key).map_err(crypto_error)?.public_key_raw().to_vec())
     }
 
     /// The fingerprint of the key, which identifies its holder.
     #[must_use]
     pub fn fingerprint(&self) -> Option<Fingerprint> {
-        key_in(certificates(&self.certificate).ok()?.first()?)
+        key_fingerprint(certificates(&self.certificate).ok()?.first()?)
     }
 }
 
 /// The key in a certificate, as the registry knows it: the digest of its `SubjectPublicKeyInfo`.
-pub(super) fn key_in(certificate: &CertificateDer<'_>) -> Option<Fingerprint> {
+pub(super) fn key_fingerprint(certificate: &CertificateDer<'_>) -> Option<Fingerprint> {
     let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
     Some(Fingerprint::new(sha256_hex(&parsed.subject_public_key_info())))
 }
@@ -248,7 +248,7 @@ impl PublicKeyData for RawKey<'_> {
     }
 }
 
-fn authority(cluster: &str, lineage: &Lineage) -> CertificateParams {
+fn ca_params(cluster: &str, lineage: &Lineage) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = subject(&format!("Tasuki cluster {cluster}"), lineage);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -257,10 +257,10 @@ fn authority(cluster: &str, lineage: &Lineage) -> CertificateParams {
     params
 }
 
-fn leaf(lineage: &Lineage, name: &str, domain: &str) -> Result<CertificateParams, IdentityError> {
+fn leaf_params(lineage: &Lineage, name: &str, domain: &str) -> Result<CertificateParams, IdentityError> {
     let mut params = CertificateParams::default();
     params.distinguished_name = subject(name, lineage);
-    params.subject_alt_names = vec![dns(domain)?, dns(&format!("{lineage}.lineage.tasuki"))?];
+    params.subject_alt_names = vec![dns_san(domain)?, dns_san(&format!("{lineage}.lineage.tasuki"))?];
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
     never_expires(&mut params);
@@ -281,19 +281,19 @@ fn never_expires(params: &mut CertificateParams) {
     params.not_after = date_time_ymd(9999, 12, 31);
 }
 
-fn ends_at(params: &mut CertificateParams, end: WallTime) {
+fn set_expiry(params: &mut CertificateParams, end: WallTime) {
     params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(end.0 / 1000);
 }
 
 /// The time `span` from now, capped at [`LONGEST`].
-pub(super) fn from_now(span: Duration) -> WallTime {
+pub(super) fn expiry_after(span: Duration) -> WallTime {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let end = now.as_secs().saturating_add(span.min(LONGEST).as_secs().max(1));
     WallTime(end.saturating_mul(1000))
 }
 
-fn dns(name: &str) -> Result<SanType, IdentityError> {
-    Ok(SanType::DnsName(name.try_into().map_err(crypto)?))
+fn dns_san(name: &str) -> Result<SanType, IdentityError> {
+    Ok(SanType::DnsName(name.try_into().map_err(crypto_error)?))
 }
 
 /// Whether a name can be one label of a DNS name.
@@ -349,6 +349,6 @@ pub(super) fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, St
     if all.is_empty() { Err("holds no certificate".into()) } else { Ok(all) }
 }
 
-pub(super) fn crypto(error: rcgen::Error) -> IdentityError {
+pub(super) fn crypto_error(error: rcgen::Error) -> IdentityError {
     IdentityError::Crypto(error.to_string())
 }

@@ -10,7 +10,7 @@ use tasuki_core::{format::Format, ids::ServerName, registry::keys::MemberKeySets
 use super::{
     Identity, IdentityError, dates,
     directory::IdentityDirectory,
-    pki::{self, Pki, key_in},
+    pki::{self, Pki, key_fingerprint},
 };
 
 /// A member's candidate for its next key.
@@ -22,7 +22,7 @@ impl NextKey {
     /// # Errors
     /// If the system's random number generator fails.
     pub fn new() -> Result<Self, IdentityError> {
-        Ok(Self(KeyPair::generate().map_err(pki::crypto)?))
+        Ok(Self(KeyPair::generate().map_err(pki::crypto_error)?))
     }
 
     /// The raw public key.
@@ -53,7 +53,7 @@ impl PendingRenewal {
         found.ok_or_else(|| "it has no certificate from a trusted certificate authority".to_owned())
     }
 
-    fn instead_of(&self, held: &MemberKeySets<Arc<Pki>>) -> Result<MemberKeySets<Arc<Pki>>, String> {
+    fn apply_to(&self, held: &MemberKeySets<Arc<Pki>>) -> Result<MemberKeySets<Arc<Pki>>, String> {
         let renewed = |pki: &Arc<Pki>| -> Result<Arc<Pki>, String> {
             let (server_pem, server_key) = (self.by(&pki.ca_pem)?.to_owned(), self.server_key.clone());
             Ok(Arc::new(Pki { server_pem, server_key, ..Pki::clone(pki) }))
@@ -72,7 +72,7 @@ impl PendingRenewal {
 /// If it cannot be parsed.
 pub fn expiry_of(pem: &str) -> Result<WallTime, IdentityError> {
     let chain = pki::certificates(pem).map_err(IdentityError::Crypto)?;
-    let end = chain.first().and_then(dates::end_of);
+    let end = chain.first().and_then(dates::not_after);
     end.ok_or_else(|| IdentityError::Crypto("the certificate has no readable expiry date".to_owned()))
 }
 
@@ -82,7 +82,7 @@ impl Identity {
     /// # Errors
     /// If it cannot be parsed.
     pub fn ends(&self) -> Result<WallTime, IdentityError> {
-        expiry_of(&self.used().server_pem)
+        expiry_of(&self.active_pki().server_pem)
     }
 
     /// Issues a certificate for a member's key from each trusted CA.
@@ -95,7 +95,7 @@ impl Identity {
         addresses: &[IpAddr],
         public_key: &[u8],
     ) -> Result<Vec<String>, IdentityError> {
-        let (held, ends) = (self.keys.current_ring().held.clone(), self.keys.registered.end());
+        let (held, ends) = (self.keys.current_ring().key_sets.clone(), self.keys.registered.end());
         let issue = |pki: &Arc<Pki>| {
             pki.issue_server(self.cluster(), self.lineage(), server, addresses, public_key, ends)
         };
@@ -113,13 +113,13 @@ impl Identity {
         certificates: Vec<String>,
     ) -> Result<(), IdentityError> {
         let chain = certificates.first().map_or(Ok(Vec::new()), |first| pki::certificates(first));
-        let key = chain.map_err(IdentityError::Crypto)?.first().and_then(key_in);
+        let key = chain.map_err(IdentityError::Crypto)?.first().and_then(key_fingerprint);
         let is_next = key == Some(pki::key_sent(&next.public_key()));
-        let server_key = if is_next { next.0.serialize_pem() } else { self.used().server_key.clone() };
+        let server_key = if is_next { next.0.serialize_pem() } else { self.active_pki().server_key.clone() };
         let renewed = PendingRenewal { format: Format::default(), server_key, certificates };
-        let held = renewed.instead_of(&self.keys.current_ring().held).map_err(IdentityError::Crypto)?;
-        let folder = IdentityDirectory::open(data)?;
-        held.trusted().into_iter().try_for_each(|pki| folder.check_parts(&self.facts, pki))?;
-        self.keys.renew(&folder, &renewed, held)
+        let held = renewed.apply_to(&self.keys.current_ring().key_sets).map_err(IdentityError::Crypto)?;
+        let dir = IdentityDirectory::open(data)?;
+        held.trusted().into_iter().try_for_each(|pki| dir.check_parts(&self.record, pki))?;
+        self.keys.renew(&dir, &renewed, held)
     }
 }

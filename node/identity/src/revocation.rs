@@ -13,7 +13,7 @@ use tasuki_core::{
 use tasuki_system::clock::wall_now;
 use tokio::sync::watch;
 
-use super::{Caller, IdentityError, pki::from_now};
+use super::{Caller, IdentityError, pki::expiry_after};
 
 /// Checks that a certificate is still valid, according to this copy of the registry.
 ///
@@ -71,7 +71,7 @@ impl RevocationCheck {
     #[must_use]
     pub fn end(&self) -> Option<WallTime> {
         let may_end = self.state().is_none_or(|registry| registry.ends_certificates());
-        may_end.then(|| from_now(GOOD_FOR))
+        may_end.then(|| expiry_after(GOOD_FOR))
     }
 
     /// Whether a key was revoked. An unknown key is not: other servers may be more up to date.

@@ -128,11 +128,11 @@ impl Identity {
     /// # Errors
     /// On a witness, which cannot sign, or if key generation fails.
     pub fn make_keys(&self, addresses: &[IpAddr]) -> Result<GeneratedKeys, IdentityError> {
-        let used = self.used();
+        let used = self.active_pki();
         if used.ca_key.is_empty() {
             return Err(IdentityError::NoAuthority);
         }
-        let key = KeyPair::from_pem(&used.server_key).map_err(pki::crypto)?;
+        let key = KeyPair::from_pem(&used.server_key).map_err(pki::crypto_error)?;
         let made = Pki::create_for(&key, self.cluster(), self.lineage(), self.server(), addresses)?;
         Ok(GeneratedKeys(made))
     }
@@ -142,7 +142,7 @@ impl Identity {
     /// # Errors
     /// If it cannot be written.
     pub fn keep_keys(&self, data: &Path, made: GeneratedKeys) -> Result<(), IdentityError> {
-        let held = self.keys.current_ring().held.take(Arc::new(made.0));
+        let held = self.keys.current_ring().key_sets.take(Arc::new(made.0));
         self.keys.change(&IdentityDirectory::open(data)?, held)
     }
 
@@ -151,10 +151,10 @@ impl Identity {
     /// # Errors
     /// If its parts do not match, or it cannot be written.
     pub fn take_keys(&self, data: &Path, offer: KeyOffer) -> Result<(), IdentityError> {
-        let folder = IdentityDirectory::open(data)?;
-        let new = offer.into_pki(&self.used().server_key).map_err(IdentityError::Crypto)?;
-        folder.check_parts(&self.facts, &new)?;
-        self.keys.change(&folder, self.keys.current_ring().held.take(Arc::new(new)))
+        let dir = IdentityDirectory::open(data)?;
+        let new = offer.into_pki(&self.active_pki().server_key).map_err(IdentityError::Crypto)?;
+        dir.check_parts(&self.record, &new)?;
+        self.keys.change(&dir, self.keys.current_ring().key_sets.take(Arc::new(new)))
     }
 
     /// Advances the rotation to `stage`.
@@ -162,7 +162,7 @@ impl Identity {
     /// # Errors
     /// If the change cannot be written.
     pub fn go_on_with_keys(&self, data: &Path, stage: Stage) -> Result<(), IdentityError> {
-        self.keys.change(&IdentityDirectory::open(data)?, self.keys.current_ring().held.go(stage))
+        self.keys.change(&IdentityDirectory::open(data)?, self.keys.current_ring().key_sets.go(stage))
     }
 
     /// The CA fingerprint of each key set.
@@ -182,7 +182,7 @@ impl Identity {
     /// # Errors
     /// When it cannot be read.
     pub fn public_key(&self) -> Result<Vec<u8>, IdentityError> {
-        let used = self.used();
+        let used = self.active_pki();
         Credentials { certificate: used.server_pem.clone(), key: used.server_key.clone() }.public_key()
     }
 
@@ -198,7 +198,7 @@ impl Identity {
         public_key: &[u8],
     ) -> Result<Option<KeyOffer>, IdentityError> {
         let ring = self.keys.current_ring();
-        let Some(pki) = ring.held.trusted().into_iter().find(|pki| pki.fingerprint == authority.as_str())
+        let Some(pki) = ring.key_sets.trusted().into_iter().find(|pki| pki.fingerprint == authority.as_str())
         else {
             return Ok(None);
         };
@@ -219,7 +219,8 @@ impl Identity {
     ) -> Result<(String, String), IdentityError> {
         let ring = self.keys.current_ring();
         let key = RawKey::checked(public_key)?;
-        let pem = ring.held.for_people().certify(self.cluster(), self.lineage(), name, role, end, &key)?;
+        let pem =
+            ring.key_sets.for_people().certify(self.cluster(), self.lineage(), name, role, end, &key)?;
         Ok((pem, ring.authorities()))
     }
 }

@@ -31,7 +31,7 @@ impl Identity {
     /// # Errors
     /// If the server's key cannot be parsed.
     pub fn voucher(&self) -> Result<TokenSigner, IdentityError> {
-        KeyPair::from_pem(&self.used().server_key).map_err(pki::crypto)?;
+        KeyPair::from_pem(&self.active_pki().server_key).map_err(pki::crypto_error)?;
         Ok(TokenSigner { lineage: self.lineage().clone(), keys: self.keys.clone() })
     }
 }
@@ -42,9 +42,9 @@ impl TokenSigner {
     /// # Errors
     /// If the key cannot be used.
     pub fn vouch(&self, purpose: &str, content: &[u8]) -> Result<String, IdentityError> {
-        let used = self.keys.current_ring().held.used().clone();
-        let key = KeyPair::from_pem(&used.server_key).map_err(pki::crypto)?;
-        let signature = key.sign(&self.signed_bytes(purpose, content)).map_err(pki::crypto)?;
+        let used = self.keys.current_ring().key_sets.used().clone();
+        let key = KeyPair::from_pem(&used.server_key).map_err(pki::crypto_error)?;
+        let signature = key.sign(&self.signed_bytes(purpose, content)).map_err(pki::crypto_error)?;
         let certificate = pki::certificates(&used.server_pem).map_err(IdentityError::Crypto)?.remove(0);
         let parts: [&[u8]; 3] = [content, &signature, &certificate];
         Ok(parts.map(|part| BASE64.encode(part)).join("."))
@@ -61,15 +61,15 @@ impl TokenSigner {
         };
         let certificate = CertificateDer::from(certificate.as_slice());
         let parsed = webpki::EndEntityCert::try_from(&certificate).map_err(|error| error.to_string())?;
-        let words = self.signed_bytes(purpose, content);
+        let message = self.signed_bytes(purpose, content);
         parsed
-            .verify_signature(webpki::ring::ECDSA_P256_SHA256, &words, signature)
+            .verify_signature(webpki::ring::ECDSA_P256_SHA256, &message, signature)
             .map_err(|_| "the signature does not match the content".to_owned())?;
         let signed = self.keys.current_ring().check(&certificate, &[], UnixTime::now());
         signed.map_err(|error| error.to_string())?;
         let chain = [certificate.clone()];
         let by = caller_from_certificates(&chain, &self.lineage).map_err(|error| error.to_string())?;
-        let key = pki::key_in(&certificate).ok_or("its certificate has no key")?;
+        let key = pki::key_fingerprint(&certificate).ok_or("its certificate has no key")?;
         match &by {
             Caller::Server(server) if registry.speaks_for_others(server) => {
                 check_certificate(&by, &key, registry).map_err(|error| error.to_string())?;

@@ -11,8 +11,8 @@ impl Identity {
     /// # Errors
     /// If the CA key cannot be used.
     pub fn sign(&self, content: &[u8]) -> Result<String, IdentityError> {
-        let key = KeyPair::from_pem(&self.used().ca_key).map_err(pki::crypto)?;
-        Ok(pki::hex(&key.sign(content).map_err(pki::crypto)?))
+        let key = KeyPair::from_pem(&self.active_pki().ca_key).map_err(pki::crypto_error)?;
+        Ok(pki::hex(&key.sign(content).map_err(pki::crypto_error)?))
     }
 
     /// Verifies a signature by one of the trusted CAs.
@@ -20,7 +20,7 @@ impl Identity {
     /// # Errors
     /// If the signature is malformed or does not match.
     pub fn verify(&self, content: &[u8], signature: &str) -> Result<(), String> {
-        let signature = bytes_of(signature).ok_or("the signature is not hexadecimal")?;
+        let signature = decode_hex(signature).ok_or("the signature is not hexadecimal")?;
         for authority in pki::certificates(&self.ca_pem())? {
             let authority = webpki::EndEntityCert::try_from(&authority).map_err(|error| error.to_string())?;
             if authority.verify_signature(webpki::ring::ECDSA_P256_SHA256, content, &signature).is_ok() {
@@ -31,7 +31,7 @@ impl Identity {
     }
 }
 
-fn bytes_of(hex: &str) -> Option<Vec<u8>> {
+fn decode_hex(hex: &str) -> Option<Vec<u8>> {
     let digits = hex.as_bytes();
     if !digits.len().is_multiple_of(2) {
         return None;

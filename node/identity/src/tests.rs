@@ -29,7 +29,7 @@ fn found(data: &Path) -> Identity {
 
 /// A copy of the identity with modified keys.
 fn with(identity: &Identity, change: impl FnOnce(&mut Pki)) -> Identity {
-    let mut pki = Pki::clone(&identity.used());
+    let mut pki = Pki::clone(&identity.active_pki());
     change(&mut pki);
     Identity { keys: Keys::from_single(pki).unwrap(), ..identity.clone() }
 }
@@ -81,8 +81,8 @@ fn a_new_cluster_can_be_loaded_again() {
     let data = TempDir::new().unwrap();
     let made = found(data.path());
     let read = Identity::load(data.path()).unwrap();
-    assert_eq!(made.facts, read.facts);
-    assert_eq!(made.used().link_key, read.used().link_key);
+    assert_eq!(made.record, read.record);
+    assert_eq!(made.active_pki().link_key, read.active_pki().link_key);
     assert_eq!(made.ca_fingerprint(), read.ca_fingerprint());
     assert_eq!(read.raft_id(), FOUNDER);
     assert_eq!(read.lineage().as_str().len(), 32);
@@ -102,7 +102,7 @@ fn a_directory_with_an_identity_is_left_alone() {
     assert_eq!(error.code(), "TSK-1101");
     assert!(error.to_string().contains("server kiki of cluster demo"), "{error}");
     assert_eq!(KeyRequest::new(data.path(), &"lala".into()).err().unwrap().code(), "TSK-1101");
-    assert_eq!(Identity::load(data.path()).unwrap().facts, made.facts);
+    assert_eq!(Identity::load(data.path()).unwrap().record, made.record);
 }
 
 #[test]
@@ -144,15 +144,15 @@ fn files_mixed_from_two_directories_are_refused() {
     let other = found(two.path());
     join(&other, &two.path().join("lala"), "lala");
     for name in ["server.key", "server.pem", "ca.key", "ca.pem", "identity.json", "link.key"] {
-        let place = identity_folder(one.path()).join(name);
-        let before = fs::read(&place).unwrap();
-        fs::copy(identity_folder(two.path()).join(name), &place).unwrap();
+        let path = identity_folder(one.path()).join(name);
+        let before = fs::read(&path).unwrap();
+        fs::copy(identity_folder(two.path()).join(name), &path).unwrap();
         if name == "link.key" {
-            fs::write(&place, [0; 31]).unwrap();
+            fs::write(&path, [0; 31]).unwrap();
         }
         let error = Identity::load(one.path()).unwrap_err();
         assert_eq!(error.code(), "TSK-1105", "{name}: {error}");
-        fs::write(&place, before).unwrap();
+        fs::write(&path, before).unwrap();
     }
     assert!(Identity::load(one.path()).is_ok());
     let joined = identity_folder(&two.path().join("lala"));
@@ -180,11 +180,11 @@ fn incarnations_count_on_whatever_happens() {
 fn a_joined_server_shares_what_the_cluster_shares() {
     let data = TempDir::new().unwrap();
     let founder = found(data.path());
-    let folder = data.path().join("lala");
-    join(&founder, &folder, "lala");
-    let joined = Identity::load(&folder).unwrap();
+    let dir = data.path().join("lala");
+    join(&founder, &dir, "lala");
+    let joined = Identity::load(&dir).unwrap();
     assert_eq!((joined.raft_id(), joined.lineage()), (RaftId(2), founder.lineage()));
-    assert_eq!(joined.used().link_key, founder.used().link_key);
+    assert_eq!(joined.active_pki().link_key, founder.active_pki().link_key);
     assert_eq!(joined.ca_fingerprint(), founder.ca_fingerprint());
     // It can admit the next server.
     let third = join(&joined, &data.path().join("mimi"), "mimi");
@@ -211,7 +211,7 @@ fn certificates_identify_their_holder() {
     let data = TempDir::new().unwrap();
     let identity = found(data.path());
     let lineage = identity.lineage();
-    assert_eq!(caller(&identity.used().server_pem, lineage).unwrap(), Caller::Server("kiki".into()));
+    assert_eq!(caller(&identity.active_pki().server_pem, lineage).unwrap(), Caller::Server("kiki".into()));
     for role in [Role::Admin, Role::Operator, Role::Viewer] {
         let issued = identity.issue_operator("aoi", role, DAY).unwrap().0;
         let expected = Caller::Operator { name: "aoi".into(), role };
@@ -220,7 +220,7 @@ fn certificates_identify_their_holder() {
     assert_eq!(caller_from_certificates(&[], lineage).unwrap(), Caller::Anonymous);
     // The CA's own certificate identifies no caller.
     assert_eq!(caller(&identity.ca_pem(), lineage).unwrap_err().code(), "TSK-1111");
-    let error = caller(&identity.used().server_pem, &"0".repeat(32).as_str().into()).unwrap_err();
+    let error = caller(&identity.active_pki().server_pem, &"0".repeat(32).as_str().into()).unwrap_err();
     assert_eq!(error.code(), "TSK-1111");
     assert!(error.to_string().contains(lineage.as_str()), "{error}");
     let nonsense = CertificateDer::from(vec![0x30, 0x03, 1, 2, 3]);
@@ -242,7 +242,10 @@ fn names_that_would_mean_something_else_are_refused() {
     }
     for name in ["a", "Kiki-2", "db_1", "7"] {
         let joined = join(&identity, &data.path().join(format!("of-{name}")), name);
-        assert_eq!(caller(&joined.used().server_pem, joined.lineage()).unwrap(), Caller::Server(name.into()));
+        assert_eq!(
+            caller(&joined.active_pki().server_pem, joined.lineage()).unwrap(),
+            Caller::Server(name.into())
+        );
     }
 }
 
@@ -261,18 +264,18 @@ async fn serve(identity: &Identity) -> std::net::SocketAddr {
 fn a_certificate_is_issued_in_its_own_directory() {
     let data = TempDir::new().unwrap();
     let identity = found(data.path());
-    let folder = data.path().join("for/mei");
-    let (end, _) = identity.hand_out(&folder, "mei", Role::Viewer, DAY).unwrap();
-    let mode = |name: &str| fs::metadata(folder.join(name)).unwrap().permissions().mode() & 0o777;
+    let dir = data.path().join("for/mei");
+    let (end, _) = identity.hand_out(&dir, "mei", Role::Viewer, DAY).unwrap();
+    let mode = |name: &str| fs::metadata(dir.join(name)).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode(""), mode("mei.key")), (0o700, 0o600));
-    assert_eq!(fs::read_to_string(folder.join("ca.pem")).unwrap(), identity.ca_pem());
-    let pem = fs::read_to_string(folder.join("mei.pem")).unwrap();
+    assert_eq!(fs::read_to_string(dir.join("ca.pem")).unwrap(), identity.ca_pem());
+    let pem = fs::read_to_string(dir.join("mei.pem")).unwrap();
     let expected = Caller::Operator { name: "mei".into(), role: Role::Viewer };
     assert_eq!(caller(&pem, identity.lineage()).unwrap(), expected);
     // Existing files are never replaced.
-    let again = identity.hand_out(&folder, "aoi", Role::Admin, DAY).unwrap_err();
+    let again = identity.hand_out(&dir, "aoi", Role::Admin, DAY).unwrap_err();
     assert_eq!(again.code(), "TSK-1120", "{again}");
-    assert!(!folder.join("aoi.pem").exists());
+    assert!(!dir.join("aoi.pem").exists());
     for taken in ["ca", "server"] {
         let refused = identity.hand_out(&data.path().join(taken), taken, Role::Admin, DAY).unwrap_err();
         assert_eq!(refused.code(), "TSK-1106", "{refused}");
@@ -293,7 +296,7 @@ fn a_witness_cannot_sign() {
     assert!(!data.path().join("mei").exists());
 }
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn a_token_recognises_its_cluster_before_the_secret_is_sent() {
@@ -301,7 +304,7 @@ async fn a_token_recognises_its_cluster_before_the_secret_is_sent() {
     let identity = found(&data.path().join("one"));
     let other = found(&data.path().join("two"));
     let address = serve(&identity).await;
-    let authority = verify_authority(address, &identity.new_token().unwrap(), PATIENCE).await.unwrap();
+    let authority = verify_authority(address, &identity.new_token().unwrap(), TIMEOUT).await.unwrap();
     assert_eq!(authority.server, ServerName::new("kiki"));
     // With that CA the second connection works, whatever address it goes to.
     let endpoint = tonic::transport::Endpoint::from_shared(format!("https://{address}")).unwrap();
@@ -309,7 +312,7 @@ async fn a_token_recognises_its_cluster_before_the_secret_is_sent() {
     let mut health = tonic_health::pb::health_client::HealthClient::new(channel);
     health.check(tonic_health::pb::HealthCheckRequest::default()).await.unwrap();
 
-    let error = verify_authority(address, &other.new_token().unwrap(), PATIENCE).await.unwrap_err();
+    let error = verify_authority(address, &other.new_token().unwrap(), TIMEOUT).await.unwrap_err();
     assert_eq!(error.code(), "TSK-1108", "{error}");
 }
 
@@ -321,7 +324,7 @@ async fn an_operator_cannot_pass_for_a_server_before_a_token() {
     let operator = identity.issue_operator("aoi", Role::Viewer, DAY).unwrap().0;
     let identity =
         with(&identity, |pki| (pki.server_pem, pki.server_key) = (operator.certificate, operator.key));
-    let error = verify_authority(serve(&identity).await, &token, PATIENCE).await.unwrap_err();
+    let error = verify_authority(serve(&identity).await, &token, TIMEOUT).await.unwrap_err();
     assert_eq!(error.code(), "TSK-1108", "{error}");
 }
 
@@ -333,11 +336,12 @@ async fn health_with(
 ) -> Result<(), String> {
     let endpoint = tonic::transport::Endpoint::from_shared(format!("https://{address}")).unwrap();
     let endpoint = endpoint.tls_config(credentials.client_tls(ca_pem, None)).unwrap();
-    let said = |error: &(dyn std::error::Error + 'static)| explain_tls(error).unwrap_or(error.to_string());
-    let channel = endpoint.connect().await.map_err(|error| said(&error))?;
+    let describe =
+        |error: &(dyn std::error::Error + 'static)| explain_tls(error).unwrap_or(error.to_string());
+    let channel = endpoint.connect().await.map_err(|error| describe(&error))?;
     let mut health = tonic_health::pb::health_client::HealthClient::new(channel);
     let request = tonic_health::pb::HealthCheckRequest::default();
-    health.check(request).await.map(drop).map_err(|error| said(&error))
+    health.check(request).await.map(drop).map_err(|error| describe(&error))
 }
 
 #[test]
@@ -351,8 +355,8 @@ fn exports_are_for_servers_and_administrators_of_this_registry() {
         let chain = pki::certificates(pem).unwrap();
         clients.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).is_ok()
     };
-    assert!(may(&identity.used().server_pem));
-    assert!(!may(&other.used().server_pem));
+    assert!(may(&identity.active_pki().server_pem));
+    assert!(!may(&other.active_pki().server_pem));
     for (role, expected) in [(Role::Viewer, false), (Role::Operator, false), (Role::Admin, true)] {
         assert_eq!(
             may(&identity.issue_operator("aoi", role, DAY).unwrap().0.certificate),
@@ -370,10 +374,10 @@ async fn a_certificate_that_has_ended_is_refused() {
     let address = serve(&identity).await;
     let (good, _) = identity.issue_operator("mei", Role::Viewer, DAY).unwrap();
     health_with(address, &identity.ca_pem(), &good).await.unwrap();
-    let facts = &identity.facts;
-    let yesterday = WallTime(pki::from_now(Duration::ZERO).0 - 86_400_000);
+    let facts = &identity.record;
+    let yesterday = WallTime(pki::expiry_after(Duration::ZERO).0 - 86_400_000);
     let ended =
-        identity.used().issue_operator(&facts.cluster, &facts.lineage, "mei", Role::Viewer, yesterday);
+        identity.active_pki().issue_operator(&facts.cluster, &facts.lineage, "mei", Role::Viewer, yesterday);
     let why = health_with(address, &identity.ca_pem(), &ended.unwrap()).await.unwrap_err();
     assert!(why.contains("our certificate has expired"), "{why}");
 }
@@ -388,7 +392,7 @@ async fn a_copied_authority_certificate_is_not_enough() {
         pki.server_pem = pki.server_pem.replace(&pki.ca_pem, "") + &pki.ca_pem + &identity.ca_pem();
     });
     let error =
-        verify_authority(serve(&other).await, &identity.new_token().unwrap(), PATIENCE).await.unwrap_err();
+        verify_authority(serve(&other).await, &identity.new_token().unwrap(), TIMEOUT).await.unwrap_err();
     assert_eq!(error.code(), "TSK-1108", "{error}");
 }
 
@@ -402,7 +406,7 @@ async fn an_unreachable_server_is_not_taken_for_another_cluster() {
     let error = verify_authority(address, &token, Duration::from_millis(50)).await.unwrap_err();
     assert_eq!(error.code(), "TSK-1109", "{error}");
     drop(listener);
-    let error = verify_authority(address, &token, PATIENCE).await.unwrap_err();
+    let error = verify_authority(address, &token, TIMEOUT).await.unwrap_err();
     assert_eq!(error.code(), "TSK-1109", "{error}");
 }
 
@@ -410,7 +414,7 @@ async fn an_unreachable_server_is_not_taken_for_another_cluster() {
 fn certificates_hold_the_configured_addresses() {
     let data = TempDir::new().unwrap();
     let identity = found(data.path());
-    let chain = pki::certificates(&identity.used().server_pem).unwrap();
+    let chain = pki::certificates(&identity.active_pki().server_pem).unwrap();
     let parsed = webpki::EndEntityCert::try_from(&chain[0]).unwrap();
     for address in ["10.1.0.1", "127.0.0.1", "::1"] {
         let address: IpAddr = address.parse().unwrap();

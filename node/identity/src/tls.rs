@@ -26,7 +26,7 @@ pub fn server_domain(server: &ServerName) -> String {
 
 /// Installs *ring* as the process's crypto provider. Without an explicit choice, rustls panics once a
 /// dependency links a second provider.
-pub(super) fn choose_provider() {
+pub(super) fn install_provider() {
     // An error means that a provider is already installed.
     let _ = ring::default_provider().install_default();
 }
@@ -37,8 +37,9 @@ impl Identity {
     /// when the trusted CAs change, because it advertises their names.
     #[must_use]
     pub fn server_tls(&self) -> Arc<rustls::ServerConfig> {
-        let hints = self.keys.current_ring().signed.root_hint_subjects().to_vec();
-        let mut config = self.shown_to(ClientVerifier { keys: self.keys.clone(), hints, exports: None });
+        let hints = self.keys.current_ring().client_verifier.root_hint_subjects().to_vec();
+        let mut config =
+            self.server_config_with(ClientVerifier { keys: self.keys.clone(), hints, exports: None });
         config.alpn_protocols = vec![b"h2".to_vec()];
         Arc::new(config)
     }
@@ -48,12 +49,16 @@ impl Identity {
     #[must_use]
     pub fn export_tls(&self, registered: RevocationCheck) -> Arc<rustls::ServerConfig> {
         let exports = Some(ExportAccess { lineage: self.lineage().clone(), registered });
-        Arc::new(self.shown_to(ClientVerifier { keys: self.keys.clone(), hints: Vec::new(), exports }))
+        Arc::new(self.server_config_with(ClientVerifier {
+            keys: self.keys.clone(),
+            hints: Vec::new(),
+            exports,
+        }))
     }
 
     /// Session resumption is off, so that every connection's certificate is verified.
-    fn shown_to(&self, clients: ClientVerifier) -> rustls::ServerConfig {
-        choose_provider();
+    fn server_config_with(&self, clients: ClientVerifier) -> rustls::ServerConfig {
+        install_provider();
         let config = rustls::ServerConfig::builder().with_client_cert_verifier(Arc::new(clients));
         let mut config = config.with_cert_resolver(Arc::new(self.keys.clone()));
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -64,7 +69,7 @@ impl Identity {
     /// The configuration for the web manager, without client certificates.
     #[must_use]
     pub fn web_tls(&self) -> Arc<rustls::ServerConfig> {
-        choose_provider();
+        install_provider();
         let config = rustls::ServerConfig::builder().with_no_client_auth();
         let mut config = config.with_cert_resolver(Arc::new(self.keys.clone()));
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -74,11 +79,11 @@ impl Identity {
     /// The SHA-256 fingerprint of this server's certificate, as a browser shows it.
     #[must_use]
     pub fn certificate_fingerprint(&self) -> String {
-        let own = certificates(&self.used().server_pem).unwrap_or_default();
+        let own = certificates(&self.active_pki().server_pem).unwrap_or_default();
         own.first().map(fingerprint).unwrap_or_default()
     }
 
-    /// An mTLS endpoint for a member. The timeout `patience` applies to the connection and again to the
+    /// An mTLS endpoint for a member. The timeout `timeout` applies to the connection and again to the
     /// handshake, because a suspended process still accepts connections.
     ///
     /// # Errors
@@ -87,26 +92,23 @@ impl Identity {
         &self,
         to: &ServerName,
         at: SocketAddr,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Endpoint, IdentityError> {
-        let used = self.used();
+        let used = self.active_pki();
         let shown = ClientTlsConfig::new()
             .identity(PemIdentity::from_pem(&used.server_pem, &used.server_key))
-            .timeout(patience);
-        let wrong = |error: tonic::transport::Error| IdentityError::Crypto(words(&error));
+            .timeout(timeout);
+        let wrong = |error: tonic::transport::Error| IdentityError::Crypto(root_cause(&error));
         let endpoint = Endpoint::from_shared(format!("https://{at}")).map_err(wrong)?;
-        self.keys
-            .answering()?
-            .configure_endpoint(endpoint.connect_timeout(patience), to, shown)
-            .map_err(wrong)
+        self.keys.answering()?.configure_endpoint(endpoint.connect_timeout(timeout), to, shown).map_err(wrong)
     }
 
     /// A client configuration that enforces validity dates, as third-party clients do. Members never call
     /// each other with it.
     #[must_use]
     pub fn client_tls(&self, to: &ServerName) -> ClientTlsConfig {
-        choose_provider();
-        let (keys, used) = (self.keys.current_ring(), self.used());
+        install_provider();
+        let (keys, used) = (self.keys.current_ring(), self.active_pki());
         ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(keys.authorities()))
             .identity(PemIdentity::from_pem(&used.server_pem, &used.server_key))
@@ -119,7 +121,7 @@ impl Credentials {
     /// address it is called at, or by `domain` (see [`server_domain`]) where that is known.
     #[must_use]
     pub fn client_tls(&self, ca_pem: &str, domain: Option<&str>) -> ClientTlsConfig {
-        choose_provider();
+        install_provider();
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(ca_pem))
             .identity(PemIdentity::from_pem(&self.certificate, &self.key));
@@ -131,7 +133,7 @@ impl Credentials {
 }
 
 /// The message of an error's root cause.
-fn words(error: &dyn Error) -> String {
+fn root_cause(error: &dyn Error) -> String {
     let mut last = error;
     while let Some(source) = last.source() {
         last = source;

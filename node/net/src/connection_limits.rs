@@ -65,8 +65,8 @@ enum PeerClass {
 }
 
 impl ConnectionLimits {
-    fn limit_for(&self, standing: PeerClass) -> usize {
-        match standing {
+    fn limit_for(&self, class: PeerClass) -> usize {
+        match class {
             PeerClass::Stranger => self.strangers,
             PeerClass::Person => self.people,
             PeerClass::Server => usize::MAX,
@@ -88,62 +88,65 @@ pub type ConnectionAddresses = (SocketAddr, SocketAddr);
 /// The connection slots of all listeners.
 #[derive(Clone, Debug)]
 pub struct ConnectionSlots {
-    room: ConnectionLimits,
-    taken: Arc<Mutex<SlotTable>>,
+    limits: ConnectionLimits,
+    table: Arc<Mutex<SlotTable>>,
 }
 
 #[derive(Debug, Default)]
 struct SlotTable {
     /// The number of connections accepted so far.
-    count: u64,
-    all: BTreeMap<ConnectionAddresses, ConnectionSlot>,
+    accepted: u64,
+    by_address: BTreeMap<ConnectionAddresses, ConnectionSlot>,
 }
 
 #[derive(Clone, Debug)]
 struct ConnectionSlot {
     number: u64,
-    standing: PeerClass,
-    has_called: CancellationToken,
-    given_up: CancellationToken,
-    free_again: CancellationToken,
+    class: PeerClass,
+    called: CancellationToken,
+    evicted: CancellationToken,
+    released: CancellationToken,
 }
 
 impl ConnectionSlot {
-    fn new(number: u64, standing: PeerClass) -> Self {
+    fn new(number: u64, class: PeerClass) -> Self {
         let [has_called, given_up, free_again] = std::array::from_fn(|_| CancellationToken::new());
-        Self { number, standing, has_called, given_up, free_again }
+        Self { number, class, called: has_called, evicted: given_up, released: free_again }
     }
 }
 
 impl SlotTable {
     /// The connection to evict when a class exceeds `room`; never the one that has just arrived.
-    fn too_many(&self, standing: PeerClass, room: usize, came: u64) -> Option<ConnectionAddresses> {
-        let alike = || self.all.iter().filter(|(_, place)| place.standing == standing);
+    fn eviction_candidate(&self, class: PeerClass, room: usize, came: u64) -> Option<ConnectionAddresses> {
+        let alike = || self.by_address.iter().filter(|(_, slot)| slot.class == class);
         if alike().count() <= room {
             return None;
         }
         let mut held: BTreeMap<IpAddr, usize> = BTreeMap::new();
         alike().for_each(|((from, _), _)| *held.entry(from.ip()).or_default() += 1);
-        let others = alike().filter(|(_, place)| place.number != came);
-        let first = others.max_by_key(|((from, _), place)| (held.get(&from.ip()), Reverse(place.number)));
-        first.map(|(way, _)| *way)
+        let others = alike().filter(|(_, slot)| slot.number != came);
+        let first = others.max_by_key(|((from, _), slot)| (held.get(&from.ip()), Reverse(slot.number)));
+        first.map(|(addresses, _)| *addresses)
     }
 
     /// Evicts one connection if a class exceeds `room`.
-    fn keep(&mut self, standing: PeerClass, room: usize, came: u64) {
-        if let Some(place) = self.too_many(standing, room, came).and_then(|way| self.all.remove(&way)) {
-            place.given_up.cancel();
+    fn enforce_limit(&mut self, class: PeerClass, room: usize, came: u64) {
+        if let Some(slot) = self
+            .eviction_candidate(class, room, came)
+            .and_then(|addresses| self.by_address.remove(&addresses))
+        {
+            slot.evicted.cancel();
         }
     }
 }
 
 impl ConnectionSlots {
     pub fn new(room: ConnectionLimits) -> Self {
-        Self { room, taken: Arc::default() }
+        Self { limits: room, table: Arc::default() }
     }
 
-    fn taken(&self) -> MutexGuard<'_, SlotTable> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    fn table(&self) -> MutexGuard<'_, SlotTable> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Accepts connections and gives each a slot. A failed accept does not end the stream.
@@ -151,27 +154,28 @@ impl ConnectionSlots {
         &self,
         incoming: impl Stream<Item = io::Result<TcpStream>> + Unpin,
     ) -> impl Stream<Item = io::Result<LimitedConnection>> {
-        let places = self.clone();
-        stream::unfold((incoming, None::<Instant>), move |(mut incoming, mut said)| {
-            let places = places.clone();
+        let slots = self.clone();
+        stream::unfold((incoming, None::<Instant>), move |(mut incoming, mut last_logged)| {
+            let slots = slots.clone();
             async move {
                 loop {
                     // A connection that is already closed has no addresses.
                     let error = match incoming.next().await? {
                         Ok(stream) => match (stream.peer_addr(), stream.local_addr()) {
                             (Ok(from), Ok(to)) => {
-                                let guest = LimitedConnection::new(stream, places.assign_slot((from, to)));
-                                return Some((Ok(guest), (incoming, said)));
+                                let connection =
+                                    LimitedConnection::new(stream, slots.assign_slot((from, to)));
+                                return Some((Ok(connection), (incoming, last_logged)));
                             }
                             _ => continue,
                         },
                         Err(error) => error,
                     };
-                    if said.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+                    if last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                         tracing::warn!(%error, "a connection could not be accepted; closing unauthenticated connections to make room");
-                        said = Some(Instant::now());
+                        last_logged = Some(Instant::now());
                     }
-                    places.make_room();
+                    slots.make_room();
                     sleep(ACCEPT_BACKOFF).await;
                 }
             }
@@ -180,29 +184,29 @@ impl ConnectionSlots {
 
     /// The maximum age of the next connection, with jitter so that they do not all end at once.
     pub fn stays(&self) -> Duration {
-        self.room.stay.mul_f32(1.0 + rand::random::<f32>() / 6.0)
+        self.limits.stay.mul_f32(1.0 + rand::random::<f32>() / 6.0)
     }
 
     /// The number of connections accepted so far.
     #[cfg(test)]
     pub fn count(&self) -> u64 {
-        self.taken().count
+        self.table().accepted
     }
 
     /// Assigns a slot to a new connection.
-    pub fn assign_slot(&self, way: ConnectionAddresses) -> SlotGuard {
-        let mut taken = self.taken();
-        taken.count += 1;
-        let place = ConnectionSlot::new(taken.count, PeerClass::Stranger);
-        taken.all.insert(way, place.clone());
-        taken.keep(PeerClass::Stranger, self.room.strangers, place.number);
+    pub fn assign_slot(&self, addresses: ConnectionAddresses) -> SlotGuard {
+        let mut taken = self.table();
+        taken.accepted += 1;
+        let slot = ConnectionSlot::new(taken.accepted, PeerClass::Stranger);
+        taken.by_address.insert(addresses, slot.clone());
+        taken.enforce_limit(PeerClass::Stranger, self.limits.strangers, slot.number);
         drop(taken);
-        SlotGuard { places: self.clone(), way, place }
+        SlotGuard { slots: self.clone(), addresses, slot }
     }
 
     /// Frees a descriptor by evicting one unauthenticated connection.
     fn make_room(&self) {
-        self.taken().keep(PeerClass::Stranger, 0, 0);
+        self.table().enforce_limit(PeerClass::Stranger, 0, 0);
     }
 
     /// Classifies a connection by the request extensions of a call on it.
@@ -210,32 +214,32 @@ impl ConnectionSlots {
         let below_tls = extensions.get::<TlsConnectInfo<TcpConnectInfo>>().map(TlsConnectInfo::get_ref);
         let Some(info) = below_tls.or_else(|| extensions.get::<TcpConnectInfo>()) else { return };
         let (Some(from), Some(to)) = (info.remote_addr(), info.local_addr()) else { return };
-        let mut taken = self.taken();
-        let Some(place) = taken.all.get_mut(&(from, to)) else { return };
-        if place.standing != PeerClass::Stranger {
+        let mut taken = self.table();
+        let Some(slot) = taken.by_address.get_mut(&(from, to)) else { return };
+        if slot.class != PeerClass::Stranger {
             return;
         }
-        place.has_called.cancel();
-        place.standing = match certificate_holder(extensions) {
+        slot.called.cancel();
+        slot.class = match certificate_holder(extensions) {
             Some(Caller::Server(_)) => PeerClass::Server,
             Some(_) => PeerClass::Person,
             None => return,
         };
-        let (standing, number) = (place.standing, place.number);
-        taken.keep(standing, self.room.limit_for(standing), number);
+        let (class, number) = (slot.class, slot.number);
+        taken.enforce_limit(class, self.limits.limit_for(class), number);
     }
 }
 
 /// Resolves when a connection is evicted, or makes no call in time.
-async fn over(place: ConnectionSlot, first_call: Duration) {
+async fn evicted_or_idle(slot: ConnectionSlot, first_call: Duration) {
     let silent = async {
-        if timeout(first_call, place.has_called.cancelled()).await.is_ok() {
+        if timeout(first_call, slot.called.cancelled()).await.is_ok() {
             std::future::pending::<()>().await;
         }
     };
     tokio::select! {
         () = silent => {}
-        () = place.given_up.cancelled() => {}
+        () = slot.evicted.cancelled() => {}
     }
 }
 
@@ -243,50 +247,50 @@ async fn over(place: ConnectionSlot, first_call: Duration) {
 pub struct LimitedConnection {
     stream: TcpStream,
     /// `None` once the connection was aborted.
-    over: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    seat: SlotGuard,
+    aborted: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    guard: SlotGuard,
 }
 
 /// Holds a slot, and releases it when dropped.
 pub struct SlotGuard {
-    places: ConnectionSlots,
-    way: ConnectionAddresses,
-    place: ConnectionSlot,
+    slots: ConnectionSlots,
+    addresses: ConnectionAddresses,
+    slot: ConnectionSlot,
 }
 
 impl SlotGuard {
     /// Resolves when the slot is released.
     pub fn free_again(&self) -> impl Future<Output = ()> + use<> {
-        self.place.free_again.clone().cancelled_owned()
+        self.slot.released.clone().cancelled_owned()
     }
 }
 
 impl Drop for SlotGuard {
     fn drop(&mut self) {
-        self.place.free_again.cancel();
-        let mut taken = self.places.taken();
+        self.slot.released.cancel();
+        let mut taken = self.slots.table();
         // A new connection may already be using the same addresses.
-        if taken.all.get(&self.way).is_some_and(|place| place.number == self.place.number) {
-            taken.all.remove(&self.way);
+        if taken.by_address.get(&self.addresses).is_some_and(|slot| slot.number == self.slot.number) {
+            taken.by_address.remove(&self.addresses);
         }
     }
 }
 
 impl LimitedConnection {
     pub fn new(stream: TcpStream, seat: SlotGuard) -> Self {
-        let over = Box::pin(over(seat.place.clone(), seat.places.room.first_call));
-        Self { stream, over: Some(over), seat }
+        let over = Box::pin(evicted_or_idle(seat.slot.clone(), seat.slots.limits.first_call));
+        Self { stream, aborted: Some(over), guard: seat }
     }
 
     /// Resolves when the connection is dropped.
     pub fn gone(&self) -> impl Future<Output = ()> + use<> {
-        self.seat.free_again()
+        self.guard.free_again()
     }
 
     /// The stream, or an error once the connection has lost its slot.
-    fn stays(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
-        if self.over.as_mut().is_none_or(|over| over.as_mut().poll(context).is_ready()) {
-            self.over = None;
+    fn live_stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
+        if self.aborted.as_mut().is_none_or(|over| over.as_mut().poll(context).is_ready()) {
+            self.aborted = None;
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         Ok(Pin::new(&mut self.stream))
@@ -307,7 +311,7 @@ impl AsyncRead for LimitedConnection {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.stays(context)?.poll_read(context, into)
+        self.live_stream(context)?.poll_read(context, into)
     }
 }
 
@@ -317,7 +321,7 @@ impl AsyncWrite for LimitedConnection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.stays(context)?.poll_write(context, bytes)
+        self.live_stream(context)?.poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -325,7 +329,7 @@ impl AsyncWrite for LimitedConnection {
         context: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.stays(context)?.poll_write_vectored(context, bytes)
+        self.live_stream(context)?.poll_write_vectored(context, bytes)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -377,25 +381,26 @@ mod tests {
         let mut taken = SlotTable::default();
         // (host, class) in order of arrival.
         let come = [(1, 's'), (2, 's'), (2, 's'), (3, 'p'), (3, 'p'), (3, 'p'), (4, 'm'), (2, 's')];
-        for (host, standing) in come {
-            taken.count += 1;
-            let port = 1000 + u16::try_from(taken.count).unwrap();
-            let standing = match standing {
+        for (host, class) in come {
+            taken.accepted += 1;
+            let port = 1000 + u16::try_from(taken.accepted).unwrap();
+            let class = match class {
                 's' => PeerClass::Stranger,
                 'p' => PeerClass::Person,
                 _ => PeerClass::Server,
             };
-            let place = ConnectionSlot::new(taken.count, standing);
+            let slot = ConnectionSlot::new(taken.accepted, class);
             let from = SocketAddr::from((Ipv4Addr::new(10, 0, 0, host), port));
-            taken.all.insert((from, SocketAddr::from((Ipv4Addr::LOCALHOST, 1))), place);
+            taken.by_address.insert((from, SocketAddr::from((Ipv4Addr::LOCALHOST, 1))), slot);
         }
-        let goes =
-            |standing, room, came| taken.too_many(standing, room, came).map(|(from, _)| from.port() - 1000);
-        assert_eq!(goes(PeerClass::Stranger, 4, 8), None);
-        assert_eq!(goes(PeerClass::Stranger, 3, 8), Some(2));
-        assert_eq!(goes(PeerClass::Stranger, 3, 2), Some(3));
-        assert_eq!(goes(PeerClass::Person, 2, 6), Some(4));
-        assert_eq!(goes(PeerClass::Server, usize::MAX, 7), None);
+        let evicted_port = |class, room, came| {
+            taken.eviction_candidate(class, room, came).map(|(from, _)| from.port() - 1000)
+        };
+        assert_eq!(evicted_port(PeerClass::Stranger, 4, 8), None);
+        assert_eq!(evicted_port(PeerClass::Stranger, 3, 8), Some(2));
+        assert_eq!(evicted_port(PeerClass::Stranger, 3, 2), Some(3));
+        assert_eq!(evicted_port(PeerClass::Person, 2, 6), Some(4));
+        assert_eq!(evicted_port(PeerClass::Server, usize::MAX, 7), None);
     }
 
     #[tokio::test(start_paused = true)]
@@ -405,8 +410,8 @@ mod tests {
             tries += 1;
             Err(io::ErrorKind::Other.into())
         });
-        let places = ConnectionSlots::new(ConnectionLimits::default());
-        let accepting = async { Box::pin(places.guests(failing)).next().await.is_some() };
+        let slots = ConnectionSlots::new(ConnectionLimits::default());
+        let accepting = async { Box::pin(slots.guests(failing)).next().await.is_some() };
         assert!(timeout(Duration::from_secs(1), accepting).await.is_err());
         assert!((2..=11).contains(&tries), "{tries}");
     }
@@ -416,7 +421,7 @@ mod tests {
         _data: tempfile::TempDir,
         identity: Identity,
         address: SocketAddr,
-        places: ConnectionSlots,
+        slots: ConnectionSlots,
         health: HealthReporter,
     }
 
@@ -436,15 +441,15 @@ mod tests {
             let identity = create_cluster(data.path(), "demo", &"kiki".into(), &names).unwrap();
             let listeners = bind_tcp(&["127.0.0.1:0".parse().unwrap()]).unwrap();
             let address = listeners[0].local_addr().unwrap();
-            let places = ConnectionSlots::new(room);
+            let slots = ConnectionSlots::new(room);
             let (health, service) = tonic_health::server::health_reporter();
             let routes = Routes::new(service);
             let here = tokio::runtime::Handle::current();
-            let (mine, within) = (identity.clone(), places.clone());
+            let (mine, within) = (identity.clone(), slots.clone());
             tokio::spawn(async move {
                 serve_in(&within, listeners, mine, routes, &here, CancellationToken::new()).await
             });
-            Self { _data: data, identity, address, places, health }
+            Self { _data: data, identity, address, slots, health }
         }
 
         async fn connect(&self, tls: ClientTlsConfig) -> Channel {
@@ -453,13 +458,13 @@ mod tests {
             endpoint.tls_config(tls).unwrap().connect().await.unwrap()
         }
 
-        fn nobody(&self) -> ClientTlsConfig {
+        fn anonymous_tls(&self) -> ClientTlsConfig {
             ClientTlsConfig::new().ca_certificate(Certificate::from_pem(self.identity.ca_pem()))
         }
 
         async fn until(&self, is_so: impl Fn(&SlotTable) -> bool) {
             let wait = async {
-                while !is_so(&self.places.taken()) {
+                while !is_so(&self.slots.table()) {
                     sleep(Duration::from_millis(20)).await;
                 }
             };
@@ -467,7 +472,8 @@ mod tests {
         }
 
         fn numbers(&self) -> Vec<u64> {
-            let mut numbers: Vec<u64> = self.places.taken().all.values().map(|place| place.number).collect();
+            let mut numbers: Vec<u64> =
+                self.slots.table().by_address.values().map(|slot| slot.number).collect();
             numbers.sort_unstable();
             numbers
         }
@@ -490,17 +496,17 @@ mod tests {
         let port = Port::open(Duration::from_secs(3600));
         let server = port.connect(port.identity.client_tls(&"kiki".into())).await;
         ask(&server).await;
-        let mut strangers = Vec::new();
+        let mut unauthenticated = Vec::new();
         for _ in 0..20 {
             let mut stream = TcpStream::connect(port.address).await.unwrap();
             // The beginning of a handshake.
             stream.write_all(&[22]).await.unwrap();
-            strangers.push(stream);
+            unauthenticated.push(stream);
         }
-        port.until(|taken| taken.count == 21).await;
+        port.until(|taken| taken.accepted == 21).await;
         let numbers = port.numbers();
         assert!(numbers.contains(&1) && numbers.len() <= 4, "{numbers:?}");
-        for stream in strangers.drain(..17) {
+        for stream in unauthenticated.drain(..17) {
             closed(stream).await;
         }
         // A new server gets a slot, and the first keeps its own.
@@ -514,18 +520,18 @@ mod tests {
     #[tokio::test]
     async fn a_silent_connection_is_closed() {
         let port = Port::open(Duration::from_secs(2));
-        let calls = port.connect(port.nobody()).await;
+        let calls = port.connect(port.anonymous_tls()).await;
         ask(&calls).await;
-        let _is_silent = port.connect(port.nobody()).await;
-        port.until(|taken| taken.count == 2 && taken.all.len() == 1).await;
+        let _is_silent = port.connect(port.anonymous_tls()).await;
+        port.until(|taken| taken.accepted == 2 && taken.by_address.len() == 1).await;
         ask(&calls).await;
         assert_eq!(port.numbers(), [1]);
     }
 
     #[tokio::test]
     async fn a_call_that_is_not_answered_in_time_is_not_taken_for_one_that_was_not_sent() {
-        let says_nothing = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let at = format!("http://{}", says_nothing.local_addr().unwrap());
+        let silent_listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let at = format!("http://{}", silent_listener.local_addr().unwrap());
         let endpoint = tonic::transport::Endpoint::from_shared(at).unwrap();
         let channel = endpoint.timeout(Duration::from_millis(50)).connect().await.unwrap();
         let status = HealthClient::new(channel).check(HealthCheckRequest::default()).await.unwrap_err();
@@ -541,7 +547,7 @@ mod tests {
         let mut followed = followed.unwrap().into_inner();
         let first = followed.message().await.unwrap().unwrap();
         let (mut calls, mut again) = (0, 0);
-        while port.places.taken().count < 5 {
+        while port.slots.table().accepted < 5 {
             let asked = HealthClient::new(channel.clone()).check(HealthCheckRequest::default()).await;
             if let Err(status) = asked {
                 // The call was not sent, so it is safe to retry.
@@ -552,19 +558,19 @@ mod tests {
             calls += 1;
             sleep(Duration::from_millis(1)).await;
         }
-        println!("{calls} calls over {} connections, {again} once more", port.places.taken().count);
+        println!("{calls} calls over {} connections, {again} once more", port.slots.table().accepted);
         // A stream continues on its original connection.
         port.health.set_service_status("", ServingStatus::NotServing).await;
         let then = timeout(Duration::from_secs(20), followed.message()).await.unwrap().unwrap().unwrap();
         assert_ne!(then, first);
         drop(followed);
-        port.until(|taken| taken.all.len() <= 1).await;
+        port.until(|taken| taken.by_address.len() <= 1).await;
     }
 
     #[test]
     fn connections_do_not_all_end_at_once() {
-        let places = ConnectionSlots::new(ConnectionLimits::default());
-        let all: Vec<Duration> = (0..50).map(|_| places.stays()).collect();
+        let slots = ConnectionSlots::new(ConnectionLimits::default());
+        let all: Vec<Duration> = (0..50).map(|_| slots.stays()).collect();
         let (hour, sixth) = (Duration::from_secs(3600), Duration::from_secs(600));
         assert!(all.iter().all(|stays| (hour..=hour + sixth).contains(stays)), "{all:?}");
         assert!(all.iter().max().unwrap().abs_diff(*all.iter().min().unwrap()) > sixth / 4, "{all:?}");
@@ -574,10 +580,10 @@ mod tests {
     async fn a_connection_that_ends_gives_its_place_back() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let places = ConnectionSlots::new(ConnectionLimits::default());
-        let guest = Box::pin(places.guests(TcpListenerStream::new(listener))).next().await;
-        assert_eq!(places.taken().all.len(), 1);
-        drop(guest.unwrap().unwrap());
-        assert_eq!(places.taken().all.len(), 0);
+        let slots = ConnectionSlots::new(ConnectionLimits::default());
+        let connection = Box::pin(slots.guests(TcpListenerStream::new(listener))).next().await;
+        assert_eq!(slots.table().by_address.len(), 1);
+        drop(connection.unwrap().unwrap());
+        assert_eq!(slots.table().by_address.len(), 0);
     }
 }

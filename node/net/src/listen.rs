@@ -65,10 +65,10 @@ fn bind_one(address: SocketAddr) -> Result<TcpListener, ServeError> {
         socket.listen(BACKLOG)?;
         TcpListener::from_std(socket.into())
     };
-    bind().map_err(|source| not_bound(address.to_string(), source))
+    bind().map_err(|source| bind_error(address.to_string(), source))
 }
 
-fn not_bound(place: String, source: io::Error) -> ServeError {
+fn bind_error(place: String, source: io::Error) -> ServeError {
     if source.kind() == io::ErrorKind::AddrInUse {
         ServeError::InUse(place)
     } else {
@@ -90,7 +90,7 @@ pub async fn serve_tcp(
 }
 
 /// Serves on every listener until `shutdown` is cancelled, then lets running calls finish. Operators' calls
-/// run on the runtime `faces`, so that they never delay calls between servers.
+/// run on the runtime `frontend_runtime`, so that they never delay calls between servers.
 ///
 /// # Errors
 /// If TLS cannot be set up, or a listener fails.
@@ -98,25 +98,32 @@ pub async fn serve_tcp_apart(
     listeners: Vec<TcpListener>,
     identity: Identity,
     routes: Routes,
-    faces: &Handle,
+    frontend_runtime: &Handle,
     shutdown: CancellationToken,
 ) -> Result<(), ServeError> {
-    serve_in(&ConnectionSlots::new(ConnectionLimits::default()), listeners, identity, routes, faces, shutdown)
-        .await
+    serve_in(
+        &ConnectionSlots::new(ConnectionLimits::default()),
+        listeners,
+        identity,
+        routes,
+        frontend_runtime,
+        shutdown,
+    )
+    .await
 }
 
 /// Like [`serve_tcp_apart`], with the given connection limits.
 pub async fn serve_in(
-    places: &ConnectionSlots,
+    slots: &ConnectionSlots,
     listeners: Vec<TcpListener>,
     identity: Identity,
     routes: Routes,
-    faces: &Handle,
+    frontend_runtime: &Handle,
     shutdown: CancellationToken,
 ) -> Result<(), ServeError> {
     let serving = listeners.into_iter().map(|listener| {
-        let (places, routes, shutdown) = (places.clone(), routes.clone(), shutdown.clone());
-        serve_one(places, listener, identity.clone(), routes, faces.clone(), shutdown)
+        let (slots, routes, shutdown) = (slots.clone(), routes.clone(), shutdown.clone());
+        serve_one(slots, listener, identity.clone(), routes, frontend_runtime.clone(), shutdown)
     });
     futures::future::join_all(serving).await;
     Ok(())
@@ -125,16 +132,17 @@ pub async fn serve_in(
 /// Serves one listener. When the trusted CAs change, clients must reconnect; running calls finish on their
 /// old connection.
 async fn serve_one(
-    places: ConnectionSlots,
+    slots: ConnectionSlots,
     listener: TcpListener,
     identity: Identity,
     routes: Routes,
-    faces: Handle,
+    frontend_runtime: Handle,
     shutdown: CancellationToken,
 ) {
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true)).with_keepalive(Some(KEEPALIVE));
-    let mut guests = Box::pin(places.guests(incoming));
-    let mut reception = ConnectionAcceptor::new(places.clone(), identity.server_tls(), routes, faces);
+    let mut connections = Box::pin(slots.guests(incoming));
+    let mut reception =
+        ConnectionAcceptor::new(slots.clone(), identity.server_tls(), routes, frontend_runtime);
     let mut keys = identity.key_changes();
     let served = shutdown.child_token();
     // Closes the connections if this future is dropped.
@@ -149,14 +157,14 @@ async fn serve_one(
                 now = served.child_token();
                 reception = reception.with(identity.server_tls());
             }
-            guest = guests.next() => match guest {
+            guest = connections.next() => match guest {
                 Some(Ok(guest)) => drop(open.spawn(reception.clone().serve(guest, now.clone()))),
                 Some(Err(_)) => {}
                 None => break,
             },
         }
     }
-    drop(guests);
+    drop(connections);
     open.close();
     open.wait().await;
 }
@@ -190,12 +198,12 @@ pub fn bind_uds(path: &Path) -> Result<LocalSocket, ServeError> {
 /// # Errors
 /// As [`bind_uds`].
 pub fn bind_for(path: &Path, mode: u32) -> Result<LocalSocket, ServeError> {
-    let place = || path.display().to_string();
-    let listen = |source| ServeError::Listen { place: place(), source };
+    let display_path = || path.display().to_string();
+    let listen = |source| ServeError::Listen { place: display_path(), source };
     match fs::symlink_metadata(path) {
         Ok(found) if found.file_type().is_socket() => {
             if UnixStream::connect(path).is_ok() {
-                return Err(ServeError::InUse(place()));
+                return Err(ServeError::InUse(display_path()));
             }
             fs::remove_file(path).map_err(listen)?;
         }
@@ -203,7 +211,7 @@ pub fn bind_for(path: &Path, mode: u32) -> Result<LocalSocket, ServeError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(listen(error)),
     }
-    let listener = UnixListener::bind(path).map_err(|source| not_bound(place(), source))?;
+    let listener = UnixListener::bind(path).map_err(|source| bind_error(display_path(), source))?;
     let file = SocketFile(path.to_owned());
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(listen)?;
     Ok(LocalSocket { listener, file })

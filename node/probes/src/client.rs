@@ -32,9 +32,9 @@ pub(crate) struct Client {
 
 /// A client's exit status and output.
 pub(crate) struct ClientOutput {
-    pub(crate) well: bool,
+    pub(crate) success: bool,
     /// Its standard output.
-    pub(crate) said: String,
+    pub(crate) stdout: String,
 }
 
 impl Client {
@@ -42,18 +42,18 @@ impl Client {
     pub(crate) async fn run(
         self,
         what: &str,
-        places: &BlockingSlots,
+        slots: &BlockingSlots,
         limit: Duration,
     ) -> Result<ClientOutput, ProbeError> {
         let name = self.program.display().to_string();
-        places
-            .run(what, limit, move || self.end_to_end(limit + GRACE))
+        slots
+            .run(what, limit, move || self.run_blocking(limit + GRACE))
             .await?
             .map_err(|why| ProbeError::NotRun(format!("{name} cannot be run: {why}")))
     }
 
     /// Runs it under `timeout`, which kills it and its children even if this process has died.
-    fn end_to_end(self, limit: Duration) -> Result<ClientOutput, String> {
+    fn run_blocking(self, limit: Duration) -> Result<ClientOutput, String> {
         let mut command = Command::new("timeout");
         command.args(["--signal=KILL", &format!("{}s", limit.as_secs_f64())]).arg(&self.program);
         command.args(&self.arguments).envs(self.environment).current_dir(Path::new("/"));
@@ -63,18 +63,19 @@ impl Client {
         if let Some(mut input) = child.stdin.take() {
             let _it_need_not_read_all = input.write_all(self.input.as_bytes());
         }
-        let mut said = Vec::new();
+        let mut stdout = Vec::new();
         if let Some(output) = child.stdout.take() {
-            output.take(MOST).read_to_end(&mut said).map_err(failed)?;
+            output.take(MOST).read_to_end(&mut stdout).map_err(failed)?;
         }
         let ended = child.wait().map_err(failed)?;
         match ended.code() {
-            Some(126 | 127) if said.is_empty() => {
+            Some(126 | 127) if stdout.is_empty() => {
                 Err(format!("it is not installed (package {})", self.package))
             }
-            _ => {
-                Ok(ClientOutput { well: ended.success(), said: String::from_utf8_lossy(&said).into_owned() })
-            }
+            _ => Ok(ClientOutput {
+                success: ended.success(),
+                stdout: String::from_utf8_lossy(&stdout).into_owned(),
+            }),
         }
     }
 }
@@ -90,7 +91,7 @@ mod tests {
         program: &str,
         script: &str,
         limit: Duration,
-        places: &BlockingSlots,
+        slots: &BlockingSlots,
     ) -> Result<ClientOutput, ProbeError> {
         let client = Client {
             program: program.into(),
@@ -99,30 +100,30 @@ mod tests {
             environment: vec![("SECRET", "none".into())],
             input: "pencil\n".to_owned(),
         };
-        client.run(script, places, limit).await
+        client.run(script, slots, limit).await
     }
 
     #[tokio::test]
     async fn it_reads_the_configured_data_and_no_more_than_needed() {
-        let places = BlockingSlots::default();
-        let ended = run("sh", "read word; echo $word $SECRET; exit 3", LIMIT, &places).await.unwrap();
-        assert_eq!((ended.well, ended.said.as_str()), (false, "pencil none\n"));
-        let endless = run("sh", "exec yes", LIMIT, &places).await.unwrap();
-        assert_eq!(endless.said.len() as u64, MOST);
-        let Err(why) = run("/nowhere/sh", "", LIMIT, &places).await else { panic!("it is not there") };
+        let slots = BlockingSlots::default();
+        let ended = run("sh", "read word; echo $word $SECRET; exit 3", LIMIT, &slots).await.unwrap();
+        assert_eq!((ended.success, ended.stdout.as_str()), (false, "pencil none\n"));
+        let endless = run("sh", "exec yes", LIMIT, &slots).await.unwrap();
+        assert_eq!(endless.stdout.len() as u64, MOST);
+        let Err(why) = run("/nowhere/sh", "", LIMIT, &slots).await else { panic!("it is not there") };
         assert_eq!(why.to_string(), "/nowhere/sh cannot be run: it is not installed (package dash)");
     }
 
     #[tokio::test]
     async fn one_that_hangs_is_ended_with_what_it_has_started() {
-        let places = BlockingSlots::default();
+        let slots = BlockingSlots::default();
         let script = "sleep 1000 & wait";
-        let Err(why) = run("sh", script, SHORT, &places).await else { panic!("it does not end by itself") };
+        let Err(why) = run("sh", script, SHORT, &slots).await else { panic!("it does not end by itself") };
         assert_eq!(why.to_string(), format!("{script} took longer than {SHORT:?}"));
         // The pipe stays open, and the slot taken, while any of its processes runs.
-        assert_eq!(places.count(), 1);
+        assert_eq!(slots.count(), 1);
         let began = std::time::Instant::now();
-        while places.count() > 0 {
+        while slots.count() > 0 {
             assert!(began.elapsed() < LIMIT);
             tokio::time::sleep(SHORT / 10).await;
         }

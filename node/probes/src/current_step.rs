@@ -24,7 +24,7 @@ impl CurrentStep {
     }
 
     /// Runs all steps under one timeout, whose message names the current step.
-    pub(crate) async fn within<T>(
+    pub(crate) async fn with_timeout<T>(
         &self,
         limit: Duration,
         steps: impl Future<Output = Result<T, ProbeError>>,

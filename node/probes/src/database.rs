@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The user name that is sent when no `user` is configured.
-pub(crate) const NOBODY: &str = "tasuki";
+pub(crate) const DEFAULT_USER: &str = "tasuki";
 /// Bytes of a query's result after which the probe succeeds without reading the rest.
 pub(crate) const ENOUGH: usize = 1 << 19;
 
@@ -54,12 +54,12 @@ pub(crate) fn check(given: &TypedConfig, ports: Ports) -> Result<(), Fault> {
 
 /// Connects, and runs the database's protocol in `converse`.
 pub(crate) async fn run_probe<T: Future<Output = Result<(), ProbeError>>>(
-    order: &ProbeRequest,
-    places: &BlockingSlots,
+    request: &ProbeRequest,
+    slots: &BlockingSlots,
     ports: Ports,
     converse: impl FnOnce(Dialogue, Option<Login>) -> T,
 ) -> Result<ProbeOutput, ProbeError> {
-    dialogue::with(order, places, ports, |talk| converse(talk, Login::of(&order.what))).await
+    dialogue::run_dialogue(request, slots, ports, |talk| converse(talk, Login::of(&request.what))).await
 }
 
 /// Credentials and query. Holds the password: never print it.
@@ -85,14 +85,14 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::dialogue::mock::{LIMIT, order, text};
+    use crate::dialogue::mock::{LIMIT, probe_request, text};
 
     #[test]
     fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
         let check = |own: &[(&str, &str)]| {
             let own: Vec<_> = own.iter().map(|(key, value)| (*key, text(value))).collect();
-            let order = order("postgresql", ([10, 1, 0, 1], 5432).into(), &own, LIMIT);
-            check(&order.what, (1, 1)).map_err(|fault| fault.key)
+            let request = probe_request("postgresql", ([10, 1, 0, 1], 5432).into(), &own, LIMIT);
+            check(&request.what, (1, 1)).map_err(|fault| fault.key)
         };
         assert_eq!(check(&[]), Ok(()));
         assert_eq!(check(&[("user", "watch"), ("query", "SELECT 1")]), Ok(()));

@@ -32,7 +32,7 @@ const MOST: usize = 1 << 20;
 /// Maximum characters of a reply in a message.
 const MAX_QUOTED: usize = 200;
 /// How long to wait for text that is needed only for a message.
-const WORDS: Duration = Duration::from_millis(500);
+const QUOTE_WAIT: Duration = Duration::from_millis(500);
 /// How long the server has to close the connection after our goodbye.
 const GOODBYE: Duration = Duration::from_secs(1);
 
@@ -133,7 +133,7 @@ impl Server {
     }
 
     /// `host:port` or the socket path, for messages.
-    pub(crate) fn at(&self) -> String {
+    pub(crate) fn endpoint(&self) -> String {
         match &self.address {
             path if path.starts_with('/') => path.clone(),
             address if address.contains(':') => format!("[{address}]:{}", self.port),
@@ -157,7 +157,7 @@ fn is_host(text: &str) -> bool {
 }
 
 /// The error for a setting that was accepted into the configuration but is invalid here.
-pub(crate) fn unusable(fault: Fault) -> ProbeError {
+pub(crate) fn invalid_setting(fault: Fault) -> ProbeError {
     ProbeError::NotRun(format!("`{}` {}", fault.key, fault.why))
 }
 
@@ -171,14 +171,14 @@ impl ReceiveBuffer {
     }
 
     /// Runs a dialogue with a timeout.
-    pub(crate) async fn within(
+    pub(crate) async fn with_timeout(
         &self,
         limit: Duration,
         doing: &CurrentStep,
         talking: impl Future<Output = Result<(), ProbeError>>,
     ) -> Result<ProbeOutput, ProbeError> {
         let mut done = false;
-        let talked = doing.within(limit, async {
+        let talked = doing.with_timeout(limit, async {
             let talked = talking.await;
             done = true;
             talked
@@ -196,8 +196,8 @@ impl ReceiveBuffer {
 pub(crate) fn quote_reply(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_QUOTED * 4)]);
     let plain = text.replace(|char: char| char.is_control() || char == char::REPLACEMENT_CHARACTER, " ");
-    let words = plain.split_whitespace().collect::<Vec<_>>().join(" ");
-    format!("{:?}", words.chars().take(MAX_QUOTED).collect::<String>())
+    let one_line = plain.split_whitespace().collect::<Vec<_>>().join(" ");
+    format!("{:?}", one_line.chars().take(MAX_QUOTED).collect::<String>())
 }
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -210,44 +210,72 @@ pub(crate) struct Dialogue {
     tls: Option<TlsConnector>,
     /// The name that the certificate must match.
     name: String,
-    at: String,
+    endpoint: String,
     /// TLS is established, or this is a Unix socket.
     private: bool,
-    doing: Arc<CurrentStep>,
-    heard: ReceiveBuffer,
+    current_step: Arc<CurrentStep>,
+    buffer: ReceiveBuffer,
     /// Total bytes received.
-    length: usize,
+    bytes_received: usize,
 }
 
 /// Connects and runs `talking`, within the request's timeout.
-pub(crate) async fn with<T: Future<Output = Result<(), ProbeError>>>(
-    order: &ProbeRequest,
-    places: &BlockingSlots,
+pub(crate) async fn run_dialogue<T: Future<Output = Result<(), ProbeError>>>(
+    request: &ProbeRequest,
+    slots: &BlockingSlots,
     ports: Ports,
     talking: impl FnOnce(Dialogue) -> T,
 ) -> Result<ProbeOutput, ProbeError> {
-    let server = Server::of(&order.what, ports).map_err(unusable)?;
+    let server = Server::of(&request.what, ports).map_err(invalid_setting)?;
     let tls = match server.tls {
-        true => Some(tls::connector(server.ca.clone(), places, order.limit).await?),
+        true => Some(tls::connector(server.ca.clone(), slots, request.limit).await?),
         false => None,
     };
     let (doing, heard) = (Arc::new(CurrentStep::default()), ReceiveBuffer::default());
     let steps = async {
-        let at = server.at();
+        let at = server.endpoint();
         let stream = doing.step(format!("connecting to {at}"), server.connect()).await?;
         let private = server.address.starts_with('/');
         let (name, doing, heard) = (server.name, doing.clone(), heard.clone());
-        talking(Dialogue { stream, tls, name, at, private, doing, heard, length: 0 }).await
+        talking(Dialogue {
+            stream,
+            tls,
+            name,
+            endpoint: at,
+            private,
+            current_step: doing,
+            buffer: heard,
+            bytes_received: 0,
+        })
+        .await
     };
-    heard.within(order.limit, &doing, steps).await
+    heard.with_timeout(request.limit, &doing, steps).await
 }
 
 impl Dialogue {
     /// Starts TLS, if it is configured.
-    pub(crate) async fn secured(self) -> Result<Self, ProbeError> {
-        let Self { stream, tls, name, at, private, doing, heard, length } = self;
+    pub(crate) async fn start_tls(self) -> Result<Self, ProbeError> {
+        let Self {
+            stream,
+            tls,
+            name,
+            endpoint: at,
+            private,
+            current_step: doing,
+            buffer: heard,
+            bytes_received: length,
+        } = self;
         let Some(tls) = tls else {
-            return Ok(Self { stream, tls, name, at, private, doing, heard, length });
+            return Ok(Self {
+                stream,
+                tls,
+                name,
+                endpoint: at,
+                private,
+                current_step: doing,
+                buffer: heard,
+                bytes_received: length,
+            });
         };
         let secured = async {
             if !heard.lock_buffer().is_empty() {
@@ -256,10 +284,19 @@ impl Dialogue {
                     quote_reply(&heard.lock_buffer())
                 ));
             }
-            tls::secure(&tls, &name, stream).await
+            tls::handshake(&tls, &name, stream).await
         };
         let stream = Box::new(doing.step(format!("TLS with {at}"), secured).await?);
-        Ok(Self { stream, tls: None, name, at, private: true, doing, heard, length })
+        Ok(Self {
+            stream,
+            tls: None,
+            name,
+            endpoint: at,
+            private: true,
+            current_step: doing,
+            buffer: heard,
+            bytes_received: length,
+        })
     }
 
     /// Whether TLS is configured and not yet started.
@@ -273,13 +310,13 @@ impl Dialogue {
     }
 
     /// Total bytes received.
-    pub(crate) fn length(&self) -> usize {
-        self.length
+    pub(crate) fn bytes_received(&self) -> usize {
+        self.bytes_received
     }
 
     /// The server's address, for messages.
-    pub(crate) fn at(&self) -> &str {
-        &self.at
+    pub(crate) fn endpoint(&self) -> &str {
+        &self.endpoint
     }
 
     /// Runs one step, and prefixes its error with `what`.
@@ -288,43 +325,47 @@ impl Dialogue {
         what: String,
         step: impl FnOnce(&'a mut Self) -> S,
     ) -> Result<T, ProbeError> {
-        let doing = self.doing.clone();
+        let doing = self.current_step.clone();
         doing.step(what, step(self)).await
     }
 
     pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let said = async {
+        let write = async {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
         };
-        said.await.map_err(|error| error.to_string())
+        write.await.map_err(|error| error.to_string())
     }
 
     /// Receives more bytes. Returns `false` at EOF.
     pub(crate) async fn receive_more(&mut self) -> Result<bool, String> {
         let mut some = [0; 4096];
-        if self.length > MOST {
-            return Err(format!("the response is too long: {}", quote_reply(&self.heard.lock_buffer())));
+        if self.bytes_received > MOST {
+            return Err(format!("the response is too long: {}", quote_reply(&self.buffer.lock_buffer())));
         }
-        let length = self.stream.read(&mut some).await.map_err(|error| self.broken(&error.to_string()))?;
-        self.length += length;
-        self.heard.lock_buffer().extend_from_slice(&some[..length]);
+        let length =
+            self.stream.read(&mut some).await.map_err(|error| self.error_with_reply(&error.to_string()))?;
+        self.bytes_received += length;
+        self.buffer.lock_buffer().extend_from_slice(&some[..length]);
         Ok(length > 0)
     }
 
-    fn broken(&self, why: &str) -> String {
-        let heard = self.heard.lock_buffer();
+    fn error_with_reply(&self, why: &str) -> String {
+        let heard = self.buffer.lock_buffer();
         if heard.is_empty() { why.to_owned() } else { format!("{why}, after {}", quote_reply(&heard)) }
     }
 
     /// The bytes received and not yet consumed.
     pub(crate) fn received(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.heard.lock_buffer()
+        self.buffer.lock_buffer()
     }
 
     /// Receives until `enough`. Returns `false` if EOF comes first.
-    pub(crate) async fn hear_until(&mut self, mut enough: impl FnMut(&[u8]) -> bool) -> Result<bool, String> {
-        while !enough(&self.heard.lock_buffer()) {
+    pub(crate) async fn receive_until(
+        &mut self,
+        mut enough: impl FnMut(&[u8]) -> bool,
+    ) -> Result<bool, String> {
+        while !enough(&self.buffer.lock_buffer()) {
             if !self.receive_more().await? {
                 return Ok(false);
             }
@@ -336,83 +377,94 @@ impl Dialogue {
     pub(crate) async fn peek<const N: usize>(&mut self) -> Result<[u8; N], String> {
         let mut begin = [0; N];
         let enough = |heard: &[u8]| heard.get(..N).map(|heard| begin.copy_from_slice(heard)).is_some();
-        if self.hear_until(enough).await? { Ok(begin) } else { Err(self.broken("the connection was closed")) }
+        if self.receive_until(enough).await? {
+            Ok(begin)
+        } else {
+            Err(self.error_with_reply("the connection was closed"))
+        }
     }
 
     /// The message for a reply in another protocol. Waits briefly for more of it to quote.
-    pub(crate) async fn strange(&mut self, protocol: &str) -> String {
-        let _as_far_as_it_came = within(WORDS, self.hear_until(|heard| heard.len() >= MAX_QUOTED)).await;
-        format!("the server does not speak {protocol}: {}", quote_reply(&self.heard.lock_buffer()))
+    pub(crate) async fn wrong_protocol(&mut self, protocol: &str) -> String {
+        let _as_far_as_it_came =
+            within(QUOTE_WAIT, self.receive_until(|heard| heard.len() >= MAX_QUOTED)).await;
+        format!("the server does not speak {protocol}: {}", quote_reply(&self.buffer.lock_buffer()))
     }
 
     /// Consumes the next `length` bytes.
     pub(crate) async fn read_bytes(&mut self, length: usize) -> Result<Vec<u8>, String> {
-        if !self.hear_until(|heard| heard.len() >= length).await? {
-            return Err(self.broken("the connection was closed"));
+        if !self.receive_until(|heard| heard.len() >= length).await? {
+            return Err(self.error_with_reply("the connection was closed"));
         }
-        Ok(self.heard.lock_buffer().drain(..length).collect())
+        Ok(self.buffer.lock_buffer().drain(..length).collect())
     }
 
     /// Reads and checks the greeting.
-    pub(crate) async fn greeting(&mut self, manner: ReplySyntax) -> Result<(), ProbeError> {
-        self.step(format!("the greeting of {}", self.at), |talk| talk.reply(manner)).await.map(drop)
+    pub(crate) async fn read_greeting(&mut self, manner: ReplySyntax) -> Result<(), ProbeError> {
+        self.step(format!("the greeting of {}", self.endpoint), |talk| talk.read_reply(manner))
+            .await
+            .map(drop)
     }
 
     /// Sends a command and checks the reply. Messages show only the command's first word, so no password.
-    pub(crate) async fn ask(&mut self, command: &str, manner: ReplySyntax) -> Result<(), ProbeError> {
-        let word = command.split(' ').next().unwrap_or_default();
+    pub(crate) async fn check_command(
+        &mut self,
+        command: &str,
+        manner: ReplySyntax,
+    ) -> Result<(), ProbeError> {
+        let verb = command.split(' ').next().unwrap_or_default();
         let line = format!("{}{command}\r\n", manner.tag);
-        self.send_command(word, line.as_bytes(), manner).await.map(drop)
+        self.send_command(verb, line.as_bytes(), manner).await.map(drop)
     }
 
-    /// Sends `said`, and returns the last line of the reply. Messages call the request `word`.
+    /// Sends `payload`, and returns the last line of the reply. Messages call the request `label`.
     pub(crate) async fn send_command(
         &mut self,
-        word: &str,
-        said: &[u8],
+        label: &str,
+        payload: &[u8],
         manner: ReplySyntax,
     ) -> Result<String, ProbeError> {
-        let what = format!("the response from {} to {word}", self.at);
+        let what = format!("the response from {} to {label}", self.endpoint);
         self.step(what, |talk| async move {
-            talk.send_bytes(said).await?;
-            talk.reply(manner).await
+            talk.send_bytes(payload).await?;
+            talk.read_reply(manner).await
         })
         .await
     }
 
-    async fn reply(&mut self, manner: ReplySyntax) -> Result<String, String> {
+    async fn read_reply(&mut self, manner: ReplySyntax) -> Result<String, String> {
         let (mut first, mut last) = (None::<String>, String::new());
-        let (mut begin, mut looked) = (0, 0); // start of the current line; bytes searched for its end
+        let (mut begin, mut scanned) = (0, 0); // start of the current line; bytes searched for its end
         let whole = |heard: &[u8]| loop {
-            let Some(end) = heard[looked..].iter().position(|byte| *byte == b'\n') else {
-                looked = heard.len();
+            let Some(end) = heard[scanned..].iter().position(|byte| *byte == b'\n') else {
+                scanned = heard.len();
                 return false;
             };
-            last = String::from_utf8_lossy(&heard[begin..looked + end]).trim_end().to_owned();
-            begin = looked + end + 1;
-            looked = begin;
-            if (manner.ends)(first.get_or_insert_with(|| last.clone()), &last) {
+            last = String::from_utf8_lossy(&heard[begin..scanned + end]).trim_end().to_owned();
+            begin = scanned + end + 1;
+            scanned = begin;
+            if (manner.is_complete)(first.get_or_insert_with(|| last.clone()), &last) {
                 return true;
             }
         };
-        if !self.hear_until(whole).await? {
-            return Err(self.broken("the connection was closed"));
+        if !self.receive_until(whole).await? {
+            return Err(self.error_with_reply("the connection was closed"));
         }
-        let all: Vec<u8> = self.heard.lock_buffer().drain(..begin).collect();
-        if (manner.well)(&last) { Ok(last) } else { Err(quote_reply(&all)) }
+        let all: Vec<u8> = self.buffer.lock_buffer().drain(..begin).collect();
+        if (manner.is_success)(&last) { Ok(last) } else { Err(quote_reply(&all)) }
     }
 
     /// The SMTP and FTP check: greeting, `NOOP`, `QUIT`. `well` accepts the reply to `NOOP`.
-    pub(crate) async fn converse(self, well: fn(&str) -> bool) -> Result<(), ProbeError> {
-        let mut talk = self.secured().await?;
-        talk.greeting(coded(|line| line.starts_with("220"))).await?;
-        talk.ask("NOOP", coded(well)).await?;
-        talk.leave("QUIT\r\n");
+    pub(crate) async fn check_noop(self, well: fn(&str) -> bool) -> Result<(), ProbeError> {
+        let mut talk = self.start_tls().await?;
+        talk.read_greeting(numeric_replies(|line| line.starts_with("220"))).await?;
+        talk.check_command("NOOP", numeric_replies(well)).await?;
+        talk.quit("QUIT\r\n");
         Ok(())
     }
 
     /// Sends `goodbye` in the background, so that the server does not log a lost connection.
-    pub(crate) fn leave(mut self, goodbye: impl Into<Vec<u8>>) {
+    pub(crate) fn quit(mut self, goodbye: impl Into<Vec<u8>>) {
         let goodbye = goodbye.into();
         tokio::spawn(within(GOODBYE, async move {
             if self.send_bytes(&goodbye).await.is_ok() {
@@ -428,20 +480,20 @@ pub(crate) struct ReplySyntax {
     /// The prefix of each command.
     pub(crate) tag: &'static str,
     /// Given a reply's first line and its latest, whether it is complete.
-    pub(crate) ends: fn(&str, &str) -> bool,
+    pub(crate) is_complete: fn(&str, &str) -> bool,
     /// Given a reply's last line, whether it means success.
-    pub(crate) well: fn(&str) -> bool,
+    pub(crate) is_success: fn(&str) -> bool,
 }
 
 /// SMTP and FTP replies: `250 text`, or `250-text` and further lines up to such a one.
-pub(crate) const fn coded(well: fn(&str) -> bool) -> ReplySyntax {
+pub(crate) const fn numeric_replies(well: fn(&str) -> bool) -> ReplySyntax {
     let ends = |first: &str, last: &str| {
-        let goes_on =
+        let is_continuation =
             |begin: &&str| begin.ends_with('-') && begin[..3].bytes().all(|byte| byte.is_ascii_digit());
-        let Some(begin) = first.get(..4).filter(goes_on) else { return true };
+        let Some(begin) = first.get(..4).filter(is_continuation) else { return true };
         last.strip_prefix(&begin[..3]).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
     };
-    ReplySyntax { tag: "", ends, well }
+    ReplySyntax { tag: "", is_complete: ends, is_success: well }
 }
 
 #[cfg(test)]

@@ -53,34 +53,34 @@ struct Block([u8; BLOCK]);
 
 const BLOCK: usize = 4096;
 
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let (device, limit) = (order.what.text("device").to_owned(), order.limit);
-    let ready = order.what.text("method") == READY;
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let (device, limit) = (request.what.text("device").to_owned(), request.limit);
+    let ready = request.what.text("method") == READY;
     let what = format!("{} {device}", if ready { "querying" } else { "reading" });
-    let looked = places.run(&what, limit, move || match ready {
-        true => ask(&device, limit),
-        false => read(&device).map_err(|error| error.to_string()),
+    let result = slots.run(&what, limit, move || match ready {
+        true => test_unit_ready(&device, limit),
+        false => read_random_block(&device).map_err(|error| error.to_string()),
     });
-    looked.await?.map(|()| ProbeOutput::default()).map_err(|why| ProbeError::Failed(format!("{what}: {why}")))
+    result.await?.map(|()| ProbeOutput::default()).map_err(|why| ProbeError::Failed(format!("{what}: {why}")))
 }
 
-fn ask(device: &str, limit: Duration) -> Result<(), String> {
+fn test_unit_ready(device: &str, limit: Duration) -> Result<(), String> {
     let disk = OpenOptions::new().read(true).custom_flags(O_NONBLOCK).open(device);
     scsi::ready(disk.map_err(|error| error.to_string())?, limit)
 }
 
-fn read(device: &str) -> io::Result<()> {
+fn read_random_block(device: &str) -> io::Result<()> {
     let disk = OpenOptions::new().read(true).custom_flags(O_DIRECT | O_NONBLOCK).open(device)?;
     let kind = disk.metadata()?.file_type();
     if !kind.is_block_device() && !kind.is_file() {
         return Err(io::Error::other("it is neither a disk nor a file"));
     }
-    let place = place(length(&disk)?).ok_or_else(|| io::Error::other("it is empty"))?;
+    let offset = random_offset(length(&disk)?).ok_or_else(|| io::Error::other("it is empty"))?;
     let mut block = Block([0; BLOCK]);
-    match disk.read_at(&mut block.0, place) {
-        Ok(0) => Err(io::Error::other(format!("no data at byte {place}"))),
+    match disk.read_at(&mut block.0, offset) {
+        Ok(0) => Err(io::Error::other(format!("no data at byte {offset}"))),
         Ok(_) => Ok(()),
-        Err(error) => Err(io::Error::new(error.kind(), format!("{error}, at byte {place}"))),
+        Err(error) => Err(io::Error::new(error.kind(), format!("{error}, at byte {offset}"))),
     }
 }
 
@@ -90,7 +90,7 @@ fn length(mut disk: &File) -> io::Result<u64> {
 }
 
 /// The offset of a random block within `length` bytes.
-fn place(length: u64) -> Option<u64> {
+fn random_offset(length: u64) -> Option<u64> {
     let block = BLOCK as u64;
     let any = RandomState::new().hash_one(length);
     any.checked_rem(length.div_ceil(block)).map(|number| number * block)
@@ -113,21 +113,16 @@ mod tests {
         table,
     };
 
-    async fn seen(
-        device: &Path,
-        method: &str,
-        limit: Duration,
-        places: &BlockingSlots,
-    ) -> Result<(), String> {
+    async fn seen(device: &Path, method: &str, limit: Duration, slots: &BlockingSlots) -> Result<(), String> {
         let own = [("device", text(device.to_str().unwrap())), ("method", text(method))];
-        let order = settings("disk", &own, limit);
-        table::probe_in_process(order, places.clone()).await.map(drop).map_err(|error| error.to_string())
+        let request = settings("disk", &own, limit);
+        table::probe_in_process(request, slots.clone()).await.map(drop).map_err(|error| error.to_string())
     }
 
     fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
         let ended = Command::new(program).args(arguments).output().map_err(|error| error.to_string())?;
-        let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        if ended.status.success() { Ok(said(&ended.stdout)) } else { Err(said(&ended.stderr)) }
+        let to_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        if ended.status.success() { Ok(to_text(&ended.stdout)) } else { Err(to_text(&ended.stderr)) }
     }
 
     /// A loop device, detached on drop.
@@ -154,48 +149,48 @@ mod tests {
 
     #[test]
     fn every_block_has_its_turn() {
-        let places: BTreeSet<u64> = (0..200).filter_map(|_| place(3 * 4096 + 512)).collect();
-        assert_eq!(places, [0, 4096, 8192, 12288].into());
-        assert_eq!(place(0), None);
+        let offsets: BTreeSet<u64> = (0..200).filter_map(|_| random_offset(3 * 4096 + 512)).collect();
+        assert_eq!(offsets, [0, 4096, 8192, 12288].into());
+        assert_eq!(random_offset(0), None);
     }
 
     #[tokio::test]
     async fn a_disk_is_well_until_it_loses_what_it_had() {
-        let folder = tempfile::tempdir_in("/var/tmp").unwrap();
-        let (data, places) = (folder.path().join("data"), BlockingSlots::default());
+        let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+        let (data, slots) = (dir.path().join("data"), BlockingSlots::default());
         fs::write(&data, vec![7; 1 << 20]).unwrap();
-        assert_eq!(seen(&data, READ, LIMIT, &places).await, Ok(()), "a file will do");
+        assert_eq!(seen(&data, READ, LIMIT, &slots).await, Ok(()), "a file will do");
         let Some(device) = Loop::new(&data) else { return };
         let device = Path::new(&device.0);
-        assert_eq!(seen(device, READ, LIMIT, &places).await, Ok(()));
-        let why = seen(device, READY, LIMIT, &places).await.unwrap_err();
+        assert_eq!(seen(device, READ, LIMIT, &slots).await, Ok(()));
+        let why = seen(device, READY, LIMIT, &slots).await.unwrap_err();
         assert_eq!(
             why,
             format!("querying {}: not a SCSI disk: it does not accept SCSI commands", device.display())
         );
         File::options().write(true).open(&data).unwrap().set_len(0).unwrap();
-        let why = seen(device, READ, LIMIT, &places).await.unwrap_err();
+        let why = seen(device, READ, LIMIT, &slots).await.unwrap_err();
         assert!(why.contains("Input/output error (os error 5), at byte "), "{why}");
     }
 
     #[tokio::test]
     async fn a_path_that_is_no_disk_is_reported() {
-        let folder = tempfile::tempdir_in("/var/tmp").unwrap();
+        let dir = tempfile::tempdir_in("/var/tmp").unwrap();
         let (gone, empty, pipe) =
-            (folder.path().join("gone"), folder.path().join("empty"), folder.path().join("pipe"));
+            (dir.path().join("gone"), dir.path().join("empty"), dir.path().join("pipe"));
         fs::write(&empty, "").unwrap();
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         for (device, why) in [(&gone, "No such file"), (&empty, "it is empty"), (&pipe, "")] {
-            let told = seen(device, READ, LIMIT, &BlockingSlots::default()).await.unwrap_err();
-            assert!(told.starts_with(&format!("reading {}: {why}", device.display())), "{told}");
+            let error = seen(device, READ, LIMIT, &BlockingSlots::default()).await.unwrap_err();
+            assert!(error.starts_with(&format!("reading {}: {why}", device.display())), "{error}");
         }
     }
 
     /// Reads from a FUSE file system whose server is stopped: no signal interrupts that.
     #[tokio::test(flavor = "multi_thread")]
     async fn a_disk_that_hangs_is_noticed_and_not_read_again_until_it_is_back() {
-        let folder = tempfile::tempdir_in("/var/tmp").unwrap();
-        let path = |name: &str| folder.path().join(name).display().to_string();
+        let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+        let path = |name: &str| dir.path().join(name).display().to_string();
         let (image, mount) = (path("image"), path("mount"));
         File::create(&image).unwrap().set_len(16 << 20).unwrap();
         fs::create_dir(&mount).unwrap();
@@ -217,8 +212,8 @@ mod tests {
         }
         let file = Path::new(&mount).join("file");
         fs::write(&file, vec![7; 1 << 20]).unwrap();
-        let (pid, places) = (Pid::from_raw(server.id().try_into().unwrap()), BlockingSlots::default());
-        let first = seen(&file, READ, LIMIT, &places).await;
+        let (pid, slots) = (Pid::from_raw(server.id().try_into().unwrap()), BlockingSlots::default());
+        let first = seen(&file, READ, LIMIT, &slots).await;
 
         kill(pid, Signal::SIGSTOP).unwrap();
         // Threads stop one by one, and the server may answer until the last has.
@@ -228,11 +223,11 @@ mod tests {
         while !fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten().all(stopped) {
             tokio::time::sleep(SHORT / 100).await;
         }
-        let late = seen(&file, READ, SHORT, &places).await;
-        let again = seen(&file, READ, SHORT, &places).await;
-        let hanging = places.count();
+        let late = seen(&file, READ, SHORT, &slots).await;
+        let again = seen(&file, READ, SHORT, &slots).await;
+        let hanging = slots.count();
         kill(pid, Signal::SIGCONT).unwrap();
-        let back = seen(&file, READ, LIMIT, &places).await;
+        let back = seen(&file, READ, LIMIT, &slots).await;
         let unmounted = run("umount", &[&mount]);
         let _it_ends_with_its_mount = server.wait();
 

@@ -17,7 +17,7 @@ use tokio::net::{UdpSocket, lookup_host};
 
 use crate::{
     current_step::CurrentStep,
-    dialogue::{REMOTE, ReceiveBuffer, Server, port, unusable},
+    dialogue::{REMOTE, ReceiveBuffer, Server, invalid_setting, port},
     rights::Rights,
     table::{Fault, ProbeType, TEXT, key},
 };
@@ -105,11 +105,11 @@ impl Question {
     fn check_answer(&self, answer: Answer) -> Result<(), String> {
         let found = &answer.addresses;
         match self.contains {
-            _ if answer.code != 0 => Err(refusal(answer.code)),
+            _ if answer.code != 0 => Err(describe_rcode(answer.code)),
             _ if found.is_empty() => Err(format!("the name has no {} record", self.record.type_name())),
             Some(address) if !found.contains(&address) => {
                 let found: Vec<String> = found.iter().map(ToString::to_string).collect();
-                let cut = if answer.cut { " (truncated)" } else { "" };
+                let cut = if answer.truncated { " (truncated)" } else { "" };
                 Err(format!("{}{cut} without {address}", found.join(", ")))
             }
             _ => Ok(()),
@@ -136,22 +136,22 @@ fn encode(name: &str) -> Option<Vec<u8>> {
 }
 
 /// The name and meaning of a response code.
-fn refusal(code: u8) -> String {
-    let words = match code {
+fn describe_rcode(code: u8) -> String {
+    let description = match code {
         1 => "FORMERR: the server did not understand the query",
         2 => "SERVFAIL: the server could not resolve the name",
         3 => "NXDOMAIN: there is no such name",
         5 => "REFUSED: the server refused the query",
         _ => return format!("error {code}"),
     };
-    words.to_owned()
+    description.to_owned()
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Answer {
     code: u8,
     /// The response was truncated.
-    cut: bool,
+    truncated: bool,
     addresses: BTreeSet<IpAddr>,
 }
 
@@ -165,7 +165,7 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
-    fn number(&mut self) -> Option<u16> {
+    fn read_u16(&mut self) -> Option<u16> {
         self.take(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
@@ -185,11 +185,11 @@ impl<'a> Reader<'a> {
 }
 
 /// Parses the response to the query `asked`; `None` for any other packet.
-fn read(answer: &[u8], asked: &[u8]) -> Option<Answer> {
+fn parse_response(answer: &[u8], asked: &[u8]) -> Option<Answer> {
     let mut reader = Reader(answer);
-    let (id, flags, questions) = (reader.take(2)?, reader.number()?, reader.number()?);
-    let (records, _of_others) = (reader.number()?, reader.take(4)?);
-    let mut found = Answer { code: (flags & 15) as u8, cut: flags & 0x0200 != 0, ..Answer::default() };
+    let (id, flags, questions) = (reader.take(2)?, reader.read_u16()?, reader.read_u16()?);
+    let (records, _of_others) = (reader.read_u16()?, reader.take(4)?);
+    let mut found = Answer { code: (flags & 15) as u8, truncated: flags & 0x0200 != 0, ..Answer::default() };
     if id != &asked[..2] || flags & 0x8000 == 0 {
         return None;
     }
@@ -200,10 +200,10 @@ fn read(answer: &[u8], asked: &[u8]) -> Option<Answer> {
         return None;
     }
     for _ in 0..records {
-        let record = address(&mut reader);
+        let record = parse_record(&mut reader);
         match record {
             Some(address) => found.addresses.extend(address),
-            None if found.cut => break,
+            None if found.truncated => break,
             None => return None,
         }
     }
@@ -211,10 +211,10 @@ fn read(answer: &[u8], asked: &[u8]) -> Option<Answer> {
 }
 
 /// Parses the next record: `None` if it is malformed, `Some(None)` if it is not an address.
-fn address(reader: &mut Reader<'_>) -> Option<Option<IpAddr>> {
+fn parse_record(reader: &mut Reader<'_>) -> Option<Option<IpAddr>> {
     reader.skip_name()?;
-    let (kind, class, _time_to_live) = (reader.number()?, reader.number()?, reader.take(4)?);
-    let length = reader.number()?;
+    let (kind, class, _time_to_live) = (reader.read_u16()?, reader.read_u16()?, reader.take(4)?);
+    let length = reader.read_u16()?;
     let data = reader.take(length.into())?;
     let (four, sixteen) = (<[u8; 4]>::try_from(data), <[u8; 16]>::try_from(data));
     Some(match (kind, class) {
@@ -224,18 +224,18 @@ fn address(reader: &mut Reader<'_>) -> Option<Option<IpAddr>> {
     })
 }
 
-async fn run_probe(order: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
-    let question = Question::of(&order.what).map_err(unusable)?;
-    let (doing, heard, at) = (CurrentStep::default(), ReceiveBuffer::default(), question.server.at());
+async fn run_probe(request: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
+    let question = Question::of(&request.what).map_err(invalid_setting)?;
+    let (doing, heard, at) = (CurrentStep::default(), ReceiveBuffer::default(), question.server.endpoint());
     let steps = async {
-        let socket = doing.step(format!("connecting to {at}"), reach(&question.server)).await?;
-        let answered = async { question.check_answer(ask(&socket, &question, &heard).await?) };
+        let socket = doing.step(format!("connecting to {at}"), connect_udp(&question.server)).await?;
+        let answered = async { question.check_answer(send_query(&socket, &question, &heard).await?) };
         doing.step(format!("the response from {at}"), answered).await
     };
-    heard.within(order.limit, &doing, steps).await
+    heard.with_timeout(request.limit, &doing, steps).await
 }
 
-async fn reach(server: &Server) -> Result<UdpSocket, String> {
+async fn connect_udp(server: &Server) -> Result<UdpSocket, String> {
     let to = async {
         let mut found = lookup_host((server.address.as_str(), server.port)).await?;
         let to = found.next().ok_or_else(|| std::io::Error::other("it has no address"))?;
@@ -249,14 +249,18 @@ async fn reach(server: &Server) -> Result<UdpSocket, String> {
 }
 
 /// Retransmits until a response arrives. The last unrelated packet is kept for the timeout message.
-async fn ask(socket: &UdpSocket, question: &Question, heard: &ReceiveBuffer) -> Result<Answer, String> {
+async fn send_query(
+    socket: &UdpSocket,
+    question: &Question,
+    heard: &ReceiveBuffer,
+) -> Result<Answer, String> {
     let id = RandomState::new().hash_one(question.server.port) as u16; // unpredictable
     let packet = question.packet(id);
     let answered = async {
         let mut answer = [0; ANSWER];
         loop {
             let length = socket.recv(&mut answer).await.map_err(|error| error.to_string())?;
-            if let Some(answer) = read(&answer[..length], &packet) {
+            if let Some(answer) = parse_response(&answer[..length], &packet) {
                 return Ok(answer);
             }
             *heard.lock_buffer() = answer[..length].to_vec();

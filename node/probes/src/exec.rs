@@ -19,12 +19,12 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 
 /// The program keeps its slot until it has exited: one in uninterruptible I/O survives SIGKILL, and must not
 /// be started a second time.
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let limit = order.limit;
-    let program = order.program.ok_or_else(|| ProbeError::NotRun("no program is configured".to_owned()))?;
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let limit = request.limit;
+    let program = request.program.ok_or_else(|| ProbeError::NotRun("no program is configured".to_owned()))?;
     // The environment distinguishes monitors and resources that run the same command.
     let key = format!("{:?} {:?}", program.command, program.environment);
-    let place = places.take(key, &program.command.join(" "), limit).await?;
+    let slot = slots.take(key, &program.command.join(" "), limit).await?;
     let base =
         env::current_dir().map_err(|error| ProbeError::NotRun(format!("no working directory: {error}")))?;
     let run = Program {
@@ -35,7 +35,7 @@ async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOu
         limit,
         environment: &program.environment,
     };
-    match run_check(run, &base, place).await {
+    match run_check(run, &base, slot).await {
         Ok(seen) => Ok(ProbeOutput { code: seen.code, first_line: seen.first_line }),
         Err(error @ (ExecError::Timeout { .. } | ExecError::Failed { .. })) => {
             Err(ProbeError::Failed(error.to_string()))

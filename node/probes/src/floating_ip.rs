@@ -9,7 +9,7 @@ use tasuki_core::{
 use tasuki_system::address;
 
 use crate::{
-    dialogue::unusable,
+    dialogue::invalid_setting,
     rights::Rights,
     slots::BlockingSlots,
     table::{Fault, ProbeType, TEXT, key},
@@ -19,22 +19,24 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     name: "floating_ip",
     doc: "the floating IP address in `target` is configured on this server, by Tasuki or otherwise",
     keys: &[key("address", TEXT, "An address to check instead of that of `target`.")],
-    check: |given| if given.text("address").is_empty() { Ok(()) } else { wanted(given).map(drop) },
+    check: |given| {
+        if given.text("address").is_empty() { Ok(()) } else { configured_address(given).map(drop) }
+    },
     rights: Rights::Few,
     run: |order, places| Box::pin(run_probe(order, places)),
 };
 
-fn wanted(given: &TypedConfig) -> Result<IpAddr, Fault> {
+fn configured_address(given: &TypedConfig) -> Result<IpAddr, Fault> {
     let why = || "is not an IP address".to_owned();
     let fault = |_| Fault { key: "address", why: why(), expected: "an address such as `10.1.0.88`" };
     given.text("address").parse().map_err(fault)
 }
 
 /// Runs in a thread, because another program may hold the kernel's network configuration lock.
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let address = wanted(&order.what).map_err(unusable)?;
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let address = configured_address(&request.what).map_err(invalid_setting)?;
     let what = format!("looking up {address}");
-    match places.run(&what, order.limit, move || address::interface_of(address)).await? {
+    match slots.run(&what, request.limit, move || address::interface_of(address)).await? {
         Ok(Some(_)) => Ok(ProbeOutput::default()),
         Ok(None) => Err(ProbeError::Failed(format!("this server does not have {address}"))),
         Err(error) => Err(ProbeError::Late(error.to_string())),
@@ -54,8 +56,8 @@ mod tests {
     #[tokio::test]
     async fn a_server_has_its_own_addresses_and_no_others() {
         let seen = async |address: &str| {
-            let order = settings("floating_ip", &[("address", text(address))], LIMIT);
-            table::probe_in_process(order, BlockingSlots::default())
+            let request = settings("floating_ip", &[("address", text(address))], LIMIT);
+            table::probe_in_process(request, BlockingSlots::default())
                 .await
                 .map(drop)
                 .map_err(|error| error.to_string())

@@ -15,7 +15,9 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     run: |order, places| {
         // 530: the server requires a login first.
         let well = |line: &str| line.starts_with('2') || line.starts_with("530");
-        Box::pin(async move { dialogue::with(&order, &places, PORTS, |talk| talk.converse(well)).await })
+        Box::pin(
+            async move { dialogue::run_dialogue(&order, &places, PORTS, |talk| talk.check_noop(well)).await },
+        )
     },
 };
 
@@ -38,7 +40,7 @@ mod tests {
             })
             .await;
             assert_eq!(seen("ftp", well.at, &[], LIMIT).await, Ok(()));
-            well.was_told("NOOP\r\nQUIT\r\n").await;
+            well.expect_received("NOOP\r\nQUIT\r\n").await;
         }
     }
 

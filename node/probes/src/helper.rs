@@ -32,7 +32,7 @@ pub const HELPER_COMMAND: &str = "__look";
 #[must_use]
 pub fn run_helper(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let few = arguments.next().is_none_or(|rights| rights != Rights::Node.as_argument());
-    match prepare(few).and_then(serve) {
+    match prepare_process(few).and_then(serve) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("the health check helper failed: {error}");
@@ -41,13 +41,13 @@ pub fn run_helper(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn prepare(few: bool) -> io::Result<StdStream> {
+fn prepare_process(few: bool) -> io::Result<StdStream> {
     tasuki_system::scheduling::expose_to_oom_killer(None);
     let node: OwnedFd = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3)?;
     dup2_stdin(File::open("/dev/null")?)?;
     // On a busy machine, responses must be noticed in time, or healthy services would seem slow.
     scheduling::thread_ahead();
-    if few && let Err(why) = rights::give_up() {
+    if few && let Err(why) = rights::drop_privileges() {
         // Probing with too many privileges is better than not probing.
         eprintln!("the health check helper cannot drop its privileges: {why}");
     }
@@ -62,7 +62,8 @@ fn prepare(few: bool) -> io::Result<StdStream> {
 fn serve(node: StdStream) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // Spawned as a task: each wake-up of the `block_on` future costs a system call.
-    let served = runtime.block_on(async { tokio::spawn(answer(UnixStream::from_std(node)?)).await? });
+    let served =
+        runtime.block_on(async { tokio::spawn(handle_requests(UnixStream::from_std(node)?)).await? });
     runtime.shutdown_background(); // do not wait for hung threads
     match served {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()), // the node has ended
@@ -70,36 +71,36 @@ fn serve(node: StdStream) -> io::Result<()> {
     }
 }
 
-async fn answer(node: UnixStream) -> io::Result<()> {
+async fn handle_requests(node: UnixStream) -> io::Result<()> {
     let (mut from, mut to) = node.into_split();
-    let (say, mut said) = mpsc::unbounded_channel::<Frame>();
-    let writing = tokio::spawn(async move { wire::write_all(&mut to, &mut said).await });
-    let (places, mut inbox) = (BlockingSlots::default(), Inbox::default());
-    let mut under_way: BTreeMap<u64, AbortHandle> = BTreeMap::new();
+    let (reply_tx, mut reply_rx) = mpsc::unbounded_channel::<Frame>();
+    let writing = tokio::spawn(async move { wire::write_all(&mut to, &mut reply_rx).await });
+    let (slots, mut inbox) = (BlockingSlots::default(), Inbox::default());
+    let mut in_flight: BTreeMap<u64, AbortHandle> = BTreeMap::new();
     while !writing.is_finished() {
         inbox.read_more(&mut from).await?;
-        under_way.retain(|_, looking| !looking.is_finished());
+        in_flight.retain(|_, looking| !looking.is_finished());
         while let Some(asked) = inbox.next()? {
             match asked {
-                HelperRequest::Look(number, order) => {
-                    let (say, places) = (say.clone(), places.clone());
+                HelperRequest::Look(number, request) => {
+                    let (reply_tx, slots) = (reply_tx.clone(), slots.clone());
                     let looking = tokio::spawn(async move {
-                        let seen = table::probe_in_process(order, places).await;
-                        let said = Frame::of(&HelperReply::Seen(number, seen)).or_else(|error| {
+                        let seen = table::probe_in_process(request, slots).await;
+                        let reply_rx = Frame::encode(&HelperReply::Seen(number, seen)).or_else(|error| {
                             let too_much = ProbeError::Failed(format!("cannot encode the result: {error}"));
-                            Frame::of(&HelperReply::Seen(number, Err(too_much)))
+                            Frame::encode(&HelperReply::Seen(number, Err(too_much)))
                         });
-                        let _the_node_has_ended = said.map(|said| say.send(said));
+                        let _the_node_has_ended = reply_rx.map(|reply_rx| reply_tx.send(reply_rx));
                     });
-                    under_way.insert(number, looking.abort_handle());
+                    in_flight.insert(number, looking.abort_handle());
                 }
                 HelperRequest::Drop(number) => {
-                    if let Some(looking) = under_way.remove(&number) {
+                    if let Some(looking) = in_flight.remove(&number) {
                         looking.abort();
                     }
                 }
                 HelperRequest::Moves => {
-                    let _the_node_has_ended = say.send(Frame::of(&HelperReply::Moves)?);
+                    let _the_node_has_ended = reply_tx.send(Frame::encode(&HelperReply::Moves)?);
                 }
             }
         }

@@ -55,7 +55,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
             "A world-readable file of CA certificates to trust instead of those of the system.",
         ),
     ],
-    check: |given| Target::of(given).map(drop),
+    check: |given| Target::from_config(given).map(drop),
     rights: Rights::Few,
     run: |order, places| Box::pin(run_probe(order, places)),
 };
@@ -65,12 +65,12 @@ const READ: usize = 1 << 20;
 /// Maximum characters of a body in a failure message.
 const MAX_QUOTED: usize = 120;
 /// How long to wait for the body of a response with an unexpected status.
-const WORDS_WITHIN: Duration = Duration::from_secs(1);
+const ERROR_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The request, and the expected response.
 #[derive(Debug)]
 struct Target {
-    secure: bool,
+    use_tls: bool,
     /// The host to connect to, without the brackets of an IPv6 address.
     server: String,
     port: u16,
@@ -78,7 +78,7 @@ struct Target {
     /// The `Host` header.
     host: String,
     /// The name that the certificate must match.
-    name: String,
+    tls_name: String,
     statuses: Vec<(u16, u16)>,
     contains: Option<String>,
     ca: Option<String>,
@@ -87,7 +87,7 @@ struct Target {
 }
 
 impl Target {
-    fn of(given: &TypedConfig) -> Result<Self, Fault> {
+    fn from_config(given: &TypedConfig) -> Result<Self, Fault> {
         let text = |key| Some(given.text(key)).filter(|text| !text.is_empty()).map(ToOwned::to_owned);
         let url = given.text("url");
         let wrong = |why: String| Fault {
@@ -119,18 +119,18 @@ impl Target {
             let why = "is not a valid host name".to_owned();
             return Err(Fault { key: "host", why, expected: "a name such as `shop.example.com`" });
         }
-        let statuses = given.names("status").map(statuses).collect::<Option<Vec<_>>>();
+        let statuses = given.names("status").map(parse_status_range).collect::<Option<Vec<_>>>();
         let statuses = statuses.filter(|all| !all.is_empty()).ok_or_else(|| Fault {
             key: "status",
             why: "is not a status code or a range of codes".to_owned(),
             expected: "codes from 100 to 599, such as `200` or `200-299`",
         })?;
         Ok(Self {
-            secure,
+            use_tls: secure,
             port: authority.port_u16().unwrap_or(if secure { 443 } else { 80 }),
             path: uri.path_and_query().map_or("/", |path| path.as_str()).to_owned(),
             host: site.clone().unwrap_or_else(|| authority.as_str().to_owned()),
-            name: site.unwrap_or_else(|| server.clone()),
+            tls_name: site.unwrap_or_else(|| server.clone()),
             server,
             statuses,
             contains: text("contains"),
@@ -160,16 +160,16 @@ impl Target {
             Some(text) => write!(why, " without {text:?}").unwrap_or_default(),
             None => return Ok(()),
         }
-        let words = words(body);
-        if !words.is_empty() {
-            write!(why, ", {words:?}").unwrap_or_default();
+        let summary = summarise_body(body);
+        if !summary.is_empty() {
+            write!(why, ", {summary:?}").unwrap_or_default();
         }
         Err(why)
     }
 }
 
 /// `200` or `200-299`.
-fn statuses(text: &str) -> Option<(u16, u16)> {
+fn parse_status_range(text: &str) -> Option<(u16, u16)> {
     let (low, high) = text.split_once('-').unwrap_or((text, text));
     let code = |text: &str| text.trim().parse().ok().filter(|code| (100..600).contains(code));
     Some((code(low)?, code(high)?)).filter(|(low, high)| low <= high)
@@ -180,7 +180,7 @@ fn contains(body: &[u8], text: &[u8]) -> bool {
 }
 
 /// Summarises a body for a message: the HTML title, or the first line of text.
-fn words(body: &[u8]) -> String {
+fn summarise_body(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(&body[..body.len().min(1 << 16)]);
     let title = text.split_once("<title>").and_then(|(_, rest)| rest.split_once("</title>"));
     let plain = |line: &str| {
@@ -199,21 +199,24 @@ fn words(body: &[u8]) -> String {
     line.chars().take(MAX_QUOTED).collect()
 }
 
-pub(crate) async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let target = Target::of(&order.what)
+pub(crate) async fn run_probe(
+    request: ProbeRequest,
+    slots: BlockingSlots,
+) -> Result<ProbeOutput, ProbeError> {
+    let target = Target::from_config(&request.what)
         .map_err(|fault| ProbeError::NotRun(format!("{} {}", fault.key, fault.why)))?;
-    let tls = match target.secure {
-        true => Some(tls::connector(target.ca.clone(), &places, order.limit).await?),
+    let tls = match target.use_tls {
+        true => Some(tls::connector(target.ca.clone(), &slots, request.limit).await?),
         false => None,
     };
     let doing = CurrentStep::default();
     // The future is large: pin it here instead of moving it.
-    let answer = pin!(answer(&target, tls, &doing));
-    let (status, body) = doing.within(order.limit, answer).await?;
+    let answer = pin!(fetch(&target, tls, &doing));
+    let (status, body) = doing.with_timeout(request.limit, answer).await?;
     target.check_response(status, &body).map(|()| ProbeOutput::default()).map_err(ProbeError::Failed)
 }
 
-async fn answer(
+async fn fetch(
     target: &Target,
     tls: Option<TlsConnector>,
     doing: &CurrentStep,
@@ -223,15 +226,15 @@ async fn answer(
     let asking = format!("the response from {at}");
     let Some(tls) = tls else {
         let mut connected = connected;
-        let answered = doing.step(asking, ask(target, &mut connected.stream, false)).await;
+        let answered = doing.step(asking, send_request(target, &mut connected.stream, false)).await;
         connected.hang_up().await;
         return answered;
     };
     // Boxed: the TLS future is large, and would enlarge every plain HTTP probe.
     let secured = async {
-        let secured = tls::secure(&tls, &target.name, connected.stream);
+        let secured = tls::handshake(&tls, &target.tls_name, connected.stream);
         let secured = doing.step(format!("TLS with {at}"), secured).await?;
-        doing.step(asking, ask(target, secured, true)).await
+        doing.step(asking, send_request(target, secured, true)).await
     };
     Box::pin(secured).await
 }
@@ -240,7 +243,7 @@ async fn connect(target: &Target) -> Result<Connection, String> {
     let mut why = "the name has no address".to_owned();
     let known = lookup_host((target.server.as_str(), target.port)).await;
     for at in known.map_err(|error| error.to_string())? {
-        match Connection::to(at).await {
+        match Connection::connect(at).await {
             Ok(connected) => return Ok(connected),
             Err(error) => why = error.to_string(),
         }
@@ -248,13 +251,13 @@ async fn connect(target: &Target) -> Result<Connection, String> {
     Err(why)
 }
 
-/// Sends the request and reads the response. `says_goodbye` shuts the stream down, which TLS needs.
-async fn ask(
+/// Sends the request and reads the response. `shut_down` shuts the stream down, which TLS needs.
+async fn send_request(
     target: &Target,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
-    says_goodbye: bool,
+    shut_down: bool,
 ) -> Result<(StatusCode, Vec<u8>), String> {
-    let failed = |error: hyper::Error| explain(&error);
+    let failed = |error: hyper::Error| error_chain(&error);
     let (mut client, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
     let method = if target.body.is_some() { Request::post(&target.path) } else { Request::get(&target.path) };
     let method = match &target.body {
@@ -273,21 +276,22 @@ async fn ask(
         let (status, mut body) = (answer.status(), Vec::new());
         if !target.expects(status) {
             // The body is only for the message, so wait briefly.
-            let _as_far_as_it_came = within(WORDS_WITHIN, read(answer, &mut body, |_| false)).await;
+            let _as_far_as_it_came =
+                within(ERROR_BODY_TIMEOUT, read_body(answer, &mut body, |_| false)).await;
         } else if let Some(text) = &target.contains {
-            let mut looked = 0; // bytes already searched
+            let mut searched = 0; // bytes already searched
             let found = |body: &[u8]| {
-                let found = contains(&body[looked..], text.as_bytes());
-                looked = body.len().saturating_sub(text.len());
+                let found = contains(&body[searched..], text.as_bytes());
+                searched = body.len().saturating_sub(text.len());
                 found
             };
-            read(answer, &mut body, found).await.map_err(failed)?;
+            read_body(answer, &mut body, found).await.map_err(failed)?;
         }
         Ok::<_, String>((status, body))
     };
     // The connection moves only while it is polled, and may end before the answer has been read.
     let moving = async {
-        let _the_answer_says_it = match says_goodbye {
+        let _the_answer_says_it = match shut_down {
             true => connection.await,
             false => connection.without_shutdown().await.map(drop),
         };
@@ -300,7 +304,7 @@ async fn ask(
 }
 
 /// Reads into `body` until `enough`, or [`READ`] bytes.
-async fn read(
+async fn read_body(
     mut answer: Response<Incoming>,
     body: &mut Vec<u8>,
     mut enough: impl FnMut(&[u8]) -> bool,
@@ -315,7 +319,7 @@ async fn read(
 }
 
 /// An error with its sources, which hyper's `Display` omits.
-fn explain(error: &dyn std::error::Error) -> String {
+fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {

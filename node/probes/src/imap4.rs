@@ -14,29 +14,31 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     keys: &dialogue::keys("Its port; by default 143, or 993 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { dialogue::with(&order, &places, PORTS, converse).await }),
+    run: |order, places| {
+        Box::pin(async move { dialogue::run_dialogue(&order, &places, PORTS, converse).await })
+    },
 };
 
 const PORTS: Ports = (143, 993);
 
 const GREETING: ReplySyntax = ReplySyntax {
     tag: "",
-    ends: |_, _| true,
-    well: |line| ["* OK", "* PREAUTH"].iter().any(|word| line.starts_with(word)),
+    is_complete: |_, _| true,
+    is_success: |line| ["* OK", "* PREAUTH"].iter().any(|word| line.starts_with(word)),
 };
 
 /// Untagged lines are skipped, except `BYE`. A continuation request (`+`) ends the reply.
 const ANSWER: ReplySyntax = ReplySyntax {
     tag: "a ",
-    ends: |_, last| !last.starts_with("* ") || last.starts_with("* BYE"),
-    well: |line| line.starts_with("a OK"),
+    is_complete: |_, last| !last.starts_with("* ") || last.starts_with("* BYE"),
+    is_success: |line| line.starts_with("a OK"),
 };
 
 async fn converse(talk: Dialogue) -> Result<(), ProbeError> {
-    let mut talk = talk.secured().await?;
-    talk.greeting(GREETING).await?;
-    talk.ask("NOOP", ANSWER).await?;
-    talk.leave("b LOGOUT\r\n");
+    let mut talk = talk.start_tls().await?;
+    talk.read_greeting(GREETING).await?;
+    talk.check_command("NOOP", ANSWER).await?;
+    talk.quit("b LOGOUT\r\n");
     Ok(())
 }
 
@@ -54,7 +56,7 @@ mod tests {
         })
         .await;
         assert_eq!(seen("imap4", well.at, &[], LIMIT).await, Ok(()));
-        well.was_told("a NOOP\r\nb LOGOUT\r\n").await;
+        well.expect_received("a NOOP\r\nb LOGOUT\r\n").await;
     }
 
     #[tokio::test]

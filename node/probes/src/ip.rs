@@ -21,14 +21,14 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 };
 
 /// Pings all addresses concurrently.
-async fn run_probe(order: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
+async fn run_probe(request: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
     let mut asked = JoinSet::new();
-    for address in order.what.names("addresses") {
+    for address in request.what.names("addresses") {
         let wrong =
             |error: AddrParseError| ProbeError::NotRun(format!("{address} is not an IP address: {error}"));
-        asked.spawn(ask(address.parse().map_err(wrong)?, order.limit));
+        asked.spawn(ping(address.parse().map_err(wrong)?, request.limit));
     }
-    let any = order.what.flag("any");
+    let any = request.what.flag("any");
     let needed = if any { 1 } else { asked.len() };
     let (mut well, mut wrong, mut late) = (0, Vec::new(), None);
     while let Some(answer) = asked.join_next().await {
@@ -49,7 +49,7 @@ async fn run_probe(order: ProbeRequest) -> Result<ProbeOutput, ProbeError> {
     }
 }
 
-async fn ask(address: IpAddr, limit: Duration) -> Result<(), ProbeError> {
+async fn ping(address: IpAddr, limit: Duration) -> Result<(), ProbeError> {
     match echo::echo(address, limit).await {
         Ok(_took) => Ok(()),
         Err(error @ EchoError::NotPermitted { .. }) => Err(ProbeError::Late(error.to_string())),

@@ -29,9 +29,9 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         HOST,
         CA,
     ],
-    check,
+    check: check_config,
     rights: Rights::Few,
-    run: |order, places| Box::pin(run_probe(order, places)),
+    run: |probe_request, places| Box::pin(run_probe(probe_request, places)),
 };
 
 const PORTS: Ports = (389, 636);
@@ -42,14 +42,14 @@ const MOST: usize = 1 << 16;
 mod is {
     pub(super) const NUMBER: u8 = 0x02;
     pub(super) const TEXT: u8 = 0x04;
-    pub(super) const WORD: u8 = 0x0A;
+    pub(super) const ENUMERATED: u8 = 0x0A;
     pub(super) const MESSAGE: u8 = 0x30;
     pub(super) const LOG_IN: u8 = 0x60;
     pub(super) const GOODBYE: u8 = 0x42;
     pub(super) const PASSWORD: u8 = 0x80;
 }
 
-fn check(given: &TypedConfig) -> Result<(), Fault> {
+fn check_config(given: &TypedConfig) -> Result<(), Fault> {
     let server = Server::of(given, PORTS)?;
     let (user, password) = (given.text("user"), given.text(PASSWORD_FILE.name));
     let fault = |key, why: &str, expected| Err(Fault { key, why: why.to_owned(), expected });
@@ -69,21 +69,21 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
     }
 }
 
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let (user, password) = (order.what.text("user"), order.what.text("password"));
-    dialogue::with(&order, &places, PORTS, |talk| converse(talk, user, password)).await
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let (user, password) = (request.what.text("user"), request.what.text("password"));
+    dialogue::run_dialogue(&request, &slots, PORTS, |talk| converse(talk, user, password)).await
 }
 
 async fn converse(talk: Dialogue, user: &str, password: &str) -> Result<(), ProbeError> {
-    let mut talk = talk.secured().await?;
-    let what = format!("the login at {}", talk.at());
-    talk.step(what, |talk| log_in(talk, user, password)).await?;
-    talk.leave(message(2, &part(is::GOODBYE, &[])));
+    let mut talk = talk.start_tls().await?;
+    let what = format!("the login at {}", talk.endpoint());
+    talk.step(what, |talk| bind(talk, user, password)).await?;
+    talk.quit(encode_message(2, &encode_tlv(is::GOODBYE, &[])));
     Ok(())
 }
 
 /// Encodes tag, length and value.
-fn part(kind: u8, content: &[u8]) -> Vec<u8> {
+fn encode_tlv(kind: u8, content: &[u8]) -> Vec<u8> {
     let length = content.len();
     let size = match u8::try_from(length) {
         Ok(short @ ..0x80) => vec![short],
@@ -92,40 +92,42 @@ fn part(kind: u8, content: &[u8]) -> Vec<u8> {
     [&[kind][..], &size, content].concat()
 }
 
-fn message(number: u8, content: &[u8]) -> Vec<u8> {
-    part(is::MESSAGE, &[&part(is::NUMBER, &[number]), content].concat())
+fn encode_message(number: u8, content: &[u8]) -> Vec<u8> {
+    encode_tlv(is::MESSAGE, &[&encode_tlv(is::NUMBER, &[number]), content].concat())
 }
 
-async fn log_in(talk: &mut Dialogue, user: &str, password: &str) -> Result<(), String> {
-    let version_3 = part(is::NUMBER, &[3]);
-    let who = [version_3, part(is::TEXT, user.as_bytes()), part(is::PASSWORD, password.as_bytes())];
-    talk.send_bytes(&message(1, &part(is::LOG_IN, &who.concat()))).await?;
+async fn bind(talk: &mut Dialogue, user: &str, password: &str) -> Result<(), String> {
+    let version_3 = encode_tlv(is::NUMBER, &[3]);
+    let who =
+        [version_3, encode_tlv(is::TEXT, user.as_bytes()), encode_tlv(is::PASSWORD, password.as_bytes())];
+    talk.send_bytes(&encode_message(1, &encode_tlv(is::LOG_IN, &who.concat()))).await?;
     let [kind, first] = talk.peek::<2>().await?;
     let more = usize::from(first & 0x7F); // bytes of the length, where it is long
     if kind != is::MESSAGE || (first >= 0x80 && !(1..=4).contains(&more)) {
-        return Err(talk.strange("LDAP").await);
+        return Err(talk.wrong_protocol("LDAP").await);
     }
     let mut size = 2;
     if first >= 0x80 {
         size += more;
-        talk.hear_until(|heard| heard.len() >= size).await?;
+        talk.receive_until(|heard| heard.len() >= size).await?;
     }
-    let length = next(&talk.received()).map(|(_, length, _)| length);
+    let length = parse_header(&talk.received()).map(|(_, length, _)| length);
     match length {
         Some(length) if length <= MOST => {
             let answer = talk.read_bytes(size + length).await?;
-            judge(&answer[size..], user.is_empty()).unwrap_or_else(|| Err(strange(&answer)))
+            check_bind_response(&answer[size..], user.is_empty())
+                .unwrap_or_else(|| Err(not_ldap_message(&answer)))
         }
-        _ => Err(talk.strange("LDAP").await),
+        _ => Err(talk.wrong_protocol("LDAP").await),
     }
 }
 
-fn strange(answer: &[u8]) -> String {
+fn not_ldap_message(answer: &[u8]) -> String {
     format!("the server does not speak LDAP: {}", quote_reply(answer))
 }
 
 /// The tag and length of the first element, and all bytes after them.
-fn next(bytes: &[u8]) -> Option<(u8, usize, &[u8])> {
+fn parse_header(bytes: &[u8]) -> Option<(u8, usize, &[u8])> {
     let (&[kind, first], rest) = bytes.split_first_chunk::<2>()?;
     if first < 0x80 {
         return Some((kind, first.into(), rest));
@@ -136,25 +138,26 @@ fn next(bytes: &[u8]) -> Option<(u8, usize, &[u8])> {
 }
 
 /// Consumes the first element, which must have the tag `wanted`.
-fn take<'a>(bytes: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
+fn take_element<'a>(bytes: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
     let all = *bytes;
-    let (kind, length, rest) = next(all)?;
+    let (kind, length, rest) = parse_header(all)?;
     let (content, rest) = rest.split_at_checked(length)?;
     *bytes = rest;
     (kind == wanted).then_some(content)
 }
 
 /// Interprets a bind response; `None` if it is malformed.
-fn judge(mut answer: &[u8], anybody: bool) -> Option<Result<(), String>> {
-    take(&mut answer, is::NUMBER)?;
+fn check_bind_response(mut answer: &[u8], anonymous: bool) -> Option<Result<(), String>> {
+    take_element(&mut answer, is::NUMBER)?;
     // A bind response, or a notice of disconnection.
-    let (0x61 | 0x78, _, mut result) = next(answer)? else { return None };
-    let &[code] = take(&mut result, is::WORD)? else { return None };
-    let (_nearest_known, words) = (take(&mut result, is::TEXT)?, take(&mut result, is::TEXT)?);
+    let (0x61 | 0x78, _, mut result) = parse_header(answer)? else { return None };
+    let &[code] = take_element(&mut result, is::ENUMERATED)? else { return None };
+    let (_nearest_known, diagnostic) =
+        (take_element(&mut result, is::TEXT)?, take_element(&mut result, is::TEXT)?);
     let why = match code {
         0 => return Some(Ok(())),
         // The server requires authentication or TLS, so it is healthy.
-        8 | 13 | 48 | 49 if anybody => return Some(Ok(())),
+        8 | 13 | 48 | 49 if anonymous => return Some(Ok(())),
         8 => "stronger authentication is required",
         13 => "TLS is required",
         32 | 34 | 48 | 49 => "authentication failed",
@@ -163,8 +166,9 @@ fn judge(mut answer: &[u8], anybody: bool) -> Option<Result<(), String>> {
         53 => "the server is unwilling to perform",
         _ => "the bind was refused",
     };
-    let words = if words.is_empty() { String::new() } else { format!(", {}", quote_reply(words)) };
-    Some(Err(format!("{why} (code {code}){words}")))
+    let diagnostic =
+        if diagnostic.is_empty() { String::new() } else { format!(", {}", quote_reply(diagnostic)) };
+    Some(Err(format!("{why} (code {code}){diagnostic}")))
 }
 
 #[cfg(test)]
@@ -174,30 +178,39 @@ mod tests {
     use tasuki_core::config::Value;
 
     use super::*;
-    use crate::dialogue::mock::{self, LIMIT, order, seen, serve, text};
+    use crate::dialogue::mock::{self, LIMIT, probe_request, seen, serve, text};
 
-    fn answer(code: u8, words: &str) -> Vec<u8> {
-        let parts = [part(is::WORD, &[code]), part(is::TEXT, b""), part(is::TEXT, words.as_bytes())];
-        message(1, &part(0x61, &parts.concat()))
+    fn answer(code: u8, diagnostic: &str) -> Vec<u8> {
+        let parts = [
+            encode_tlv(is::ENUMERATED, &[code]),
+            encode_tlv(is::TEXT, b""),
+            encode_tlv(is::TEXT, diagnostic.as_bytes()),
+        ];
+        encode_message(1, &encode_tlv(0x61, &parts.concat()))
     }
 
     #[tokio::test]
     async fn a_directory_that_asks_who_we_are_is_well_and_one_that_is_busy_is_not() {
-        for (code, words) in [(0, ""), (48, "anonymous bind disallowed"), (13, "TLS required")] {
-            let server = serve("", move |_| answer(code, words)).await;
+        for (code, diagnostic) in [(0, ""), (48, "anonymous bind disallowed"), (13, "TLS required")] {
+            let server = serve("", move |_| answer(code, diagnostic)).await;
             assert_eq!(seen("ldap", server.at, &[], LIMIT).await, Ok(()));
-            server.was_told(b"0\x0C\x02\x01\x01`\x07\x02\x01\x03\x04\0\x80\x000\x05\x02\x01\x02B\0").await;
+            server
+                .expect_received(b"0\x0C\x02\x01\x01`\x07\x02\x01\x03\x04\0\x80\x000\x05\x02\x01\x02B\0")
+                .await;
         }
         let busy = serve("", |_| answer(51, &"too many operations ".repeat(20))).await;
         let why = seen("ldap", busy.at, &[], LIMIT).await.unwrap_err();
-        let words = "the server is busy (code 51), \"too many operations";
-        assert!(why.starts_with(&format!("the login at {}: {words}", busy.at)) && why.len() < 300, "{why}");
+        let diagnostic = "the server is busy (code 51), \"too many operations";
+        assert!(
+            why.starts_with(&format!("the login at {}: {diagnostic}", busy.at)) && why.len() < 300,
+            "{why}"
+        );
         let user = [("user", text("cn=watch")), ("password", text("pencil"))];
         let refuses = serve("", |_| answer(49, "")).await;
         let why = seen("ldap", refuses.at, &user, LIMIT).await.unwrap_err();
         assert!(why.ends_with("authentication failed (code 49)"), "{why}");
-        let told = refuses.told();
-        assert!(told.ends_with(b"\x04\x08cn=watch\x80\x06pencil"), "{told:?}");
+        let received = refuses.received();
+        assert!(received.ends_with(b"\x04\x08cn=watch\x80\x06pencil"), "{received:?}");
     }
 
     #[tokio::test]
@@ -217,7 +230,8 @@ mod tests {
     #[test]
     fn a_password_is_not_sent_in_clear_text() {
         let fault = |own: &[(&str, Value)]| {
-            check(&order("ldap", ([10, 1, 0, 1], 389).into(), own, LIMIT).what).map_err(|fault| fault.key)
+            check_config(&probe_request("ldap", ([10, 1, 0, 1], 389).into(), own, LIMIT).what)
+                .map_err(|fault| fault.key)
         };
         let user = ("user", text("cn=watch"));
         let file = ("password_file", text("/etc/tasuki/ldap.password"));

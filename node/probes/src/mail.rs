@@ -9,7 +9,7 @@ use tasuki_core::{
 };
 
 use crate::{
-    dialogue::{self, Dialogue, Ports, ReplySyntax, coded},
+    dialogue::{self, Dialogue, Ports, ReplySyntax, numeric_replies},
     rights::Rights,
     slots::BlockingSlots,
     table::ProbeType,
@@ -21,42 +21,42 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Few,
-    run: |order, places| Box::pin(send(order, places)),
+    run: |probe_request, places| Box::pin(send(probe_request, places)),
 };
 
 const PORTS: Ports = (25, 465);
 /// Bytes per line of the base64 body.
 const LINE: usize = 57;
 /// Bytes per encoded word of a header.
-const WORD: usize = 42;
+const ENCODED_WORD_BYTES: usize = 42;
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /// Returns the server's final reply.
-async fn send(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let said = Arc::new(Mutex::new(String::new()));
-    let (mail, say) = (order.what.clone(), said.clone());
-    dialogue::with(&order, &places, PORTS, |talk| async move {
-        let answer = hand_over(talk, &mail).await?;
-        *say.lock().unwrap_or_else(PoisonError::into_inner) = answer;
+async fn send(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let final_reply = Arc::new(Mutex::new(String::new()));
+    let (mail, reply_slot) = (request.what.clone(), final_reply.clone());
+    dialogue::run_dialogue(&request, &slots, PORTS, |talk| async move {
+        let answer = deliver(talk, &mail).await?;
+        *reply_slot.lock().unwrap_or_else(PoisonError::into_inner) = answer;
         Ok(())
     })
     .await?;
-    let first_line = said.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let first_line = final_reply.lock().unwrap_or_else(PoisonError::into_inner).clone();
     Ok(ProbeOutput { code: 0, first_line })
 }
 
-async fn hand_over(talk: Dialogue, mail: &TypedConfig) -> Result<String, ProbeError> {
-    const DONE: ReplySyntax = coded(|line| line.starts_with("250"));
-    let hello = format!("EHLO {}", own_name());
+async fn deliver(talk: Dialogue, mail: &TypedConfig) -> Result<String, ProbeError> {
+    const DONE: ReplySyntax = numeric_replies(|line| line.starts_with("250"));
+    let hello = format!("EHLO {}", hostname());
     let in_plain = mail.flag("starttls");
-    let mut talk = if in_plain { talk } else { talk.secured().await? };
-    talk.greeting(coded(|line| line.starts_with("220"))).await?;
-    talk.ask(&hello, DONE).await?;
+    let mut talk = if in_plain { talk } else { talk.start_tls().await? };
+    talk.read_greeting(numeric_replies(|line| line.starts_with("220"))).await?;
+    talk.check_command(&hello, DONE).await?;
     if in_plain {
-        talk.ask("STARTTLS", coded(|line| line.starts_with("220"))).await?;
-        talk = talk.secured().await?;
-        talk.ask(&hello, DONE).await?;
+        talk.check_command("STARTTLS", numeric_replies(|line| line.starts_with("220"))).await?;
+        talk = talk.start_tls().await?;
+        talk.check_command(&hello, DONE).await?;
     }
     let user = mail.text("user");
     if !user.is_empty() {
@@ -65,13 +65,14 @@ async fn hand_over(talk: Dialogue, mail: &TypedConfig) -> Result<String, ProbeEr
             return Err(ProbeError::NotRun(why));
         }
         let secret = STANDARD.encode(format!("\0{user}\0{}", mail.text("password")));
-        talk.ask(&format!("AUTH PLAIN {secret}"), coded(|line| line.starts_with("235"))).await?;
+        talk.check_command(&format!("AUTH PLAIN {secret}"), numeric_replies(|line| line.starts_with("235")))
+            .await?;
     }
-    talk.ask(&format!("MAIL FROM:<{}>", mail.text("from")), DONE).await?;
+    talk.check_command(&format!("MAIL FROM:<{}>", mail.text("from")), DONE).await?;
     let (mut refused, mut taken) = (None, false);
     for to in mail.names("to") {
-        let manner = coded(|line| line.starts_with("25"));
-        match talk.ask(&format!("RCPT TO:<{to}>"), manner).await {
+        let manner = numeric_replies(|line| line.starts_with("25"));
+        match talk.check_command(&format!("RCPT TO:<{to}>"), manner).await {
             Ok(()) => taken = true,
             // Still deliver to the other recipients.
             Err(why) => refused = refused.or(Some(format!("{to}: {why}"))),
@@ -80,9 +81,9 @@ async fn hand_over(talk: Dialogue, mail: &TypedConfig) -> Result<String, ProbeEr
     if !taken {
         return Err(ProbeError::Failed(refused.unwrap_or_else(|| "there are no recipients".to_owned())));
     }
-    talk.ask("DATA", coded(|line| line.starts_with("354"))).await?;
-    let answer = talk.send_command("the mail", written(mail).as_bytes(), DONE).await?;
-    talk.leave("QUIT\r\n");
+    talk.check_command("DATA", numeric_replies(|line| line.starts_with("354"))).await?;
+    let answer = talk.send_command("the mail", encode_message(mail).as_bytes(), DONE).await?;
+    talk.quit("QUIT\r\n");
     Ok(match refused {
         Some(refused) => format!("{answer}, but not for {refused}"),
         None => answer,
@@ -90,7 +91,7 @@ async fn hand_over(talk: Dialogue, mail: &TypedConfig) -> Result<String, ProbeEr
 }
 
 /// This machine's host name.
-fn own_name() -> String {
+fn hostname() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let name = name.trim().to_owned();
     let is_name =
@@ -99,17 +100,17 @@ fn own_name() -> String {
 }
 
 /// The message in wire format, with the final dot. Subject and body cannot inject a command or a header.
-fn written(mail: &TypedConfig) -> String {
+fn encode_message(mail: &TypedConfig) -> String {
     let from = mail.text("from");
     let to: Vec<String> = mail.names("to").map(|to| format!("<{to}>")).collect();
     let host = from.rsplit_once('@').map_or("localhost", |(_, host)| host);
     let mut text = format!(
         "From: Tasuki <{from}>\r\nTo: {}\r\nSubject: {}\r\nMessage-ID: <{}.tasuki@{host}>\r\n",
         to.join(",\r\n "),
-        heading(mail.text("subject")),
+        encode_header(mail.text("subject")),
         mail.text("id"),
     );
-    if let Some(date) = date(mail.text("date")) {
+    if let Some(date) = format_date(mail.text("date")) {
         text += &format!("Date: {date}\r\n");
     }
     text += "MIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n\
@@ -122,7 +123,7 @@ fn written(mail: &TypedConfig) -> String {
 }
 
 /// A header value, as RFC 2047 encoded words unless it is short and plain ASCII.
-fn heading(text: &str) -> String {
+fn encode_header(text: &str) -> String {
     let is_plain =
         text.len() < 70 && !text.contains("=?") && text.chars().all(|char| (' '..='~').contains(&char));
     if is_plain {
@@ -130,7 +131,7 @@ fn heading(text: &str) -> String {
     }
     let mut words = vec![String::new()];
     for char in text.chars() {
-        if words.last().is_some_and(|word| word.len() + char.len_utf8() > WORD) {
+        if words.last().is_some_and(|word| word.len() + char.len_utf8() > ENCODED_WORD_BYTES) {
             words.push(String::new());
         }
         if let Some(word) = words.last_mut() {
@@ -145,7 +146,7 @@ fn heading(text: &str) -> String {
 }
 
 /// Converts `2026-11-22T01:02:03.004Z` to the format of the `Date` header.
-fn date(time: &str) -> Option<String> {
+fn format_date(time: &str) -> Option<String> {
     let (day, time) = time.split_once('T')?;
     let mut parts = day.splitn(3, '-');
     let (year, month, day) = (parts.next()?, parts.next()?, parts.next()?);
@@ -161,7 +162,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        dialogue::mock::{LIMIT, order, serve, text},
+        dialogue::mock::{LIMIT, probe_request, serve, text},
         table::probe_in_process,
     };
 
@@ -191,15 +192,16 @@ mod tests {
     #[tokio::test]
     async fn a_mail_arrives_whole_and_no_text_of_it_is_a_command() {
         let server = serve("220 ready\r\n", answers).await;
-        let sent = probe_in_process(order("mail", server.at, &mail(&[]), LIMIT), BlockingSlots::default())
-            .await
-            .unwrap();
+        let sent =
+            probe_in_process(probe_request("mail", server.at, &mail(&[]), LIMIT), BlockingSlots::default())
+                .await
+                .unwrap();
         assert!(sent.first_line.starts_with("250 2.0.0 Ok: queued as 4F2A, but not for gone@"), "{sent:?}");
-        let told = String::from_utf8(server.told()).unwrap();
-        let (commands, mail) = told.split_once("DATA\r\n").unwrap();
+        let received = String::from_utf8(server.received()).unwrap();
+        let (commands, mail) = received.split_once("DATA\r\n").unwrap();
         assert!(
             commands.starts_with("EHLO ") && commands.contains("RCPT TO:<mei@example.com>\r\n"),
-            "{told}"
+            "{received}"
         );
         let (head, body) = mail.split_once("\r\n\r\n").unwrap();
         assert!(head.contains("Date: 24 Dec 2026 08:09:10 +0000\r\n") && !head.contains("Bcc"), "{head}");
@@ -211,10 +213,10 @@ mod tests {
     async fn a_password_is_never_sent_in_plain_text_nor_reported() {
         let server = serve("220 ready\r\n", answers).await;
         let log_in = [("user", text("tasuki")), ("password", text("hunter2"))];
-        let order = order("mail", server.at, &mail(&log_in), LIMIT);
-        let why = probe_in_process(order, BlockingSlots::default()).await.unwrap_err().to_string();
+        let request = probe_request("mail", server.at, &mail(&log_in), LIMIT);
+        let why = probe_in_process(request, BlockingSlots::default()).await.unwrap_err().to_string();
         assert!(why.contains("sent unencrypted") && !why.contains("hunter2"), "{why}");
-        assert!(!String::from_utf8(server.told()).unwrap().contains("AUTH"));
+        assert!(!String::from_utf8(server.received()).unwrap().contains("AUTH"));
     }
 
     #[tokio::test]
@@ -223,8 +225,8 @@ mod tests {
             |asked: &[u8]| if asked.starts_with(b"STARTTLS") { "454 not now\r\n" } else { answers(asked) };
         let server = serve("220 ready\r\n", refuses).await;
         let secure = [("tls", Value::Boolean(true)), ("starttls", Value::Boolean(true))];
-        let order = order("mail", server.at, &mail(&secure), LIMIT);
-        let why = probe_in_process(order, BlockingSlots::default()).await.unwrap_err().to_string();
+        let request = probe_request("mail", server.at, &mail(&secure), LIMIT);
+        let why = probe_in_process(request, BlockingSlots::default()).await.unwrap_err().to_string();
         assert!(why.ends_with("to STARTTLS: \"454 not now\""), "{why}");
     }
 }

@@ -31,12 +31,12 @@ pub(crate) const PROBE: ProbeType = ProbeType {
             )
         },
     ],
-    check,
+    check: check_config,
     rights: Rights::Few,
     run: |_, _| Box::pin(ready(Err(ProbeError::Late("this monitor is evaluated by the node".to_owned())))),
 };
 
-fn check(given: &TypedConfig) -> Result<(), Fault> {
+fn check_config(given: &TypedConfig) -> Result<(), Fault> {
     let others: Vec<&str> = given.names("monitors").collect();
     if let Some(twice) = others.iter().enumerate().find(|(at, name)| others[..*at].contains(name)) {
         let why = format!("names {} twice", twice.1);
@@ -63,7 +63,7 @@ mod tests {
     fn no_more_can_be_bad_than_there_are() {
         let fault = |monitors: &str, least: i64| {
             let own = [("monitors", text(monitors)), ("least", Value::Integer(least))];
-            check(&settings(MULTI, &own, LIMIT).what).map_err(|fault| fault.key)
+            check_config(&settings(MULTI, &own, LIMIT).what).map_err(|fault| fault.key)
         };
         assert_eq!(fault("disk link", 2), Ok(()));
         assert_eq!(fault("disk link", 3), Err("least"));

@@ -4,7 +4,7 @@ use ring::digest::{Algorithm, SHA1_FOR_LEGACY_USE_ONLY as SHA1, SHA256, digest};
 use tasuki_core::monitor::ProbeError;
 
 use crate::{
-    database::{self, ENOUGH, Login, NOBODY},
+    database::{self, DEFAULT_USER, ENOUGH, Login},
     dialogue::{Dialogue, Ports, quote_reply},
     rights::Rights,
     table::ProbeType,
@@ -16,7 +16,9 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     keys: &database::keys("Its port; by default 3306."),
     check: |given| database::check(given, PORTS),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { database::run_probe(&order, &places, PORTS, converse).await }),
+    run: |order, places| {
+        Box::pin(async move { database::run_probe(&order, &places, PORTS, run_dialogue).await })
+    },
 };
 
 const PORTS: Ports = (3306, 3306);
@@ -34,40 +36,40 @@ mod can {
     pub(super) const USUAL: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
 }
 
-async fn converse(mut talk: Dialogue, login: Option<Login>) -> Result<(), ProbeError> {
+async fn run_dialogue(mut talk: Dialogue, login: Option<Login>) -> Result<(), ProbeError> {
     let login = login.as_ref();
-    let at = talk.at().to_owned();
-    let greeted = talk.step(format!("the greeting of {at}"), |talk| greeting(talk, login)).await?;
+    let at = talk.endpoint().to_owned();
+    let greeted = talk.step(format!("the greeting of {at}"), |talk| read_greeting(talk, login)).await?;
     let Some(greeting) = greeted else { return Ok(()) };
-    let mut wishes = can::USUAL;
+    let mut capabilities = can::USUAL;
     if login.is_some_and(|login| !login.database.is_empty()) {
-        wishes |= can::WITH_DATABASE;
+        capabilities |= can::WITH_DATABASE;
     }
     let mut number = 1;
     if talk.wants_tls() {
-        wishes |= can::TLS;
+        capabilities |= can::TLS;
         let what = format!("the TLS request to {at}");
-        talk.step(what, |talk| wish_for_tls(talk, &greeting, wishes)).await?;
-        talk = talk.secured().await?;
+        talk.step(what, |talk| request_tls(talk, &greeting, capabilities)).await?;
+        talk = talk.start_tls().await?;
         number = 2;
     }
     // Attempt a login even without a `user`: servers block hosts that often abort the handshake.
     let what = format!("the login at {at}");
-    let ready = talk.step(what, |talk| log_in(talk, number, wishes, &greeting, login)).await?;
+    let ready = talk.step(what, |talk| log_in(talk, number, capabilities, &greeting, login)).await?;
     if let Some(login) = login.filter(|login| !login.query.is_empty()) {
-        talk.step(format!("the query at {at}"), |talk| ask(talk, &login.query)).await?;
+        talk.step(format!("the query at {at}"), |talk| run_query(talk, &login.query)).await?;
     }
     if ready {
-        talk.leave(packet(0, &[1]));
+        talk.quit(packet(0, &[1]));
     }
     Ok(())
 }
 
-async fn wish_for_tls(talk: &mut Dialogue, greeting: &Greeting, wishes: u32) -> Result<(), String> {
-    if greeting.can & can::TLS == 0 {
+async fn request_tls(talk: &mut Dialogue, greeting: &Greeting, capabilities: u32) -> Result<(), String> {
+    if greeting.capabilities & can::TLS == 0 {
         return Err("the server does not support TLS".to_owned());
     }
-    talk.send_bytes(&packet(1, &opening(wishes))).await
+    talk.send_bytes(&packet(1, &handshake_prefix(capabilities))).await
 }
 
 /// Encodes a packet with its sequence number.
@@ -77,16 +79,16 @@ fn packet(number: u8, body: &[u8]) -> Vec<u8> {
 }
 
 /// The length of the next packet.
-async fn head(talk: &mut Dialogue) -> Result<usize, String> {
+async fn peek_length(talk: &mut Dialogue) -> Result<usize, String> {
     let [a, b, c, _number] = talk.peek::<4>().await?;
     Ok(u32::from_le_bytes([a, b, c, 0]) as usize)
 }
 
 /// The sequence number and body of the next packet, at most [`ENOUGH`] bytes.
-async fn next(talk: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
-    let length = head(talk).await?;
+async fn read_packet(talk: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
+    let length = peek_length(talk).await?;
     if length == 0 || length > ENOUGH {
-        return Err(talk.strange("MySQL").await);
+        return Err(talk.wrong_protocol("MySQL").await);
     }
     let mut packet = talk.read_bytes(4 + length).await?;
     let body = packet.split_off(4);
@@ -97,102 +99,102 @@ async fn next(talk: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
 struct Refusal {
     code: u16,
     /// Formatted as MySQL's clients show it.
-    words: String,
+    message: String,
 }
 
 impl Refusal {
-    fn of(body: &[u8]) -> Option<Self> {
-        let (code, words) = body.strip_prefix(&[0xFF])?.split_first_chunk::<2>()?;
+    fn parse(body: &[u8]) -> Option<Self> {
+        let (code, message) = body.strip_prefix(&[0xFF])?.split_first_chunk::<2>()?;
         let code = u16::from_le_bytes(*code);
-        let (state, words) = match words.strip_prefix(b"#").and_then(|rest| rest.split_at_checked(5)) {
-            Some((state, words)) => (format!(" ({})", String::from_utf8_lossy(state)), words),
-            None => (String::new(), words),
+        let (state, message) = match message.strip_prefix(b"#").and_then(|rest| rest.split_at_checked(5)) {
+            Some((state, message)) => (format!(" ({})", String::from_utf8_lossy(state)), message),
+            None => (String::new(), message),
         };
-        let words = format!("ERROR {code}{state}: {}", String::from_utf8_lossy(words));
-        Some(Self { code, words: quote_reply(words.as_bytes()) })
+        let message = format!("ERROR {code}{state}: {}", String::from_utf8_lossy(message));
+        Some(Self { code, message: quote_reply(message.as_bytes()) })
     }
 
     /// Whether the user or the client's host was refused, which shows that the server is healthy.
-    fn is_personal(&self) -> bool {
+    fn is_access_denied(&self) -> bool {
         [1044, 1045, 1130, 1698].contains(&self.code)
     }
 }
 
 /// The server's handshake packet.
 struct Greeting {
-    can: u32,
+    capabilities: u32,
     /// The nonce for the password proof.
-    number: Vec<u8>,
+    nonce: Vec<u8>,
 }
 
 /// `None` if the server refuses this host and no `user` is configured.
-async fn greeting(talk: &mut Dialogue, login: Option<&Login>) -> Result<Option<Greeting>, String> {
-    let (_, body) = next(talk).await?;
-    match Refusal::of(&body) {
-        Some(refusal) if login.is_none() && refusal.is_personal() => Ok(None),
-        Some(refusal) => Err(refusal.words),
-        None => match read(&body) {
+async fn read_greeting(talk: &mut Dialogue, login: Option<&Login>) -> Result<Option<Greeting>, String> {
+    let (_, body) = read_packet(talk).await?;
+    match Refusal::parse(&body) {
+        Some(refusal) if login.is_none() && refusal.is_access_denied() => Ok(None),
+        Some(refusal) => Err(refusal.message),
+        None => match parse_greeting(&body) {
             Some(greeting) => Ok(Some(greeting)),
             None => Err(format!("the server does not speak MySQL: {}", quote_reply(&body))),
         },
     }
 }
 
-fn read(body: &[u8]) -> Option<Greeting> {
+fn parse_greeting(body: &[u8]) -> Option<Greeting> {
     let rest = body.strip_prefix(&[10])?; // the version of the protocol
     let end = rest.iter().position(|byte| *byte == 0)?;
     let (_thread, rest) = rest[end + 1..].split_at_checked(4)?;
     let (begin, rest) = rest.split_at_checked(8)?;
     let (facts, rest) = rest.split_at_checked(19)?;
     let can = u32::from_le_bytes([facts[1], facts[2], facts[6], facts[7]]);
-    Some(Greeting { can, number: [begin, rest.get(..12)?].concat() })
+    Some(Greeting { capabilities: can, nonce: [begin, rest.get(..12)?].concat() })
 }
 
 /// The fixed start of the handshake response. On its own, it is the TLS request.
-fn opening(wishes: u32) -> Vec<u8> {
+fn handshake_prefix(capabilities: u32) -> Vec<u8> {
     let most: u32 = 1 << 24;
     let utf8 = 45;
-    [&wishes.to_le_bytes()[..], &most.to_le_bytes(), &[utf8], &[0; 23]].concat()
+    [&capabilities.to_le_bytes()[..], &most.to_le_bytes(), &[utf8], &[0; 23]].concat()
 }
 
 /// Logs in. Returns `false` if there is no `user` and access was denied, which counts as healthy.
 async fn log_in(
     talk: &mut Dialogue,
     number: u8,
-    wishes: u32,
+    capabilities: u32,
     greeting: &Greeting,
     login: Option<&Login>,
 ) -> Result<bool, String> {
     let password: &[u8] = login.map_or(&[], |login| &login.password);
     // A guess: the server asks to switch if the user has another plugin.
-    let proof = prove(talk, NATIVE, &greeting.number, password)?;
-    let mut body = opening(wishes);
+    let proof = auth_response(talk, NATIVE, &greeting.nonce, password)?;
+    let mut body = handshake_prefix(capabilities);
     let text = |body: &mut Vec<u8>, text: &str| {
         body.extend(text.as_bytes());
         body.push(0);
     };
-    text(&mut body, login.map_or(NOBODY, |login| &login.user));
+    text(&mut body, login.map_or(DEFAULT_USER, |login| &login.user));
     body.push(u8::try_from(proof.len()).unwrap_or_default());
     body.extend(proof);
-    if wishes & can::WITH_DATABASE != 0 {
+    if capabilities & can::WITH_DATABASE != 0 {
         text(&mut body, login.map_or("", |login| &login.database));
     }
     text(&mut body, NATIVE);
     talk.send_bytes(&packet(number, &body)).await?;
     loop {
-        let (number, body) = next(talk).await?;
-        let answer = match (&body[..], Refusal::of(&body)) {
-            (_, Some(refusal)) if login.is_none() && refusal.is_personal() => return Ok(false),
-            (_, Some(refusal)) => return Err(refusal.words),
+        let (number, body) = read_packet(talk).await?;
+        let answer = match (&body[..], Refusal::parse(&body)) {
+            (_, Some(refusal)) if login.is_none() && refusal.is_access_denied() => return Ok(false),
+            (_, Some(refusal)) => return Err(refusal.message),
             ([0, ..], _) => return Ok(true),
             ([1, 3], _) => continue, // fast authentication succeeded
             // Not in the server's cache, as after a restart: it needs the password itself.
-            ([1, 4], _) => prove(talk, CLEAR, &[], password)?,
+            ([1, 4], _) => auth_response(talk, CLEAR, &[], password)?,
             ([0xFE, rest @ ..], _) => {
                 let mut parts = rest.splitn(2, |byte| *byte == 0);
-                let way = String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned();
+                let plugin = String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned();
                 let given = parts.next().unwrap_or_default();
-                prove(talk, &way, given.strip_suffix(&[0]).unwrap_or(given), password)?
+                auth_response(talk, &plugin, given.strip_suffix(&[0]).unwrap_or(given), password)?
             }
             _ => return Err(format!("unexpected message during login: {}", quote_reply(&body))),
         };
@@ -200,19 +202,19 @@ async fn log_in(
     }
 }
 
-fn unsafe_way(way: &str) -> String {
+fn insecure_plugin_message(plugin: &str) -> String {
     format!(
-        "the server requires {way}, which would expose the password: use `tls = true`, or its socket path as `address`"
+        "the server requires {plugin}, which would expose the password: use `tls = true`, or its socket path as `address`"
     )
 }
 
-/// The authentication data for the plugin `way`.
-fn prove(talk: &Dialogue, way: &str, number: &[u8], password: &[u8]) -> Result<Vec<u8>, String> {
+/// The authentication data for the plugin `plugin`.
+fn auth_response(talk: &Dialogue, plugin: &str, number: &[u8], password: &[u8]) -> Result<Vec<u8>, String> {
     let known = |one: &'static Algorithm, parts: &[&[u8]]| digest(one, &parts.concat());
     let mixed = |one: &[u8], other: &[u8]| -> Vec<u8> {
         one.iter().zip(other).map(|(one, other)| one ^ other).collect()
     };
-    match way {
+    match plugin {
         _ if password.is_empty() => Ok(Vec::new()),
         NATIVE => {
             let once = known(&SHA1, &[password]);
@@ -220,29 +222,31 @@ fn prove(talk: &Dialogue, way: &str, number: &[u8], password: &[u8]) -> Result<V
             Ok(mixed(once.as_ref(), known(&SHA1, &[number, twice.as_ref()]).as_ref()))
         }
         // On an unencrypted connection, `CACHING` would work only until the server restarts.
-        CACHING | CLEAR if !talk.is_private() => Err(unsafe_way(way)),
+        CACHING | CLEAR if !talk.is_private() => Err(insecure_plugin_message(plugin)),
         CACHING => {
             let once = known(&SHA256, &[password]);
             let twice = known(&SHA256, &[once.as_ref()]);
             Ok(mixed(once.as_ref(), known(&SHA256, &[twice.as_ref(), number]).as_ref()))
         }
         CLEAR => Ok([password, &[0]].concat()),
-        _ => Err(format!("the authentication plugin {way:?} is not supported; use {NATIVE} or {CACHING}")),
+        _ => Err(format!("the authentication plugin {plugin:?} is not supported; use {NATIVE} or {CACHING}")),
     }
 }
 
-async fn ask(talk: &mut Dialogue, query: &str) -> Result<(), String> {
+async fn run_query(talk: &mut Dialogue, query: &str) -> Result<(), String> {
     talk.send_bytes(&packet(0, &[&[3][..], query.as_bytes()].concat())).await?;
     let mut ends = 0; // of the columns, and of the rows
     let mut first = true;
     while ends < 2 {
-        if talk.length() + head(talk).await? > ENOUGH && !first {
+        if talk.bytes_received() + peek_length(talk).await? > ENOUGH && !first {
             return Ok(());
         }
-        let (_, body) = next(talk).await?;
+        let (_, body) = read_packet(talk).await?;
         match body[0] {
             0xFF => {
-                return Err(Refusal::of(&body).map_or_else(|| quote_reply(&body), |refusal| refusal.words));
+                return Err(
+                    Refusal::parse(&body).map_or_else(|| quote_reply(&body), |refusal| refusal.message)
+                );
             }
             0xFB if first => return Err("the server requested a local file".to_owned()),
             0 if first => return Ok(()), // nothing to read

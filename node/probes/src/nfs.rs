@@ -14,7 +14,9 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     keys: &[REMOTE, port("Its port; by default 2049.")],
     check: |given| Server::remote(given, PORTS).map(drop),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { dialogue::with(&order, &places, PORTS, converse).await }),
+    run: |order, places| {
+        Box::pin(async move { dialogue::run_dialogue(&order, &places, PORTS, converse).await })
+    },
 };
 
 const PORTS: Ports = (2049, 2049);
@@ -27,27 +29,27 @@ const LAST: u32 = 1 << 31;
 const MOST: u32 = 1024;
 
 async fn converse(mut talk: Dialogue) -> Result<(), ProbeError> {
-    let what = format!("the response from {}", talk.at());
-    talk.step(what, ask).await
+    let what = format!("the response from {}", talk.endpoint());
+    talk.step(what, call_null).await
 }
 
-async fn ask(talk: &mut Dialogue) -> Result<(), String> {
+async fn call_null(talk: &mut Dialogue) -> Result<(), String> {
     let length = LAST | size_of_val(&CALL) as u32;
     let call: Vec<u8> = [length].iter().chain(&CALL).flat_map(|number| number.to_be_bytes()).collect();
     talk.send_bytes(&call).await?;
     let head = u32::from_be_bytes(talk.peek::<4>().await?);
     let length = head & !LAST;
     if head & LAST == 0 || !(12..MOST).contains(&length) {
-        return Err(talk.strange("NFS").await);
+        return Err(talk.wrong_protocol("NFS").await);
     }
     let answer = talk.read_bytes(4 + length as usize).await?;
     let numbers: Vec<u32> =
         answer[4..].as_chunks().0.iter().map(|bytes| u32::from_be_bytes(*bytes)).collect();
-    judge(&numbers)
+    check_reply(&numbers)
 }
 
 /// Checks a reply: transaction id, message type, reply status, verifier and accept status.
-fn judge(answer: &[u32]) -> Result<(), String> {
+fn check_reply(answer: &[u32]) -> Result<(), String> {
     let why = match answer {
         [call, ..] if *call != CALL[0] => "wrong transaction ID",
         // Success, or the server has only other NFS versions.
@@ -77,7 +79,7 @@ mod tests {
         for well in [vec![CALL[0], 1, 0, 0, 0, 0], vec![CALL[0], 1, 0, 0, 0, 2, 3, 3]] {
             let server = serve("", move |_| answer(&well)).await;
             assert_eq!(seen("nfs", server.at, &[], LIMIT).await, Ok(()));
-            server.was_told(answer(&CALL)).await;
+            server.expect_received(answer(&CALL)).await;
         }
         for (bad, why) in [
             (vec![CALL[0], 1, 0, 0, 0, 1], "the NFS program is unavailable"),
@@ -87,8 +89,8 @@ mod tests {
             (vec![CALL[0], 1, 0], "unrecognised RPC reply"),
         ] {
             let server = serve("", move |_| answer(&bad)).await;
-            let told = seen("nfs", server.at, &[], LIMIT).await;
-            assert_eq!(told, Err(format!("the response from {}: {why}", server.at)));
+            let result = seen("nfs", server.at, &[], LIMIT).await;
+            assert_eq!(result, Err(format!("the response from {}: {why}", server.at)));
         }
     }
 

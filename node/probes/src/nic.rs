@@ -34,10 +34,10 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 };
 
 /// Runs in a thread, because another program may hold the kernel's network configuration lock.
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let device = order.what.text("device").to_owned();
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let device = request.what.text("device").to_owned();
     let what = format!("looking up {device}");
-    let linked = places.run(&what, order.limit, move || address::linked(&device));
+    let linked = slots.run(&what, request.limit, move || address::linked(&device));
     linked.await?.map(|()| ProbeOutput::default()).map_err(|error| ProbeError::Failed(error.to_string()))
 }
 
@@ -54,8 +54,8 @@ mod tests {
     #[tokio::test]
     async fn an_interface_that_is_not_there_has_no_link() {
         let seen = async |device: &str| {
-            let order = settings("nic", &[("device", text(device))], LIMIT);
-            table::probe_in_process(order, BlockingSlots::default())
+            let request = settings("nic", &[("device", text(device))], LIMIT);
+            table::probe_in_process(request, BlockingSlots::default())
                 .await
                 .map(drop)
                 .map_err(|error| error.to_string())

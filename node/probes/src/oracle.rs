@@ -10,7 +10,7 @@ use tasuki_core::{
 
 use crate::{
     client::{Client, ClientOutput},
-    database::NOBODY,
+    database::DEFAULT_USER,
     dialogue::quote_reply,
     password::PASSWORD_FILE,
     rights::Rights,
@@ -35,12 +35,12 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         PASSWORD_FILE,
         key("query", TEXT, "A query that must complete without an error. Its result is not checked."),
     ],
-    check,
+    check: check_config,
     rights: Rights::Few,
     run: |order, places| Box::pin(run_probe(order, places)),
 };
 
-fn check(given: &TypedConfig) -> Result<(), Fault> {
+fn check_config(given: &TypedConfig) -> Result<(), Fault> {
     let text = |key| given.text(key);
     let fault = |key, why: &str, expected| Err(Fault { key, why: why.to_owned(), expected });
     let odd = |key: &str, marks: &[char]| {
@@ -75,7 +75,7 @@ const WELL: [&str; 2] = ["tasuki finds ", "it well"];
 /// The script for `sqlplus`.
 fn script(given: &TypedConfig) -> Result<String, ProbeError> {
     let (user, password) = match given.text("user") {
-        "" => (NOBODY, NOBODY),
+        "" => (DEFAULT_USER, DEFAULT_USER),
         user => (user, given.text("password")),
     };
     if password.contains('"') {
@@ -96,8 +96,8 @@ fn script(given: &TypedConfig) -> Result<String, ProbeError> {
     ))
 }
 
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let given = &order.what;
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let given = &request.what;
     let (mut program, mut environment) = (PathBuf::from("sqlplus"), Vec::new());
     if let Some(home) = given.path("home") {
         program = home.join("bin/sqlplus");
@@ -112,21 +112,21 @@ async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOu
         input: script(given)?,
     };
     let what = format!("the response from {}", given.text("database"));
-    let ended = client.run(&what, &places, order.limit).await?;
-    judge(&ended, given.text("user").is_empty())
+    let ended = client.run(&what, &slots, request.limit).await?;
+    check_output(&ended, given.text("user").is_empty())
         .map(|()| ProbeOutput::default())
         .map_err(|why| ProbeError::Failed(format!("{what}: {why}")))
 }
 
-fn judge(ended: &ClientOutput, anybody: bool) -> Result<(), String> {
-    if ended.said.contains(&WELL.concat()) {
+fn check_output(ended: &ClientOutput, anonymous: bool) -> Result<(), String> {
+    if ended.stdout.contains(&WELL.concat()) {
         return Ok(());
     }
     // An unknown, locked or unprivileged user: the database has processed the login.
-    if anybody && ["ORA-01017", "ORA-28000", "ORA-01045"].iter().any(|code| ended.said.contains(code)) {
+    if anonymous && ["ORA-01017", "ORA-28000", "ORA-01045"].iter().any(|code| ended.stdout.contains(code)) {
         return Ok(());
     }
-    let mut lines = ended.said.lines().map(str::trim).filter(|line| !line.is_empty());
+    let mut lines = ended.stdout.lines().map(str::trim).filter(|line| !line.is_empty());
     let first = lines.clone().find(|line| ["ORA-", "TNS-", "SP2-"].iter().any(|code| line.starts_with(code)));
     Err(quote_reply(first.or_else(|| lines.next()).unwrap_or("no output").as_bytes()))
 }
@@ -143,14 +143,14 @@ mod tests {
         table,
     };
 
-    /// Probes through a fake `sqlplus` that records its input and prints `says`.
-    async fn seen(says: &str, own: &[(&str, &str)]) -> (Result<(), String>, String) {
+    /// Probes through a fake `sqlplus` that records its input and prints `stdout`.
+    async fn seen(stdout: &str, own: &[(&str, &str)]) -> (Result<(), String>, String) {
         let home = tempfile::tempdir().unwrap();
-        let (folder, asked) = (home.path().join("bin"), home.path().join("asked"));
-        fs::create_dir(&folder).unwrap();
-        let client = folder.join("sqlplus");
+        let (dir, asked) = (home.path().join("bin"), home.path().join("asked"));
+        fs::create_dir(&dir).unwrap();
+        let client = dir.join("sqlplus");
         let script = format!(
-            "#!/bin/sh\necho \"$@\" $ORACLE_HOME/lib $LD_LIBRARY_PATH >{0}\ncat >>{0}\ncat <<'END'\n{says}\nEND\n",
+            "#!/bin/sh\necho \"$@\" $ORACLE_HOME/lib $LD_LIBRARY_PATH >{0}\ncat >>{0}\ncat <<'END'\n{stdout}\nEND\n",
             asked.display()
         );
         fs::write(&client, script).unwrap();
@@ -167,13 +167,13 @@ mod tests {
         let user = [("user", "sys"), ("password", "p&ncil"), ("query", "SELECT 1 FROM orders;")];
         let (well, asked) = seen("\ntasuki finds it well", &user).await;
         assert_eq!(well, Ok(()));
-        let (words, told) = asked.split_once('\n').unwrap();
-        let paths: Vec<&str> = words.strip_prefix("-S -L -R 3 /nolog ").unwrap().split(' ').collect();
+        let (args, stdin) = asked.split_once('\n').unwrap();
+        let paths: Vec<&str> = args.strip_prefix("-S -L -R 3 /nolog ").unwrap().split(' ').collect();
         assert_eq!(paths[0], paths[1]);
         assert!(
-            told.contains("\nCONNECT sys/\"p&ncil\"@//10.1.0.88/ORCL AS SYSDBA\nSELECT 1 FROM orders\n/\n")
+            stdin.contains("\nCONNECT sys/\"p&ncil\"@//10.1.0.88/ORCL AS SYSDBA\nSELECT 1 FROM orders\n/\n")
         );
-        assert!(!told.contains(&WELL.concat()));
+        assert!(!stdin.contains(&WELL.concat()));
     }
 
     #[tokio::test]
@@ -192,7 +192,7 @@ mod tests {
     fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
         let fault = |own: &[(&str, &str)]| {
             let own: Vec<_> = own.iter().map(|(key, value)| (*key, text(value))).collect();
-            check(&settings("oracle", &own, LIMIT).what).map_err(|fault| fault.key)
+            check_config(&settings("oracle", &own, LIMIT).what).map_err(|fault| fault.key)
         };
         let (at, file) = (("database", "ORCL"), ("password_file", "/etc/tasuki/orders.password"));
         assert_eq!(fault(&[at]), Ok(()));

@@ -30,27 +30,27 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Node,
-    run: |order, places| Box::pin(run_probe(order, places)),
+    run: |probe_request, places| Box::pin(run_probe(probe_request, places)),
 };
 
 /// Bound on a password's length, in bytes.
 const MOST: u64 = 4096;
 
-/// The request that reads the password for `order`, if it needs one.
-pub(crate) fn reading(order: &ProbeRequest) -> Option<ProbeRequest> {
-    let file = order.what.values.get(PASSWORD_FILE.name)?.clone();
+/// The request that reads the password for `request`, if it needs one.
+pub(crate) fn password_request(request: &ProbeRequest) -> Option<ProbeRequest> {
+    let file = request.what.values.get(PASSWORD_FILE.name)?.clone();
     let values = BTreeMap::from([(PASSWORD_FILE.name.to_owned(), file)]);
     let what = TypedConfig { name: PROBE.name.into(), values, per_server: BTreeMap::new() };
-    Some(ProbeRequest { what, program: None, limit: order.limit, for_lease: false })
+    Some(ProbeRequest { what, program: None, limit: request.limit, for_lease: false })
 }
 
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let file = order.what.text(PASSWORD_FILE.name).to_owned();
-    let read = places.run(&format!("reading {file}"), order.limit, move || read(&file)).await?;
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let file = request.what.text(PASSWORD_FILE.name).to_owned();
+    let read = slots.run(&format!("reading {file}"), request.limit, move || read_password(&file)).await?;
     read.map(|first_line| ProbeOutput { code: 0, first_line }).map_err(ProbeError::NotRun)
 }
 
-fn read(file: &str) -> Result<String, String> {
+fn read_password(file: &str) -> Result<String, String> {
     let wrong = |why: &dyn std::fmt::Display| format!("the password in {file} cannot be used: {why}");
     let mut text = Vec::new();
     let opened = File::open(file).map_err(|error| wrong(&error))?;
@@ -74,7 +74,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        dialogue::mock::{LIMIT, order, serve, text},
+        dialogue::mock::{LIMIT, probe_request, serve, text},
         pool::ProbePool,
     };
 
@@ -82,42 +82,42 @@ mod tests {
     #[test]
     #[ignore = "a role, for the test below"]
     fn plays_a_helper() {
-        let mut words = std::env::args_os();
-        if words.any(|word| word == "helper-of-passwords") {
-            let _said_by_itself = crate::run_helper(words);
+        let mut args = std::env::args_os();
+        if args.any(|arg| arg == "helper-of-passwords") {
+            let _said_by_itself = crate::run_helper(args);
             std::process::exit(0);
         }
     }
 
     #[test]
     fn only_the_first_line_of_the_file_is_the_password() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("password");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("password");
         let file = file.to_str().unwrap();
         for (text, known) in
             [("s ü§\r\nnotes", Some("s ü§")), ("x", Some("x")), ("\nx", None), ("a\0b", None)]
         {
             fs::write(file, text).unwrap();
-            assert_eq!(read(file).ok().as_deref(), known, "{text:?}");
+            assert_eq!(read_password(file).ok().as_deref(), known, "{text:?}");
         }
         for wrong in [b"\xFFsecret".to_vec(), b"secret".repeat(1000)] {
             fs::write(file, wrong).unwrap();
-            let why = read(file).unwrap_err();
+            let why = read_password(file).unwrap_err();
             assert!(why.contains(file) && !why.contains("secret"), "{why}");
         }
     }
 
     #[tokio::test]
     async fn a_probe_gets_the_password_without_access_to_its_file() {
-        let looks = ProbePool::start(|_| {
+        let pool = ProbePool::start(|_| {
             let mut program = Command::new("/proc/self/exe");
             let role = ["--exact", "password::tests::plays_a_helper", "--ignored", "--nocapture"];
             program.args(role).arg("helper-of-passwords").stdout(Stdio::null());
             program
         })
         .unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("password");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("password");
         fs::write(&file, "pencil\n").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
         // The server asks for SCRAM, which the client begins only if it has a password.
@@ -128,11 +128,11 @@ mod tests {
         })
         .await;
         let own = [("user", text("watch")), ("password_file", text(file.to_str().unwrap()))];
-        let why = looks.look(order("postgresql", server.at, &own, LIMIT)).await.unwrap_err();
+        let why = pool.look(probe_request("postgresql", server.at, &own, LIMIT)).await.unwrap_err();
         assert!(matches!(&why, ProbeError::Failed(why) if why.starts_with("the login at ")), "{why}");
-        assert!(server.told().windows(13).any(|part| part == b"SCRAM-SHA-256"));
+        assert!(server.received().windows(13).any(|part| part == b"SCRAM-SHA-256"));
         fs::remove_file(&file).unwrap();
-        let why = looks.look(order("postgresql", server.at, &own, LIMIT)).await.unwrap_err();
+        let why = pool.look(probe_request("postgresql", server.at, &own, LIMIT)).await.unwrap_err();
         assert!(matches!(&why, ProbeError::NotRun(why) if why.contains("No such file")), "{why}");
     }
 }

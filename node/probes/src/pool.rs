@@ -51,9 +51,9 @@ type Answer = Result<ProbeOutput, ProbeError>;
 /// A handle for running probes in helper processes.
 #[derive(Clone, Debug)]
 pub struct ProbePool {
-    few: mpsc::UnboundedSender<PoolRequest>,
-    node: mpsc::UnboundedSender<PoolRequest>,
-    asked: Arc<AtomicU64>,
+    unprivileged_tx: mpsc::UnboundedSender<PoolRequest>,
+    privileged_tx: mpsc::UnboundedSender<PoolRequest>,
+    next_id: Arc<AtomicU64>,
     thread: Handle,
 }
 
@@ -68,12 +68,12 @@ enum PoolRequest {
 /// Cancels its probe if dropped before the result arrives.
 struct CancelOnDrop<'a> {
     helper: &'a mpsc::UnboundedSender<PoolRequest>,
-    number: Option<u64>,
+    probe_id: Option<u64>,
 }
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        if let Some(number) = self.number {
+        if let Some(number) = self.probe_id {
             let _then_nobody_looks = self.helper.send(PoolRequest::Gone(number));
         }
     }
@@ -97,12 +97,12 @@ impl ProbePool {
             let program = Arc::new(program);
             runtime.block_on(async {
                 // Spawned as tasks: each wake-up of the `block_on` future costs a system call.
-                let few = tokio::spawn(keep(Rights::Few, program.clone(), for_few));
-                let node = tokio::spawn(keep(Rights::Node, program, for_node));
+                let few = tokio::spawn(supervise_helper(Rights::Few, program.clone(), for_few));
+                let node = tokio::spawn(supervise_helper(Rights::Node, program, for_node));
                 let _until_the_node_ends = tokio::join!(few, node);
             });
         })?;
-        Ok(Self { few, node, asked: Arc::default(), thread })
+        Ok(Self { unprivileged_tx: few, privileged_tx: node, next_id: Arc::default(), thread })
     }
 
     /// The runtime of the forwarding thread. Frequent callers run on it, which saves a thread wake-up per
@@ -116,30 +116,32 @@ impl ProbePool {
     ///
     /// # Errors
     /// If the check fails or cannot be run.
-    pub async fn look(&self, order: impl Borrow<ProbeRequest>) -> Answer {
-        let order = order.borrow();
-        let Some(reading) = password::reading(order) else { return self.pass_on(order).await };
-        let password = Value::String(self.pass_on(&reading).await?.first_line);
-        let mut order = order.clone();
-        order.what.values.insert("password".to_owned(), password);
-        self.pass_on(&order).await
+    pub async fn look(&self, request: impl Borrow<ProbeRequest>) -> Answer {
+        let request = request.borrow();
+        let Some(reading) = password::password_request(request) else { return self.forward(request).await };
+        let password = Value::String(self.forward(&reading).await?.first_line);
+        let mut request = request.clone();
+        request.what.values.insert("password".to_owned(), password);
+        self.forward(&request).await
     }
 
-    async fn pass_on(&self, order: &ProbeRequest) -> Answer {
-        let Some(look) = table::probe_type(order.kind()) else { return Err(table::unknown(order)) };
-        let helper = match look.rights {
-            Rights::Few => &self.few,
-            Rights::Node => &self.node,
+    async fn forward(&self, request: &ProbeRequest) -> Answer {
+        let Some(probe) = table::probe_type(request.kind()) else {
+            return Err(table::unknown_type_error(request));
         };
-        let number = self.asked.fetch_add(1, Ordering::Relaxed);
-        let asked = Frame::of(&HelperRequest::Look(number, order));
+        let helper = match probe.rights {
+            Rights::Few => &self.unprivileged_tx,
+            Rights::Node => &self.privileged_tx,
+        };
+        let number = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let asked = Frame::encode(&HelperRequest::Look(number, request));
         let asked =
             asked.map_err(|error| ProbeError::NotRun(format!("cannot encode the request: {error}")))?;
-        let (tell, told) = oneshot::channel();
-        let _then_the_answer_never_comes = helper.send(PoolRequest::Look(number, asked, tell));
-        let mut waiting = CancelOnDrop { helper, number: Some(number) };
-        let answer = told.await;
-        waiting.number = None;
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _then_the_answer_never_comes = helper.send(PoolRequest::Look(number, asked, reply_tx));
+        let mut waiting = CancelOnDrop { helper, probe_id: Some(number) };
+        let answer = reply_rx.await;
+        waiting.probe_id = None;
         answer.unwrap_or_else(|_| late("the health check helper is no longer running"))
     }
 }
@@ -149,34 +151,34 @@ fn late(why: impl Into<String>) -> Answer {
 }
 
 /// Keeps one helper running, from the first request on.
-async fn keep(
+async fn supervise_helper(
     rights: Rights,
     program: Arc<impl Fn(Rights) -> Command + Send + Sync + 'static>,
-    mut wishes: mpsc::UnboundedReceiver<PoolRequest>,
+    mut requests: mpsc::UnboundedReceiver<PoolRequest>,
 ) {
     let left = Arc::new(Semaphore::new(MOST_LEFT));
-    while let Some(first) = wishes.recv().await {
-        let PoolRequest::Look(number, asked, tell) = first else { continue };
+    while let Some(first) = requests.recv().await {
+        let PoolRequest::Look(number, asked, reply_tx) = first else { continue };
         let started = match left.clone().try_acquire_owned() {
             Err(_) => Err(format!("{MOST_LEFT} helpers were killed and have not exited")),
-            Ok(place) => match Helper::start(rights, program(rights)) {
-                Ok(helper) => Ok((helper, place)),
+            Ok(permit) => match Helper::start(rights, program(rights)) {
+                Ok(helper) => Ok((helper, permit)),
                 Err(error) => Err(format!("no helper could be started: {error}")),
             },
         };
         let why = match started {
-            Ok((mut helper, place)) => {
-                helper.handle_request(PoolRequest::Look(number, asked, tell));
-                let why = helper.serve(&mut wishes).await;
-                helper.end(place);
+            Ok((mut helper, permit)) => {
+                helper.handle_request(PoolRequest::Look(number, asked, reply_tx));
+                let why = helper.serve(&mut requests).await;
+                helper.kill(permit);
                 why
             }
             Err(why) => {
-                let _nobody_may_wait = tell.send(late(why.clone()));
+                let _nobody_may_wait = reply_tx.send(late(why.clone()));
                 why
             }
         };
-        if wishes.is_closed() {
+        if requests.is_closed() {
             return;
         }
         tracing::warn!("{why}; health checks are delayed");
@@ -186,11 +188,11 @@ async fn keep(
 
 struct Helper {
     child: Child,
-    ask: mpsc::UnboundedSender<Frame>,
-    from: OwnedReadHalf,
+    frame_tx: mpsc::UnboundedSender<Frame>,
+    reader: OwnedReadHalf,
     inbox: Inbox,
     /// Running probes, by id.
-    waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
+    pending: BTreeMap<u64, oneshot::Sender<Answer>>,
 }
 
 impl Helper {
@@ -204,79 +206,79 @@ impl Helper {
         let (ask, mut asked) = mpsc::unbounded_channel::<Frame>();
         // If the helper stops reading, the ping notices. If it exits, the reader does.
         tokio::spawn(async move { wire::write_all(&mut to, &mut asked).await });
-        Ok(Self { child, ask, from, inbox: Inbox::default(), waiting: BTreeMap::new() })
+        Ok(Self { child, frame_tx: ask, reader: from, inbox: Inbox::default(), pending: BTreeMap::new() })
     }
 
     /// Forwards requests until the helper exits or hangs, or the node stops. Returns the reason.
-    async fn serve(&mut self, wishes: &mut mpsc::UnboundedReceiver<PoolRequest>) -> String {
+    async fn serve(&mut self, requests: &mut mpsc::UnboundedReceiver<PoolRequest>) -> String {
         let (mut silent, mut some) = (0, Vec::new());
         let mut ask = interval(ASK_EVERY);
         ask.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                count = wishes.recv_many(&mut some, AT_ONCE) => {
+                count = requests.recv_many(&mut some, AT_ONCE) => {
                     if count == 0 {
                         return "the node is stopping".to_owned();
                     }
                     some.drain(..).for_each(|wish| self.handle_request(wish));
                 }
-                read = self.inbox.read_more(&mut self.from) => {
+                read = self.inbox.read_more(&mut self.reader) => {
                     silent = 0;
-                    if let Err(error) = read.and_then(|()| self.answers()) {
+                    if let Err(error) = read.and_then(|()| self.deliver_replies()) {
                         return format!("the health check helper exited: {error}");
                     }
                 }
-                _ = ask.tick(), if !self.waiting.is_empty() => {
+                _ = ask.tick(), if !self.pending.is_empty() => {
                     if silent >= SILENT {
                         return "the health check helper is unresponsive".to_owned();
                     }
                     silent += 1;
-                    self.ask(&HelperRequest::Moves);
+                    self.send_control(&HelperRequest::Moves);
                 }
             }
         }
     }
 
     /// Sends a short control message.
-    fn ask(&self, asked: &HelperRequest) {
-        let _its_end_is_noticed = Frame::of(asked).map(|asked| self.ask.send(asked));
+    fn send_control(&self, asked: &HelperRequest) {
+        let _its_end_is_noticed = Frame::encode(asked).map(|asked| self.frame_tx.send(asked));
     }
 
-    fn handle_request(&mut self, wish: PoolRequest) {
-        match wish {
-            PoolRequest::Look(number, asked, tell) => {
-                self.waiting.insert(number, tell);
-                let _its_end_is_noticed = self.ask.send(asked);
+    fn handle_request(&mut self, request: PoolRequest) {
+        match request {
+            PoolRequest::Look(number, asked, reply_tx) => {
+                self.pending.insert(number, reply_tx);
+                let _its_end_is_noticed = self.frame_tx.send(asked);
             }
             PoolRequest::Gone(number) => {
-                if self.waiting.remove(&number).is_some() {
-                    self.ask(&HelperRequest::Drop(number));
+                if self.pending.remove(&number).is_some() {
+                    self.send_control(&HelperRequest::Drop(number));
                 }
             }
         }
     }
 
     /// Delivers the results that have arrived.
-    fn answers(&mut self) -> io::Result<()> {
-        while let Some(said) = self.inbox.next()? {
-            if let HelperReply::Seen(number, seen) = said
-                && let Some(tell) = self.waiting.remove(&number)
+    fn deliver_replies(&mut self) -> io::Result<()> {
+        while let Some(reply) = self.inbox.next()? {
+            if let HelperReply::Seen(number, seen) = reply
+                && let Some(reply_tx) = self.pending.remove(&number)
             {
-                let _nobody_may_wait = tell.send(seen);
+                let _nobody_may_wait = reply_tx.send(seen);
             }
         }
         Ok(())
     }
 
     /// Kills the helper. It counts against [`MOST_LEFT`] until it exits, which uninterruptible I/O can delay.
-    fn end(self, place: OwnedSemaphorePermit) {
-        for tell in self.waiting.into_values() {
-            let _nobody_may_wait = tell.send(late("the health check helper was restarted"));
+    fn kill(self, permit: OwnedSemaphorePermit) {
+        for reply_tx in self.pending.into_values() {
+            let _nobody_may_wait = reply_tx.send(late("the health check helper was restarted"));
         }
         let mut child = self.child;
         tokio::spawn(async move {
             let _either_way = child.kill().await;
-            drop(place);
+            drop(permit);
         });
     }
 }

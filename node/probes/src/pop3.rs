@@ -14,18 +14,21 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     keys: &dialogue::keys("Its port; by default 110, or 995 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { dialogue::with(&order, &places, PORTS, converse).await }),
+    run: |order, places| {
+        Box::pin(async move { dialogue::run_dialogue(&order, &places, PORTS, converse).await })
+    },
 };
 
 const PORTS: Ports = (110, 995);
 
-const LINE: ReplySyntax = ReplySyntax { tag: "", ends: |_, _| true, well: |line| line.starts_with("+OK") };
+const LINE: ReplySyntax =
+    ReplySyntax { tag: "", is_complete: |_, _| true, is_success: |line| line.starts_with("+OK") };
 
 /// Sends `QUIT`, because `NOOP` needs a login.
 async fn converse(talk: Dialogue) -> Result<(), ProbeError> {
-    let mut talk = talk.secured().await?;
-    talk.greeting(LINE).await?;
-    talk.ask("QUIT", LINE).await
+    let mut talk = talk.start_tls().await?;
+    talk.read_greeting(LINE).await?;
+    talk.check_command("QUIT", LINE).await
 }
 
 #[cfg(test)]
@@ -38,7 +41,7 @@ mod tests {
     async fn what_is_not_well_is_told_in_its_own_words() {
         let well = serve("+OK ready\r\n", |_| "+OK Logging out\r\n").await;
         assert_eq!(seen("pop3", well.at, &[], LIMIT).await, Ok(()));
-        well.was_told("QUIT\r\n").await;
+        well.expect_received("QUIT\r\n").await;
         let closed = serve("-ERR [SYS/TEMP] in maintenance\r\n", |_| "").await;
         let why = seen("pop3", closed.at, &[], LIMIT).await.unwrap_err();
         assert_eq!(why, format!("the greeting of {}: \"-ERR [SYS/TEMP] in maintenance\"", closed.at));

@@ -14,11 +14,11 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 };
 
 /// A secret URL is read from a file, and so arrives as `password`.
-fn with_url(mut order: ProbeRequest) -> ProbeRequest {
-    if let Some(url @ Value::String(_)) = order.what.values.remove("password") {
-        order.what.values.insert("url".to_owned(), url);
+fn with_url(mut request: ProbeRequest) -> ProbeRequest {
+    if let Some(url @ Value::String(_)) = request.what.values.remove("password") {
+        request.what.values.insert("url".to_owned(), url);
     }
-    order
+    request
 }
 
 #[cfg(test)]
@@ -41,9 +41,12 @@ mod tests {
             let own = [("password", url), ("body", text(r#"{"text":"lost"}"#)), ("status", text("200-299"))];
             let sent = probe_in_process(settings("post", &own, LIMIT), BlockingSlots::default()).await;
             assert_eq!(sent.is_ok(), taken, "{sent:?}");
-            let told = String::from_utf8(server.told()).unwrap();
-            assert!(told.starts_with("POST /alerts?to=me HTTP/1.1\r\n"), "{told}");
-            assert!(told.contains("application/json") && told.ends_with(r#"{"text":"lost"}"#), "{told}");
+            let received = String::from_utf8(server.received()).unwrap();
+            assert!(received.starts_with("POST /alerts?to=me HTTP/1.1\r\n"), "{received}");
+            assert!(
+                received.contains("application/json") && received.ends_with(r#"{"text":"lost"}"#),
+                "{received}"
+            );
         }
     }
 }

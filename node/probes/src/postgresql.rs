@@ -5,7 +5,7 @@ mod scram;
 use tasuki_core::monitor::ProbeError;
 
 use crate::{
-    database::{self, ENOUGH, Login, NOBODY},
+    database::{self, DEFAULT_USER, ENOUGH, Login},
     dialogue::{Dialogue, Ports, quote_reply},
     rights::Rights,
     table::ProbeType,
@@ -17,7 +17,9 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     keys: &database::keys("Its port; by default 5432."),
     check: |given| database::check(given, PORTS),
     rights: Rights::Few,
-    run: |order, places| Box::pin(async move { database::run_probe(&order, &places, PORTS, converse).await }),
+    run: |order, places| {
+        Box::pin(async move { database::run_probe(&order, &places, PORTS, run_dialogue).await })
+    },
 };
 
 const PORTS: Ports = (5432, 5432);
@@ -25,19 +27,19 @@ const PORTS: Ports = (5432, 5432);
 const VERSION_3: u32 = 3 << 16;
 const TLS_PLEASE: u32 = 80_877_103;
 
-async fn converse(mut talk: Dialogue, login: Option<Login>) -> Result<(), ProbeError> {
+async fn run_dialogue(mut talk: Dialogue, login: Option<Login>) -> Result<(), ProbeError> {
     let login = login.as_ref();
-    let at = talk.at().to_owned();
+    let at = talk.endpoint().to_owned();
     if talk.wants_tls() {
-        talk.step(format!("the TLS request to {at}"), wish_for_tls).await?;
-        talk = talk.secured().await?;
+        talk.step(format!("the TLS request to {at}"), request_tls).await?;
+        talk = talk.start_tls().await?;
     }
     let ready = talk.step(format!("the login at {at}"), |talk| log_in(talk, login)).await?;
     if let Some(login) = login.filter(|login| !login.query.is_empty()) {
-        talk.step(format!("the query at {at}"), |talk| ask(talk, &login.query)).await?;
+        talk.step(format!("the query at {at}"), |talk| run_query(talk, &login.query)).await?;
     }
     if ready {
-        talk.leave(message(b'X', b""));
+        talk.quit(message(b'X', b""));
     }
     Ok(())
 }
@@ -52,30 +54,30 @@ fn length(body: &[u8]) -> [u8; 4] {
     u32::try_from(body.len() + 4).unwrap_or(u32::MAX).to_be_bytes()
 }
 
-async fn wish_for_tls(talk: &mut Dialogue) -> Result<(), String> {
-    let wish = TLS_PLEASE.to_be_bytes();
-    talk.send_bytes(&[length(&wish), wish].concat()).await?;
+async fn request_tls(talk: &mut Dialogue) -> Result<(), String> {
+    let ssl_request = TLS_PLEASE.to_be_bytes();
+    talk.send_bytes(&[length(&ssl_request), ssl_request].concat()).await?;
     match talk.peek::<1>().await? {
         [b'S'] => talk.read_bytes(1).await.map(drop),
         [b'N'] => Err("the server does not support TLS".to_owned()),
-        [b'E'] => Err(Refusal::read(&next(talk).await?.1).words),
-        _ => Err(talk.strange("PostgreSQL").await),
+        [b'E'] => Err(Refusal::parse(&read_message(talk).await?.1).message),
+        _ => Err(talk.wrong_protocol("PostgreSQL").await),
     }
 }
 
 /// The type and length of the next message.
-async fn head(talk: &mut Dialogue) -> Result<(u8, usize), String> {
+async fn peek_header(talk: &mut Dialogue) -> Result<(u8, usize), String> {
     let [kind, length @ ..] = talk.peek::<5>().await?;
     let length = u32::from_be_bytes(length) as usize;
     // Only rows are long.
     if b"RESZKNTDCIAvGHWcd".contains(&kind) && length >= 4 && (kind == b'D' || length < ENOUGH) {
         return Ok((kind, length));
     }
-    Err(talk.strange("PostgreSQL").await)
+    Err(talk.wrong_protocol("PostgreSQL").await)
 }
 
-async fn next(talk: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
-    let (kind, length) = head(talk).await?;
+async fn read_message(talk: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
+    let (kind, length) = peek_header(talk).await?;
     Ok((kind, talk.read_bytes(length + 1).await?.split_off(5)))
 }
 
@@ -83,23 +85,23 @@ async fn next(talk: &mut Dialogue) -> Result<(u8, Vec<u8>), String> {
 struct Refusal {
     code: String,
     /// Formatted as PostgreSQL's clients show it.
-    words: String,
+    message: String,
 }
 
 impl Refusal {
-    fn read(body: &[u8]) -> Self {
+    fn parse(body: &[u8]) -> Self {
         let field = |kind: u8| {
             let mut fields = body.split(|byte| *byte == 0);
             let found = fields.find_map(|field| field.strip_prefix(&[kind]));
             String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
         };
-        let words = quote_reply(format!("{}: {}", field(b'S'), field(b'M')).as_bytes());
-        Self { code: field(b'C'), words }
+        let message = quote_reply(format!("{}: {}", field(b'S'), field(b'M')).as_bytes());
+        Self { code: field(b'C'), message }
     }
 
     /// Whether the user or database was refused, which shows that the server is healthy. "Starting up" and
     /// "too many clients" do not.
-    fn is_personal(&self) -> bool {
+    fn is_access_denied(&self) -> bool {
         ["28", "3D"].iter().any(|class| self.code.starts_with(class))
     }
 }
@@ -113,7 +115,7 @@ async fn log_in(talk: &mut Dialogue, login: Option<&Login>) -> Result<bool, Stri
             body.push(0);
         }
     };
-    pair("user", login.map_or(NOBODY, |login| &login.user));
+    pair("user", login.map_or(DEFAULT_USER, |login| &login.user));
     if let Some(login) = login.filter(|login| !login.database.is_empty()) {
         pair("database", &login.database);
     }
@@ -121,22 +123,23 @@ async fn log_in(talk: &mut Dialogue, login: Option<&Login>) -> Result<bool, Stri
     body.push(0);
     talk.send_bytes(&[&length(&body)[..], &body].concat()).await?;
     loop {
-        let (kind, body) = next(talk).await?;
+        let (kind, body) = read_message(talk).await?;
         match (kind, login) {
             (b'R', login) => {
-                let (way, more) = body.split_first_chunk::<4>().ok_or("malformed authentication request")?;
-                match (u32::from_be_bytes(*way), login) {
+                let (method, more) =
+                    body.split_first_chunk::<4>().ok_or("malformed authentication request")?;
+                match (u32::from_be_bytes(*method), login) {
                     (0, _) => {}
                     (_, None) => return Ok(false), // it asks for credentials, so it is healthy
-                    (way, Some(login)) => prove(talk, way, more, &login.password).await?,
+                    (method, Some(login)) => authenticate(talk, method, more, &login.password).await?,
                 }
             }
             (b'E', login) => {
-                let refusal = Refusal::read(&body);
-                if login.is_none() && refusal.is_personal() {
+                let refusal = Refusal::parse(&body);
+                if login.is_none() && refusal.is_access_denied() {
                     return Ok(false);
                 }
-                return Err(refusal.words);
+                return Err(refusal.message);
             }
             (b'Z', _) => return Ok(true),
             _ => {} // parameters and notices
@@ -144,15 +147,15 @@ async fn log_in(talk: &mut Dialogue, login: Option<&Login>) -> Result<bool, Stri
     }
 }
 
-/// Authenticates with the method `way` that the server requested.
-async fn prove(talk: &mut Dialogue, way: u32, more: &[u8], password: &[u8]) -> Result<(), String> {
-    let name = match way {
+/// Authenticates with the method `method` that the server requested.
+async fn authenticate(talk: &mut Dialogue, method: u32, more: &[u8], password: &[u8]) -> Result<(), String> {
+    let name = match method {
         _ if password.is_empty() => {
             return Err("a password is required: there is no `password_file`".to_owned());
         }
         3 if talk.is_private() => return talk.send_bytes(&message(b'p', &[password, &[0]].concat())).await,
         10 if more.split(|byte| *byte == 0).any(|name| name == scram::NAME) => {
-            return prove_by_scram(talk, password).await;
+            return authenticate_scram(talk, password).await;
         }
         3 => "in clear text (which needs `tls = true`)",
         5 => "as an MD5 hash",
@@ -161,13 +164,13 @@ async fn prove(talk: &mut Dialogue, way: u32, more: &[u8], password: &[u8]) -> R
     Err(format!("the server requires the password {name}; use `scram-sha-256`"))
 }
 
-async fn prove_by_scram(talk: &mut Dialogue, password: &[u8]) -> Result<(), String> {
+async fn authenticate_scram(talk: &mut Dialogue, password: &[u8]) -> Result<(), String> {
     let client = scram::Client::new()?;
-    let first = client.first();
+    let first = client.first_message();
     let size = u32::try_from(first.len()).unwrap_or_default().to_be_bytes();
     talk.send_bytes(&message(b'p', &[scram::NAME, &[0], &size, first.as_bytes()].concat())).await?;
     let asked = scram_step(talk, 11).await?;
-    let (answer, expected) = client.answer(asked, password.to_vec()).await?;
+    let (answer, expected) = client.final_message(asked, password.to_vec()).await?;
     talk.send_bytes(&message(b'p', answer.as_bytes())).await?;
     match scram_step(talk, 12).await? == expected {
         true => Ok(()),
@@ -176,24 +179,24 @@ async fn prove_by_scram(talk: &mut Dialogue, password: &[u8]) -> Result<(), Stri
 }
 
 async fn scram_step(talk: &mut Dialogue, step: u32) -> Result<String, String> {
-    match next(talk).await? {
+    match read_message(talk).await? {
         (b'R', body) if body.starts_with(&step.to_be_bytes()) => {
             String::from_utf8(body[4..].to_vec()).map_err(|error| error.to_string())
         }
-        (b'E', body) => Err(Refusal::read(&body).words),
+        (b'E', body) => Err(Refusal::parse(&body).message),
         (_, body) => Err(format!("unexpected message during login: {}", quote_reply(&body))),
     }
 }
 
-async fn ask(talk: &mut Dialogue, query: &str) -> Result<(), String> {
+async fn run_query(talk: &mut Dialogue, query: &str) -> Result<(), String> {
     talk.send_bytes(&message(b'Q', &[query.as_bytes(), &[0]].concat())).await?;
     loop {
-        let (kind, length) = head(talk).await?;
-        if kind == b'D' && talk.length() + length > ENOUGH {
+        let (kind, length) = peek_header(talk).await?;
+        if kind == b'D' && talk.bytes_received() + length > ENOUGH {
             return Ok(());
         }
-        match next(talk).await? {
-            (b'E', body) => return Err(Refusal::read(&body).words),
+        match read_message(talk).await? {
+            (b'E', body) => return Err(Refusal::parse(&body).message),
             (b'G', _) => return Err("the server is waiting for COPY data".to_owned()),
             (b'Z', _) => return Ok(()),
             _ => {}

@@ -31,7 +31,7 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         BuiltIn { default: Preset::Number(1), ..number("least", "The minimum number of processes.") },
         number("most", "The maximum number of processes."),
     ],
-    check: |given| ProcessCriteria::of(given).map(drop),
+    check: |given| ProcessCriteria::from_config(given).map(drop),
     // With `hidepid`, an unprivileged user sees only its own processes.
     rights: Rights::Node,
     run: |order, places| Box::pin(run_probe(order, places)),
@@ -48,12 +48,12 @@ const NAME: usize = 15;
 #[derive(Debug)]
 struct ProcessCriteria {
     program: String,
-    least: i64,
-    most: Option<i64>,
+    min: i64,
+    max: Option<i64>,
 }
 
 impl ProcessCriteria {
-    fn of(given: &TypedConfig) -> Result<Self, Fault> {
+    fn from_config(given: &TypedConfig) -> Result<Self, Fault> {
         let program = given.text("program").trim().to_owned();
         let (least, most) = (given.number("least").unwrap_or(1), given.number("most"));
         if program.chars().all(|char| char == '*') {
@@ -68,26 +68,26 @@ impl ProcessCriteria {
             let why = format!("is less than `least`, {least}");
             return Err(Fault { key: "most", why, expected: "a number no lower than `least`" });
         }
-        Ok(Self { program, least, most })
+        Ok(Self { program, min: least, max: most })
     }
 
     /// Whether a process matches, by its `comm` or its command line.
-    fn is(&self, name: &str, words: &str) -> bool {
+    fn matches(&self, name: &str, cmdline: &str) -> bool {
         let program = self.program.as_str();
         if program.contains('*') {
-            return fits(program, words);
+            return glob_matches(program, cmdline);
         }
-        let called = words.split(' ').next().unwrap_or_default();
+        let called = cmdline.split(' ').next().unwrap_or_default();
         let file = called.rsplit('/').next().unwrap_or_default();
-        [called, file, words].contains(&program) || (name == program && program.len() <= NAME)
+        [called, file, cmdline].contains(&program) || (name == program && program.len() <= NAME)
     }
 
     fn check_count(&self, found: usize) -> Result<(), String> {
         let found = i64::try_from(found).unwrap_or(i64::MAX);
-        if found >= self.least && self.most.is_none_or(|most| found <= most) {
+        if found >= self.min && self.max.is_none_or(|most| found <= most) {
             return Ok(());
         }
-        let expected = match (self.least, self.most) {
+        let expected = match (self.min, self.max) {
             (least, None) => format!("at least {least}"),
             (0, Some(most)) => format!("at most {most}"),
             (least, Some(most)) if least == most => least.to_string(),
@@ -98,7 +98,7 @@ impl ProcessCriteria {
 }
 
 /// Matches a pattern in which `*` stands for any text.
-fn fits(pattern: &str, text: &str) -> bool {
+fn glob_matches(pattern: &str, text: &str) -> bool {
     let Some((begin, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(mut text) = text.strip_prefix(begin) else { return false };
     let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
@@ -111,16 +111,16 @@ fn fits(pattern: &str, text: &str) -> bool {
     text.ends_with(end)
 }
 
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let wanted = ProcessCriteria::of(&order.what).map_err(crate::dialogue::unusable)?;
-    let counted = places.run("counting processes", order.limit, move || {
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let wanted = ProcessCriteria::from_config(&request.what).map_err(crate::dialogue::invalid_setting)?;
+    let counted = slots.run("counting processes", request.limit, move || {
         let found = count(&wanted)?;
         io::Result::Ok(wanted.check_count(found))
     });
     // Reading the command line of a process that waits for a dead disk can hang. That is not a failed check.
     let late = |error: &dyn std::fmt::Display| ProbeError::Late(error.to_string());
-    let judged = counted.await.map_err(|error| late(&error))?.map_err(|error| late(&error))?;
-    judged.map(|()| ProbeOutput::default()).map_err(ProbeError::Failed)
+    let result = counted.await.map_err(|error| late(&error))?.map_err(|error| late(&error))?;
+    result.map(|()| ProbeOutput::default()).map_err(ProbeError::Failed)
 }
 
 fn count(wanted: &ProcessCriteria) -> io::Result<usize> {
@@ -129,7 +129,7 @@ fn count(wanted: &ProcessCriteria) -> io::Result<usize> {
             let read = fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default(); // it may have ended
             String::from_utf8_lossy(&read).replace('\0', " ").trim_end().to_owned()
         };
-        wanted.is(&text("comm"), &text("cmdline"))
+        wanted.matches(&text("comm"), &text("cmdline"))
     };
     Ok(process::all()?.into_iter().filter(|process| is(process.id.pid)).count())
 }
@@ -195,8 +195,8 @@ mod tests {
 
     #[test]
     fn a_program_is_known_by_its_name_or_its_words() {
-        let is = |program: &str, name: &str, words: &str| {
-            ProcessCriteria { program: program.to_owned(), least: 1, most: None }.is(name, words)
+        let is = |program: &str, name: &str, cmdline: &str| {
+            ProcessCriteria { program: program.to_owned(), min: 1, max: None }.matches(name, cmdline)
         };
         let nginx = "nginx: master process /usr/sbin/nginx -g daemon off;";
         assert!(is("nginx", "nginx", nginx) && is("nginx: master*", "nginx", nginx));
@@ -223,7 +223,7 @@ mod tests {
             ("a*c*e", "abcdef", false),
             ("*", "", true),
         ] {
-            assert_eq!(fits(pattern, text), fit, "{pattern} {text}");
+            assert_eq!(glob_matches(pattern, text), fit, "{pattern} {text}");
         }
     }
 
@@ -232,7 +232,9 @@ mod tests {
         let fault = |program: &str, own: &[(&str, i64)]| {
             let own = own.iter().map(|(key, number)| (*key, Value::Integer(*number)));
             let own: Vec<_> = own.chain([("program", text(program))]).collect();
-            ProcessCriteria::of(&settings("process", &own, LIMIT).what).map(drop).map_err(|fault| fault.key)
+            ProcessCriteria::from_config(&settings("process", &own, LIMIT).what)
+                .map(drop)
+                .map_err(|fault| fault.key)
         };
         assert_eq!(fault("nginx", &[]), Ok(()));
         assert_eq!(fault("nginx", &[("least", 0), ("most", 0)]), Ok(()), "it must not run");

@@ -31,7 +31,7 @@ impl Rights {
 
 /// Drops all privileges but `CAP_NET_RAW`, for this process and its children. Must be called before a second
 /// thread exists.
-pub(crate) fn give_up() -> Result<(), String> {
+pub(crate) fn drop_privileges() -> Result<(), String> {
     let failed = |step: &'static str| move |error: &dyn Display| format!("{step}: {error}");
     let kept = capabilities(None).map_err(|error| failed("capabilities")(&error))?.permitted;
     let kept = kept & CapabilitySet::NET_RAW;

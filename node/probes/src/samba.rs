@@ -9,7 +9,7 @@ use tasuki_core::{
 
 use crate::{
     client::Client,
-    dialogue::{self, Dialogue, Ports, REMOTE, Server, port, quote_reply, unusable},
+    dialogue::{self, Dialogue, Ports, REMOTE, Server, invalid_setting, port, quote_reply},
     password::PASSWORD_FILE,
     rights::Rights,
     slots::BlockingSlots,
@@ -26,9 +26,9 @@ pub(crate) const PROBE: ProbeType = ProbeType {
         key("user", TEXT, "The user to log in as. Without one, guest access is used."),
         PASSWORD_FILE,
     ],
-    check,
+    check: check_config,
     rights: Rights::Few,
-    run: |order, places| Box::pin(run_probe(order, places)),
+    run: |probe_request, places| Box::pin(run_probe(probe_request, places)),
 };
 
 const PORTS: Ports = (445, 445);
@@ -40,7 +40,7 @@ const MARK: &[u8] = b"\xFESMB";
 const MOST: usize = 1 << 16;
 const HEAD: usize = 64;
 
-fn check(given: &TypedConfig) -> Result<(), Fault> {
+fn check_config(given: &TypedConfig) -> Result<(), Fault> {
     Server::remote(given, PORTS)?;
     let text = |key| given.text(key);
     let fault = |key, why: &str, expected| Err(Fault { key, why: why.to_owned(), expected });
@@ -63,20 +63,20 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
     Ok(())
 }
 
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    match order.what.text("share") {
-        "" => dialogue::with(&order, &places, PORTS, converse).await,
-        share => enter(share, &order, &places).await,
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    match request.what.text("share") {
+        "" => dialogue::run_dialogue(&request, &slots, PORTS, converse).await,
+        share => access_share(share, &request, &slots).await,
     }
 }
 
 async fn converse(mut talk: Dialogue) -> Result<(), ProbeError> {
-    let what = format!("the response from {}", talk.at());
-    talk.step(what, begin).await
+    let what = format!("the response from {}", talk.endpoint());
+    talk.step(what, negotiate).await
 }
 
 /// Sends NEGOTIATE. The chosen dialect does not matter.
-async fn begin(talk: &mut Dialogue) -> Result<(), String> {
+async fn negotiate(talk: &mut Dialogue) -> Result<(), String> {
     let bytes = |numbers: &[u16]| numbers.iter().flat_map(|number| number.to_le_bytes()).collect::<Vec<_>>();
     let (credit, signing) = (1, 1);
     let head = [MARK, &bytes(&[HEAD as u16, 0, 0, 0, 0, credit]), &[0; HEAD - 16]].concat();
@@ -86,7 +86,7 @@ async fn begin(talk: &mut Dialogue) -> Result<(), String> {
     let first = talk.peek::<8>().await?;
     let length = u32::from_be_bytes([first[0], first[1], first[2], first[3]]) as usize;
     if &first[4..] != MARK || !(HEAD..MOST).contains(&length) {
-        return Err(talk.strange("SMB 2").await);
+        return Err(talk.wrong_protocol("SMB 2").await);
     }
     let answer = talk.read_bytes(4 + HEAD).await?;
     let status = u32::from_le_bytes([answer[12], answer[13], answer[14], answer[15]]);
@@ -96,10 +96,14 @@ async fn begin(talk: &mut Dialogue) -> Result<(), String> {
     }
 }
 
-async fn enter(share: &str, order: &ProbeRequest, places: &BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let server = Server::of(&order.what, PORTS).map_err(unusable)?;
-    let (user, password) = (order.what.text("user"), order.what.text("password"));
-    let within = order.limit.max(Duration::from_secs(1)).as_secs();
+async fn access_share(
+    share: &str,
+    request: &ProbeRequest,
+    slots: &BlockingSlots,
+) -> Result<ProbeOutput, ProbeError> {
+    let server = Server::of(&request.what, PORTS).map_err(invalid_setting)?;
+    let (user, password) = (request.what.text("user"), request.what.text("password"));
+    let within = request.limit.max(Duration::from_secs(1)).as_secs();
     let path = format!("//{}/{share}", server.address);
     let mut arguments = ["--configfile=/dev/null", "--command=allinfo /"].map(str::to_owned).to_vec();
     arguments.extend([format!("--port={}", server.port), format!("--timeout={within}")]);
@@ -113,11 +117,11 @@ async fn enter(share: &str, order: &ProbeRequest, places: &BlockingSlots) -> Res
         input: format!("{password}\n"),
     };
     let what = format!("accessing {path}");
-    let ended = client.run(&what, places, order.limit).await?;
-    if ended.well {
+    let ended = client.run(&what, slots, request.limit).await?;
+    if ended.success {
         return Ok(ProbeOutput::default());
     }
-    Err(ProbeError::Failed(format!("{what}: {}", quote_reply(ended.said.as_bytes()))))
+    Err(ProbeError::Failed(format!("{what}: {}", quote_reply(ended.stdout.as_bytes()))))
 }
 
 #[cfg(test)]
@@ -125,7 +129,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::dialogue::mock::{self, LIMIT, order, seen, serve, text};
+    use crate::dialogue::mock::{self, LIMIT, probe_request, seen, serve, text};
 
     fn answer(status: u32) -> Vec<u8> {
         let head = [&[0, 0, 0, 64][..], MARK, &[64, 0, 0, 0], &status.to_le_bytes(), &[0; 52]];
@@ -137,8 +141,11 @@ mod tests {
         for well in [0, 0xC000_00BB] {
             let server = serve("", move |_| answer(well)).await;
             assert_eq!(seen("samba", server.at, &[], LIMIT).await, Ok(()));
-            let told = server.told();
-            assert_eq!((told.len(), &told[..12]), (4 + 64 + 36 + 8, &b"\0\0\0\x6C\xFESMB\x40\0\0\0"[..]));
+            let received = server.received();
+            assert_eq!(
+                (received.len(), &received[..12]),
+                (4 + 64 + 36 + 8, &b"\0\0\0\x6C\xFESMB\x40\0\0\0"[..])
+            );
         }
         let full = serve("", |_| answer(0xC000_009A)).await;
         let why = seen("samba", full.at, &[], LIMIT).await;
@@ -152,7 +159,8 @@ mod tests {
     fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
         let fault = |own: &[(&str, &str)]| {
             let own: Vec<_> = own.iter().map(|(key, value)| (*key, text(value))).collect();
-            check(&order("samba", ([10, 1, 0, 1], 445).into(), &own, LIMIT).what).map_err(|fault| fault.key)
+            check_config(&probe_request("samba", ([10, 1, 0, 1], 445).into(), &own, LIMIT).what)
+                .map_err(|fault| fault.key)
         };
         let file = ("password_file", "/etc/tasuki/files.password");
         assert_eq!(fault(&[("share", "files")]), Ok(()));

@@ -28,14 +28,14 @@ struct Inner {
 /// A slot, released on drop.
 #[derive(Debug)]
 pub struct BlockingSlot {
-    places: BlockingSlots,
+    slots: BlockingSlots,
     key: String,
 }
 
 impl Drop for BlockingSlot {
     fn drop(&mut self) {
-        self.places.taken().remove(&self.key);
-        self.places.0.freed.notify_waiters();
+        self.slots.taken().remove(&self.key);
+        self.slots.0.freed.notify_waiters();
     }
 }
 
@@ -68,7 +68,7 @@ impl BlockingSlots {
             }
         };
         let _why_says_it = within(limit, taking).await;
-        why.map(|()| BlockingSlot { places: self.clone(), key })
+        why.map(|()| BlockingSlot { slots: self.clone(), key })
     }
 
     fn try_take(&self, key: &str, what: &str) -> Result<(), ProbeError> {
@@ -95,9 +95,9 @@ impl BlockingSlots {
         limit: Duration,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ProbeError> {
-        let place = self.take(what.to_owned(), what, limit).await?;
+        let slot = self.take(what.to_owned(), what, limit).await?;
         let working = spawn_blocking(move || {
-            let _until_it_is_done = place;
+            let _until_it_is_done = slot;
             work()
         });
         match within(limit, working).await {
@@ -123,30 +123,30 @@ mod tests {
 
     #[tokio::test]
     async fn a_hung_path_is_waited_for_once() {
-        let places = BlockingSlots::default();
+        let slots = BlockingSlots::default();
         let (end, hangs) = mpsc::channel::<()>();
-        let first = places.run("reading /mnt", SHORT, move || hangs.recv()).await;
+        let first = slots.run("reading /mnt", SHORT, move || hangs.recv()).await;
         assert_eq!(first.unwrap_err().to_string(), "reading /mnt took longer than 50ms");
         for _ in 0..3 {
-            let again = places.run("reading /mnt", SHORT, || unreachable!("not beside the first")).await;
+            let again = slots.run("reading /mnt", SHORT, || unreachable!("not beside the first")).await;
             let again: Result<(), ProbeError> = again;
             assert!(matches!(again, Err(ProbeError::Failed(why)) if why.contains("has not returned")));
         }
-        assert_eq!(places.count(), 1);
-        assert_eq!(places.run("reading /srv", SHORT, || 7).await, Ok(7), "others go on");
+        assert_eq!(slots.count(), 1);
+        assert_eq!(slots.run("reading /srv", SHORT, || 7).await, Ok(7), "others go on");
         end.send(()).unwrap();
-        assert_eq!(places.run("reading /mnt", Duration::from_secs(5), || 8).await, Ok(8), "once it is back");
+        assert_eq!(slots.run("reading /mnt", Duration::from_secs(5), || 8).await, Ok(8), "once it is back");
     }
 
     #[tokio::test]
     async fn only_so_many_hang() {
-        let places = BlockingSlots::default();
+        let slots = BlockingSlots::default();
         let mut held = Vec::new();
         for number in 0..MOST {
-            held.push(places.take(number.to_string(), "a disk", SHORT).await.unwrap());
+            held.push(slots.take(number.to_string(), "a disk", SHORT).await.unwrap());
         }
-        assert!(matches!(places.take("one".into(), "a disk", SHORT).await, Err(ProbeError::Late(_))));
+        assert!(matches!(slots.take("one".into(), "a disk", SHORT).await, Err(ProbeError::Late(_))));
         held.pop();
-        places.take("one".into(), "a disk", SHORT).await.unwrap();
+        slots.take("one".into(), "a disk", SHORT).await.unwrap();
     }
 }

@@ -14,7 +14,9 @@ pub(crate) const PROBE: ProbeType = ProbeType {
     rights: Rights::Few,
     run: |order, places| {
         let well = |line: &str| line.starts_with("250");
-        Box::pin(async move { dialogue::with(&order, &places, PORTS, |talk| talk.converse(well)).await })
+        Box::pin(
+            async move { dialogue::run_dialogue(&order, &places, PORTS, |talk| talk.check_noop(well)).await },
+        )
     },
 };
 
@@ -35,15 +37,15 @@ mod tests {
         })
         .await;
         assert_eq!(seen("smtp", well.at, &[], LIMIT).await, Ok(()));
-        well.was_told("NOOP\r\nQUIT\r\n").await;
+        well.expect_received("NOOP\r\nQUIT\r\n").await;
     }
 
     #[tokio::test]
     async fn a_refusal_is_told_in_its_own_words() {
         let full = serve("421-4.3.2 mail.example\r\n421 4.3.2 All \"ports\" are busy\r\n", |_| "").await;
         let why = seen("smtp", full.at, &[], LIMIT).await.unwrap_err();
-        let said = r#""421-4.3.2 mail.example 421 4.3.2 All \"ports\" are busy""#;
-        assert_eq!(why, format!("the greeting of {}: {said}", full.at));
+        let quoted = r#""421-4.3.2 mail.example 421 4.3.2 All \"ports\" are busy""#;
+        assert_eq!(why, format!("the greeting of {}: {quoted}", full.at));
         let ends = serve("220 ready\r\n", |_| "421 4.3.0 Out of disk\r\n").await;
         let why = seen("smtp", ends.at, &[], LIMIT).await.unwrap_err();
         assert_eq!(why, format!("the response from {} to NOOP: \"421 4.3.0 Out of disk\"", ends.at));

@@ -26,7 +26,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects, for a request that is sent immediately.
-    pub(crate) async fn to(server: SocketAddr) -> io::Result<Self> {
+    pub(crate) async fn connect(server: SocketAddr) -> io::Result<Self> {
         let is_ipv4 = server.is_ipv4();
         let idle = if is_ipv4 { IDLE.with_borrow_mut(Vec::pop) } else { None };
         let socket = match idle {
@@ -91,7 +91,7 @@ mod tests {
 
     /// Runs one exchange. Returns the socket that was used, and the port that the server saw.
     async fn ask(listener: &TcpListener, answer: &[u8]) -> (RawFd, u16) {
-        let mut connection = Connection::to(listener.local_addr().unwrap()).await.unwrap();
+        let mut connection = Connection::connect(listener.local_addr().unwrap()).await.unwrap();
         let socket = connection.stream.as_raw_fd();
         connection.stream.write_all(b"?").await.unwrap();
         let (mut asked, from) = listener.accept().await.unwrap();
@@ -115,7 +115,7 @@ mod tests {
             // The listener stays.
             all.lines().filter(|line| line.contains(&of_port) && !line.contains(" 0A ")).count()
         };
-        let mut connection = Connection::to(listener.local_addr().unwrap()).await.unwrap();
+        let mut connection = Connection::connect(listener.local_addr().unwrap()).await.unwrap();
         drop(listener.accept().await.unwrap());
         assert_eq!(connection.stream.read(&mut [0; 8]).await.unwrap(), 0);
         assert!(remembered() > 0);
@@ -140,7 +140,7 @@ mod tests {
         ask(&listener, b"well").await;
         drop(listener);
         for _ in 0..2 {
-            let refused = Connection::to(at).await.unwrap_err();
+            let refused = Connection::connect(at).await.unwrap_err();
             assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         }
         // A socket whose connection was refused is not reused.
@@ -151,7 +151,7 @@ mod tests {
     #[tokio::test]
     async fn a_connection_that_the_server_keeps_open_is_ended_as_others_are() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let connection = Connection::to(listener.local_addr().unwrap()).await.unwrap();
+        let connection = Connection::connect(listener.local_addr().unwrap()).await.unwrap();
         let (mut asked, _) = listener.accept().await.unwrap();
         connection.hang_up().await;
         assert_eq!(asked.read(&mut [0; 8]).await.unwrap(), 0);

@@ -76,23 +76,26 @@ pub struct Fault {
 /// Finds a probe type by name.
 #[must_use]
 pub fn probe_type(name: &str) -> Option<&'static ProbeType> {
-    PROBE_TYPES.iter().find(|look| look.name == name)
+    PROBE_TYPES.iter().find(|probe| probe.name == name)
 }
 
 /// Runs one probe in this process, without a helper's isolation.
 ///
 /// # Errors
 /// If the check fails, or this version does not have the probe type.
-pub async fn probe_in_process(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    match probe_type(order.kind()) {
-        Some(look) => (look.run)(order, places).await,
-        None => Err(unknown(&order)),
+pub async fn probe_in_process(
+    request: ProbeRequest,
+    slots: BlockingSlots,
+) -> Result<ProbeOutput, ProbeError> {
+    match probe_type(request.kind()) {
+        Some(probe) => (probe.run)(request, slots).await,
+        None => Err(unknown_type_error(&request)),
     }
 }
 
 /// The error for a probe type of a later version. It says nothing about the target's health.
-pub(crate) fn unknown(order: &ProbeRequest) -> ProbeError {
-    ProbeError::Late(format!("the version on this server has no monitors of type {:?}", order.kind()))
+pub(crate) fn unknown_type_error(request: &ProbeRequest) -> ProbeError {
+    ProbeError::Late(format!("the version on this server has no monitors of type {:?}", request.kind()))
 }
 
 pub(crate) const TEXT: AttributeKind = AttributeKind::Value(ValueKind::String);
@@ -126,14 +129,14 @@ mod tests {
 
     #[test]
     fn every_kind_has_a_name_of_its_own_and_takes_no_key_of_all_monitors() {
-        let names: BTreeSet<&str> = PROBE_TYPES.iter().map(|look| look.name).collect();
+        let names: BTreeSet<&str> = PROBE_TYPES.iter().map(|probe| probe.name).collect();
         assert_eq!(names.len(), PROBE_TYPES.len());
         let of_all = ["name", "comment", "type", "interval", "timeout", "retries", "start_delay", "timing"];
         let of_all = [&of_all[..], &["target", "nice", "servers", "recovery"]].concat();
-        for look in PROBE_TYPES {
-            let keys: BTreeSet<&str> = look.keys.iter().map(|key| key.name).collect();
-            assert_eq!(keys.len(), look.keys.len(), "{}", look.name);
-            assert!(of_all.iter().all(|key| !keys.contains(key)), "{}", look.name);
+        for probe in PROBE_TYPES {
+            let keys: BTreeSet<&str> = probe.keys.iter().map(|key| key.name).collect();
+            assert_eq!(keys.len(), probe.keys.len(), "{}", probe.name);
+            assert!(of_all.iter().all(|key| !keys.contains(key)), "{}", probe.name);
         }
     }
 }

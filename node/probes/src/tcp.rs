@@ -29,28 +29,28 @@ pub(crate) const PROBE: ProbeType = ProbeType {
 /// There is no default port.
 const PORTS: Ports = (0, 0);
 
-async fn run_probe(order: ProbeRequest, places: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
-    let (send, contains) = (order.what.text("send"), order.what.text("contains"));
+async fn run_probe(request: ProbeRequest, slots: BlockingSlots) -> Result<ProbeOutput, ProbeError> {
+    let (send, contains) = (request.what.text("send"), request.what.text("contains"));
     let converse = |talk: Dialogue| async move {
-        let mut talk = talk.secured().await?;
-        let what = format!("the response from {}", talk.at());
-        talk.step(what, |talk| answer(talk, send, contains)).await
+        let mut talk = talk.start_tls().await?;
+        let what = format!("the response from {}", talk.endpoint());
+        talk.step(what, |talk| send_and_expect(talk, send, contains)).await
     };
-    dialogue::with(&order, &places, PORTS, converse).await
+    dialogue::run_dialogue(&request, &slots, PORTS, converse).await
 }
 
-async fn answer(talk: &mut Dialogue, send: &str, contains: &str) -> Result<(), String> {
+async fn send_and_expect(talk: &mut Dialogue, send: &str, contains: &str) -> Result<(), String> {
     if !send.is_empty() {
         talk.send_bytes(send.as_bytes()).await?;
     }
     let text = contains.as_bytes();
-    let mut looked = 0; // bytes already searched
+    let mut searched = 0; // bytes already searched
     let found = |heard: &[u8]| {
-        let found = text.is_empty() || heard[looked..].windows(text.len()).any(|part| part == text);
-        looked = heard.len().saturating_sub(text.len());
+        let found = text.is_empty() || heard[searched..].windows(text.len()).any(|part| part == text);
+        searched = heard.len().saturating_sub(text.len());
         found
     };
-    if talk.hear_until(found).await? {
+    if talk.receive_until(found).await? {
         return Ok(());
     }
     Err(format!("{} without {contains:?}", quote_reply(&talk.received())))
@@ -82,8 +82,8 @@ mod tests {
         let server = serve("SSH-2.0-OpenSSH_9.2p1\r\n\u{4}", |_| "").await;
         assert_eq!(seen("tcp", server.at, &[("contains", text("2.0-OpenSSH"))], LIMIT).await, Ok(()));
         let why = seen("tcp", server.at, &[("contains", text("dropbear"))], LIMIT).await.unwrap_err();
-        let said = "\"SSH-2.0-OpenSSH_9.2p1\" without \"dropbear\"";
-        assert_eq!(why, format!("the response from {}: {said}", server.at));
+        let quoted = "\"SSH-2.0-OpenSSH_9.2p1\" without \"dropbear\"";
+        assert_eq!(why, format!("the response from {}: {quoted}", server.at));
     }
 
     #[tokio::test]

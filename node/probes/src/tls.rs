@@ -23,12 +23,12 @@ use crate::slots::BlockingSlots;
 /// Reads the CA certificates again for each probe, since they can be replaced while Tasuki runs.
 pub(crate) async fn connector(
     ca: Option<String>,
-    places: &BlockingSlots,
+    slots: &BlockingSlots,
     limit: Duration,
 ) -> Result<TlsConnector, ProbeError> {
     let what = format!("reading {}", ca.as_deref().unwrap_or("the system's certificates"));
     let trusted =
-        places.run(&what, limit, move || trusted(ca.as_deref())).await?.map_err(ProbeError::NotRun)?;
+        slots.run(&what, limit, move || load_roots(ca.as_deref())).await?.map_err(ProbeError::NotRun)?;
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| ProbeError::NotRun(error.to_string()))?;
@@ -36,7 +36,7 @@ pub(crate) async fn connector(
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-fn trusted(ca: Option<&str>) -> Result<RootCertStore, String> {
+fn load_roots(ca: Option<&str>) -> Result<RootCertStore, String> {
     let mut trusted = RootCertStore::empty();
     let Some(ca) = ca else {
         let found = rustls_native_certs::load_native_certs();
@@ -53,7 +53,7 @@ fn trusted(ca: Option<&str>) -> Result<RootCertStore, String> {
     if trusted.is_empty() { Err(wrong(&"it contains no certificate")) } else { Ok(trusted) }
 }
 
-pub(crate) async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
+pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     tls: &TlsConnector,
     name: &str,
     stream: S,

@@ -44,7 +44,7 @@ pub(crate) struct Frame(Vec<u8>);
 impl Frame {
     /// # Errors
     /// When it is too long.
-    pub(crate) fn of(message: &impl Serialize) -> io::Result<Self> {
+    pub(crate) fn encode(message: &impl Serialize) -> io::Result<Self> {
         let mut frame = Vec::with_capacity(512);
         frame.extend([0; LENGTH]);
         serde_json::to_writer(&mut frame, message)?;
@@ -109,7 +109,7 @@ mod tests {
     async fn messages_are_whole_however_they_come() {
         let (ask, mut asked) = mpsc::unbounded_channel();
         let texts = ["one".to_owned(), String::new(), "three".repeat(3000)];
-        texts.iter().for_each(|text| ask.send(Frame::of(text).unwrap()).unwrap());
+        texts.iter().for_each(|text| ask.send(Frame::encode(text).unwrap()).unwrap());
         drop(ask);
         // The pipe passes only a few bytes at a time.
         let (mut to, mut from) = tokio::io::duplex(7);

@@ -34,10 +34,10 @@ const PASSWORD: &str = "pencil & päper";
 /// Finds the program in Debian's locations. Prints a notice if it is not installed.
 fn program(name: &str, package: &str) -> Option<PathBuf> {
     let usual = env::var_os("PATH").unwrap_or_default();
-    let places = env::split_paths(&usual).chain(["/usr/sbin".into()]);
+    let search_dirs = env::split_paths(&usual).chain(["/usr/sbin".into()]);
     let databases = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let places = databases.map(|version| version.path().join("bin")).chain(places);
-    let found = places.map(|place| place.join(name)).find(|file| file.is_file());
+    let search_dirs = databases.map(|version| version.path().join("bin")).chain(search_dirs);
+    let found = search_dirs.map(|dir| dir.join(name)).find(|file| file.is_file());
     let why = match found {
         None => format!("{name} is not installed (package {package})"),
         Some(_) if !geteuid().is_root() => format!("only root can start {name} for a test"),
@@ -51,7 +51,7 @@ fn program(name: &str, package: &str) -> Option<PathBuf> {
 struct Server {
     child: Child,
     port: u16,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Drop for Server {
@@ -71,21 +71,21 @@ fn free_port() -> u16 {
 }
 
 impl Server {
-    fn start(program: &Path, folder: TempDir, port: u16, arguments: &[&str], user: Option<&User>) -> Self {
-        let log = fs::File::create(folder.path().join("log")).unwrap();
+    fn start(program: &Path, dir: TempDir, port: u16, arguments: &[&str], user: Option<&User>) -> Self {
+        let log = fs::File::create(dir.path().join("log")).unwrap();
         let mut command = Command::new(program);
-        command.args(arguments).current_dir(folder.path()).stdin(Stdio::null());
+        command.args(arguments).current_dir(dir.path()).stdin(Stdio::null());
         command.stdout(log.try_clone().unwrap()).stderr(log);
         if let Some(user) = user {
             command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
         }
-        Self { child: command.spawn().unwrap(), port, folder }
+        Self { child: command.spawn().unwrap(), port, dir }
     }
 
     async fn seen(&self, kind: &str, own: &[(&str, &str)]) -> Result<(), String> {
         let usual = probe_type(kind).unwrap().keys.iter();
         let usual = usual.filter_map(|key| Some((key.name.to_owned(), key.default.value()?)));
-        let place = [
+        let endpoint = [
             ("address".to_owned(), Value::String("127.0.0.1".to_owned())),
             ("port".to_owned(), Value::Integer(self.port.into())),
         ];
@@ -94,27 +94,27 @@ impl Server {
             _ => Value::String(text.to_owned()),
         };
         let own = own.iter().map(|(key, text)| ((*key).to_owned(), value(text)));
-        let values = usual.chain(place).chain(own).collect();
+        let values = usual.chain(endpoint).chain(own).collect();
         let what = TypedConfig { name: kind.into(), values, per_server: BTreeMap::new() };
-        let order = ProbeRequest { what, program: None, limit: LIMIT, for_lease: false };
-        probe_in_process(order, BlockingSlots::default()).await.map(drop).map_err(|error| error.to_string())
+        let request = ProbeRequest { what, program: None, limit: LIMIT, for_lease: false };
+        probe_in_process(request, BlockingSlots::default()).await.map(drop).map_err(|error| error.to_string())
     }
 
     /// Waits until the probe succeeds. On timeout, fails with the last error and the server's log.
     async fn is_well(&self, kind: &str, own: &[(&str, &str)]) {
         let began = Instant::now();
         while let Err(why) = self.seen(kind, own).await {
-            let log = fs::read_to_string(self.folder.path().join("log")).unwrap_or_default();
+            let log = fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
             assert!(began.elapsed() < STARTED, "{kind}: {why}\n{log}");
             sleep(Duration::from_millis(100)).await;
         }
     }
 }
 
-fn folder() -> TempDir {
-    let folder = tempfile::Builder::new().prefix("looks-").tempdir_in("/tmp").unwrap();
-    open_to_all(folder.path());
-    folder
+fn dir() -> TempDir {
+    let dir = tempfile::Builder::new().prefix("looks-").tempdir_in("/tmp").unwrap();
+    open_to_all(dir.path());
+    dir
 }
 
 fn open_to_all(path: &Path) {
@@ -125,18 +125,18 @@ fn open_to_all(path: &Path) {
 #[tokio::test]
 async fn exim_takes_commands() {
     let Some(exim) = program("exim4", "exim4-daemon-light") else { return };
-    let (folder, port) = (folder(), free_port());
-    let path = folder.path().display();
+    let (directory, port) = (dir(), free_port());
+    let path = directory.path().display();
     let settings = format!(
         "primary_hostname = mail.example\nlocal_interfaces = 127.0.0.1\ndaemon_smtp_ports = {port}\n\
          spool_directory = {path}\nlog_file_path = {path}/%slog\npid_file_path = {path}/pid\n\
          keep_environment =\n"
     );
     let user = User::from_name("Debian-exim").unwrap().unwrap();
-    chown(folder.path(), Some(user.uid.as_raw()), None).unwrap(); // it keeps its logs there
-    let file = folder.path().join("exim.conf");
+    chown(directory.path(), Some(user.uid.as_raw()), None).unwrap(); // it keeps its logs there
+    let file = directory.path().join("exim.conf");
     fs::write(&file, settings).unwrap();
-    let server = Server::start(&exim, folder, port, &["-bdf", "-C", file.to_str().unwrap()], None);
+    let server = Server::start(&exim, directory, port, &["-bdf", "-C", file.to_str().unwrap()], None);
     server.is_well("smtp", &[]).await;
     server.is_well("tcp", &[("contains", "220 mail.example ESMTP")]).await;
 }
@@ -148,8 +148,8 @@ async fn dovecot_takes_commands() {
     if !["imap-login", "pop3-login"].iter().all(|name| Path::new("/usr/lib/dovecot").join(name).is_file()) {
         return println!("skipped, because not all of Dovecot is installed (packages {packages})");
     }
-    let (folder, port, pop3) = (folder(), free_port(), free_port());
-    let path = folder.path().display();
+    let (directory, port, pop3) = (dir(), free_port(), free_port());
+    let path = directory.path().display();
     let settings = format!(
         "base_dir = {path}/run\nstate_dir = {path}/run\nlog_path = {path}/log\nlisten = 127.0.0.1\nssl = no\n\
          protocols = imap pop3\nmail_location = maildir:{path}/mail\n\
@@ -158,9 +158,9 @@ async fn dovecot_takes_commands() {
          service imap-login {{\n inet_listener imap {{\n port = {port}\n }}\n inet_listener imaps {{\n port = 0\n }}\n}}\n\
          service pop3-login {{\n inet_listener pop3 {{\n port = {pop3}\n }}\n inet_listener pop3s {{\n port = 0\n }}\n}}\n"
     );
-    let file = folder.path().join("dovecot.conf");
+    let file = directory.path().join("dovecot.conf");
     fs::write(&file, settings).unwrap();
-    let mut server = Server::start(&dovecot, folder, port, &["-F", "-c", file.to_str().unwrap()], None);
+    let mut server = Server::start(&dovecot, directory, port, &["-F", "-c", file.to_str().unwrap()], None);
     server.is_well("imap4", &[]).await;
     server.port = pop3;
     server.is_well("pop3", &[]).await;
@@ -169,27 +169,27 @@ async fn dovecot_takes_commands() {
 #[tokio::test]
 async fn vsftpd_takes_commands() {
     let Some(vsftpd) = program("vsftpd", "vsftpd") else { return };
-    let (folder, port) = (folder(), free_port());
-    let path = folder.path().display();
+    let (directory, port) = (dir(), free_port());
+    let path = directory.path().display();
     let settings = format!(
         "listen=YES\nlisten_address=127.0.0.1\nlisten_port={port}\nbackground=NO\nanonymous_enable=YES\n\
          anon_root={path}\nsecure_chroot_dir={path}\nxferlog_enable=NO\n"
     );
-    let file = folder.path().join("vsftpd.conf");
+    let file = directory.path().join("vsftpd.conf");
     fs::write(&file, settings).unwrap();
-    let server = Server::start(&vsftpd, folder, port, &[file.to_str().unwrap()], None);
+    let server = Server::start(&vsftpd, directory, port, &[file.to_str().unwrap()], None);
     server.is_well("ftp", &[]).await;
 }
 
 #[tokio::test]
 async fn dnsmasq_knows_a_name() {
     let Some(dnsmasq) = program("dnsmasq", "dnsmasq-base") else { return };
-    let (folder, port) = (folder(), free_port());
+    let (directory, port) = (dir(), free_port());
     let at = format!("--port={port}");
     let only_here = ["--listen-address=127.0.0.1", "--bind-interfaces", "--no-resolv", "--no-hosts", &at];
     let here = ["--keep-in-foreground", "--conf-file=/dev/null", "--pid-file", "--user=root"];
     let names = ["--address=/shop.test/10.1.0.88", "--address=/shop.test/fd00::88", "--local=/test/"];
-    let server = Server::start(&dnsmasq, folder, port, &[&only_here[..], &here, &names].concat(), None);
+    let server = Server::start(&dnsmasq, directory, port, &[&only_here[..], &here, &names].concat(), None);
     server.is_well("dns", &[("ask", "shop.test"), ("contains", "10.1.0.88")]).await;
     server.is_well("dns", &[("ask", "Shop.Test."), ("record", "AAAA"), ("contains", "fd00::88")]).await;
     let why = server.seen("dns", &[("ask", "mail.test")]).await.unwrap_err();
@@ -199,7 +199,7 @@ async fn dnsmasq_knows_a_name() {
 }
 
 /// Writes a CA certificate, and a certificate and key for `db.example`, as files of `owner`.
-fn certificates(folder: &Path, owner: Option<&User>) -> [String; 3] {
+fn certificates(dir: &Path, owner: Option<&User>) -> [String; 3] {
     let authority_key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -209,7 +209,7 @@ fn certificates(folder: &Path, owner: Option<&User>) -> [String; 3] {
     let own = own.signed_by(&key, &Issuer::new(params, authority_key)).unwrap();
     [("ca.pem", authority.pem()), ("own.pem", own.pem()), ("key.pem", key.serialize_pem())].map(
         |(name, text)| {
-            let file = folder.join(name);
+            let file = dir.join(name);
             fs::write(&file, text).unwrap();
             if name == "key.pem" {
                 use std::os::unix::fs::PermissionsExt as _;
@@ -239,8 +239,8 @@ async fn postgresql_takes_log_ins_and_queries() {
     let Some(user) = User::from_name("postgres").unwrap() else {
         return println!("skipped, because there is no user postgres");
     };
-    let (folder, port) = (folder(), free_port());
-    let (path, text) = (folder.path(), |path: PathBuf| path.display().to_string());
+    let (directory, port) = (dir(), free_port());
+    let (path, text) = (directory.path(), |path: PathBuf| path.display().to_string());
     chown(path, Some(user.uid.as_raw()), Some(user.gid.as_raw())).unwrap();
     let [ca, own, key] = certificates(path, Some(&user));
     let (data, password) = (text(path.join("data")), text(path.join("password")));
@@ -261,7 +261,7 @@ async fn postgresql_takes_log_ins_and_queries() {
     ];
     let mut arguments = vec!["-D", &data, "-p", &at];
     arguments.extend(settings.iter().flat_map(|setting| ["-c", setting.as_str()]));
-    let server = Server::start(&initdb.with_file_name("postgres"), folder, port, &arguments, Some(&user));
+    let server = Server::start(&initdb.with_file_name("postgres"), directory, port, &arguments, Some(&user));
     server.is_well("postgresql", &[]).await;
 
     let known = [("user", "watch"), ("password", PASSWORD), ("database", "postgres")];
@@ -287,10 +287,10 @@ async fn mariadb_takes_log_ins_and_queries() {
     let Some(server) = program("mariadbd", "mariadb-server") else { return };
     let Some(install) = program("mariadb-install-db", "mariadb-server") else { return };
     let Some(_it_needs) = program("my_print_defaults", "mariadb-server") else { return };
-    let folder = folder();
-    let data = format!("--datadir={}/data", folder.path().display());
+    let directory = dir();
+    let data = format!("--datadir={}/data", directory.path().display());
     run(&install, &["--no-defaults", &data, "--user=root", "--skip-test-db"], None);
-    database(&server, folder, "mysql_native_password", Ok(())).await;
+    database(&server, directory, "mysql_native_password", Ok(())).await;
 }
 
 #[tokio::test]
@@ -300,21 +300,21 @@ async fn mysql_takes_log_ins_and_queries() {
     if String::from_utf8_lossy(&version).contains("MariaDB") {
         return println!("skipped, because mysqld is a MariaDB here");
     }
-    let folder = folder();
-    let data = format!("--datadir={}/data", folder.path().display());
+    let directory = dir();
+    let data = format!("--datadir={}/data", directory.path().display());
     run(&server, &["--no-defaults", &data, "--user=root", "--initialize-insecure"], None);
-    database(&server, folder, "caching_sha2_password", Err("use `tls = true`")).await;
+    database(&server, directory, "caching_sha2_password", Err("use `tls = true`")).await;
 }
 
-/// Tests a server whose user authenticates with the plugin `way`. `open` is the expected result over an
+/// Tests a server whose user authenticates with the plugin `plugin`. `open` is the expected result over an
 /// unencrypted connection.
-async fn database(program: &Path, folder: TempDir, way: &str, open: Result<(), &str>) {
-    let (path, port) = (folder.path(), free_port());
+async fn database(program: &Path, dir: TempDir, plugin: &str, open: Result<(), &str>) {
+    let (path, port) = (dir.path(), free_port());
     let [ca, own, key] = certificates(path, None);
     let file = |name: &str| path.join(name).display().to_string();
     let (begin, socket) = (file("begin.sql"), file("socket"));
-    let made = match way {
-        "caching_sha2_password" => format!("IDENTIFIED WITH {way} BY '{PASSWORD}'"),
+    let made = match plugin {
+        "caching_sha2_password" => format!("IDENTIFIED WITH {plugin} BY '{PASSWORD}'"),
         _ => format!("IDENTIFIED BY '{PASSWORD}'"),
     };
     fs::write(&begin, format!("CREATE USER watch@'%' {made};\nGRANT ALL ON *.* TO watch@'%';\n")).unwrap();
@@ -332,10 +332,10 @@ async fn database(program: &Path, folder: TempDir, way: &str, open: Result<(), &
         "--character-set-server=utf8mb4".to_owned(),
     ];
     let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    if way == "caching_sha2_password" {
+    if plugin == "caching_sha2_password" {
         arguments.push("--mysqlx=OFF");
     }
-    let server = Server::start(program, folder, port, &arguments, None);
+    let server = Server::start(program, dir, port, &arguments, None);
     server.is_well("mysql", &[]).await;
 
     let known = [("user", "watch"), ("password", PASSWORD), ("database", "mysql")];
@@ -343,7 +343,7 @@ async fn database(program: &Path, folder: TempDir, way: &str, open: Result<(), &
     let ask = |more: &[(&'static str, &'static str)]| [&known[..], more].concat();
     match (server.seen("mysql", &ask(&[sum])).await, open) {
         (Ok(()), Ok(())) => {}
-        (Err(why), Err(word)) => assert!(why.contains(word) && !why.contains("pencil"), "{why}"),
+        (Err(why), Err(fragment)) => assert!(why.contains(fragment) && !why.contains("pencil"), "{why}"),
         (seen, expected) => panic!("{seen:?} instead of {expected:?}"),
     }
     let secured = [&known[..], &[sum, ("tls", "true"), ("ca", &*ca), ("host", "db.example")]].concat();
@@ -369,25 +369,25 @@ async fn database(program: &Path, folder: TempDir, way: &str, open: Result<(), &
 #[tokio::test]
 async fn slapd_takes_log_ins() {
     let Some(slapd) = program("slapd", "slapd") else { return };
-    let (folder, port, secure) = (folder(), free_port(), free_port());
-    let [ca, own, key] = certificates(folder.path(), None);
-    let path = folder.path().display().to_string();
+    let (directory, port, secure) = (dir(), free_port(), free_port());
+    let [ca, own, key] = certificates(directory.path(), None);
+    let path = directory.path().display().to_string();
     let settings = format!(
         "include /etc/ldap/schema/core.schema\nmodulepath /usr/lib/ldap\nmoduleload back_mdb\npidfile {path}/pid\n\
          TLSCACertificateFile {ca}\nTLSCertificateFile {own}\nTLSCertificateKeyFile {key}\n\
          database mdb\nsuffix \"dc=example\"\nrootdn \"cn=watch,dc=example\"\nrootpw \"{PASSWORD}\"\n\
          directory {path}\n"
     );
-    let file = folder.path().join("slapd.conf");
+    let file = directory.path().join("slapd.conf");
     fs::write(&file, settings).unwrap();
     let socket = format!("{path}/socket");
-    let places = [
+    let urls = [
         format!("ldap://127.0.0.1:{port}"),
         format!("ldaps://127.0.0.1:{secure}"),
         format!("ldapi://{}", socket.replace('/', "%2F")),
     ];
-    let arguments = ["-d", "0", "-h", &places.join(" "), "-f", file.to_str().unwrap()];
-    let mut server = Server::start(&slapd, folder, port, &arguments, None);
+    let arguments = ["-d", "0", "-h", &urls.join(" "), "-f", file.to_str().unwrap()];
+    let mut server = Server::start(&slapd, directory, port, &arguments, None);
     server.is_well("ldap", &[]).await;
 
     let known = [("user", "cn=watch,dc=example"), ("password", PASSWORD)];
@@ -403,32 +403,32 @@ async fn slapd_takes_log_ins() {
 #[tokio::test]
 async fn ganesha_answers_empty_calls() {
     let Some(ganesha) = program("ganesha.nfsd", "nfs-ganesha") else { return };
-    let (folder, port) = (folder(), free_port());
-    let path = folder.path().display();
+    let (directory, port) = (dir(), free_port());
+    let path = directory.path().display();
     let settings = format!(
         "NFS_CORE_PARAM {{ NFS_Port = {port}; Protocols = 4; Bind_addr = 127.0.0.1; Enable_NLM = false; \
          Enable_RQUOTA = false; Enable_UDP = false; }}\n\
          NFSV4 {{ Graceless = true; RecoveryBackend = fs; RecoveryRoot = {path}; }}\n"
     );
-    let file = folder.path().join("ganesha.conf");
+    let file = directory.path().join("ganesha.conf");
     fs::write(&file, settings).unwrap();
     let (log, pid) = (format!("{path}/ganesha.log"), format!("{path}/pid"));
     let arguments = ["-F", "-L", &log, "-p", &pid, "-f", file.to_str().unwrap()];
-    Server::start(&ganesha, folder, port, &arguments, None).is_well("nfs", &[]).await;
+    Server::start(&ganesha, directory, port, &arguments, None).is_well("nfs", &[]).await;
 }
 
 #[tokio::test]
 async fn samba_lets_us_into_a_share() {
     let Some(smbd) = program("smbd", "samba") else { return };
     let Some(smbpasswd) = program("smbpasswd", "samba-common-bin") else { return };
-    let (folder, port) = (folder(), free_port());
-    let path = folder.path().display();
+    let (directory, port) = (dir(), free_port());
+    let path = directory.path().display();
     let own = ["private", "lock", "state", "cache", "pid", "ncalrpc"].map(|name| {
-        fs::create_dir(folder.path().join(name)).unwrap();
+        fs::create_dir(directory.path().join(name)).unwrap();
         let key = if name == "ncalrpc" { "ncalrpc dir".to_owned() } else { format!("{name} directory") };
         format!("{key} = {path}/{name}\n")
     });
-    let files = folder.path().join("files");
+    let files = directory.path().join("files");
     fs::create_dir(&files).unwrap();
     open_to_all(&files);
     let settings = format!(
@@ -437,7 +437,7 @@ async fn samba_lets_us_into_a_share() {
          [files]\npath = {path}/files\n[open]\npath = {path}/files\nguest ok = yes\n",
         own.concat()
     );
-    let file = folder.path().join("smb.conf");
+    let file = directory.path().join("smb.conf");
     fs::write(&file, settings).unwrap();
     let settings = file.to_str().unwrap();
     let mut known = Command::new(smbpasswd);
@@ -447,7 +447,7 @@ async fn samba_lets_us_into_a_share() {
     assert!(known.wait().unwrap().success());
     // In its own process group, which it kills when it exits.
     let arguments = ["--foreground", "-s", settings];
-    let server = Server::start(&smbd, folder, port, &arguments, None);
+    let server = Server::start(&smbd, directory, port, &arguments, None);
     server.is_well("samba", &[]).await;
 
     let Some(_it_enters) = program("smbclient", "smbclient") else { return };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tasuki_app::clocks::ServerClock;
 
-use super::span;
+use super::format_duration;
 use crate::table::{Cell, Style, table};
 
 /// The offset, in microseconds, from which the logs of two servers are hard to correlate.
@@ -21,11 +21,11 @@ pub fn clocks(clocks: &[ServerClock], color: bool) -> String {
             }
             ServerClock { reference: true, .. } => "reference".into(),
             _ => {
-                let word = if clock.ahead_us < 0 { "behind" } else { "ahead" };
+                let direction = if clock.ahead_us < 0 { "behind" } else { "ahead" };
                 let by = Duration::from_micros(clock.ahead_us.unsigned_abs());
                 let error = Duration::from_micros(clock.error_us);
                 Cell::new(
-                    format!("{by:.1?} {word}, ± {error:.1?}"),
+                    format!("{by:.1?} {direction}, ± {error:.1?}"),
                     if far { Style::Warn } else { Style::Plain },
                 )
             }
@@ -34,9 +34,10 @@ pub fn clocks(clocks: &[ServerClock], color: bool) -> String {
             ("", true) => Cell::new("nothing", Style::Warn),
             _ if !clock.follows.is_empty() => match clock.right_in_s {
                 0 => format!("Tasuki, following {}", clock.follows).into(),
-                left => format!("Tasuki, following {}: in sync in {}", clock.follows, span(left)).into(),
+                left => format!("Tasuki, following {}: in sync in {}", clock.follows, format_duration(left))
+                    .into(),
             },
-            (keeper, _) => keeper.into(),
+            (time_service, _) => time_service.into(),
         };
         vec![clock.server.as_str().into(), offset, kept]
     };

@@ -134,7 +134,7 @@ pub fn note(server: &ServerStatus) -> String {
     let health = match (because, server.lease_left_ms) {
         (Some(because), _) => Some(because.clone()),
         (None, Some(0)) => Some("no lease".to_owned()),
-        (None, _) => heard_aside(server),
+        (None, _) => out_of_band_note(server),
     };
     let standby = server.standby.then(|| match server.standby_until {
         Some(until) => format!("on standby until {until}"),
@@ -144,13 +144,14 @@ pub fn note(server: &ServerStatus) -> String {
 }
 
 /// A note for a server that is alive but unreachable on every network, so it gets no lease from here (R21).
-fn heard_aside(server: &ServerStatus) -> Option<String> {
+fn out_of_band_note(server: &ServerStatus) -> Option<String> {
     let heard =
         server.paths.iter().filter(|path| matches!(path.state, PathState::Normal | PathState::Caution));
     let heard: Vec<_> = heard.map(|path| &path.network).collect();
-    let aside = !heard.is_empty() && heard.iter().all(|path| HeartbeatPath::is_evidence_only(path));
+    let out_of_band_only =
+        !heard.is_empty() && heard.iter().all(|path| HeartbeatPath::is_evidence_only(path));
     let names: Vec<&str> = heard.iter().map(|path| path.as_str()).collect();
-    aside.then(|| format!("heard only on {}", names.join(", ")))
+    out_of_band_only.then(|| format!("heard only on {}", names.join(", ")))
 }
 
 #[allow(clippy::cast_precision_loss, reason = "microseconds of a round trip, shown with two digits")]
@@ -168,7 +169,7 @@ fn path_cell(path: &PathStatus) -> Cell {
     }
     // The duration is shown only for unhealthy paths, to save width.
     if matches!(path.state, PathState::Caution | PathState::Error) {
-        text.push_str(&format!(" for {}", span(path.state_for_ms / 1000)));
+        text.push_str(&format!(" for {}", format_duration(path.state_for_ms / 1000)));
     }
     let style = match path.state {
         PathState::Normal => Style::Good,
@@ -209,18 +210,18 @@ pub fn group_because(group: &GroupStatus) -> String {
     if group.releasing {
         reason.to_owned()
     } else {
-        stored_text::because(reason, group.server.is_some()).into_owned()
+        stored_text::reword_reason(reason, group.server.is_some()).into_owned()
     }
 }
 
 /// Appends the failure count of the last 24 hours: a group that runs now may have crashed all night.
 fn with_failures(because: String, group: &GroupStatus, now: WallTime) -> String {
     const DAY: u64 = 24 * 60 * 60 * 1000;
-    let lately = group.failed_at.iter().filter(|at| now.0.saturating_sub(at.0) < DAY).count();
-    if lately == 0 {
+    let recent_failures = group.failed_at.iter().filter(|at| now.0.saturating_sub(at.0) < DAY).count();
+    if recent_failures == 0 {
         return because;
     }
-    let failed = format!("failed {} in 24 h", stored_text::times(&lately.to_string()));
+    let failed = format!("failed {} in 24 h", stored_text::times(&recent_failures.to_string()));
     if because.is_empty() { failed } else { format!("{because}; {failed}") }
 }
 
@@ -336,10 +337,10 @@ fn resource_cell(state: ResourceState) -> Cell {
 pub fn since(at: WallTime, now: WallTime) -> String {
     let text = at.to_string();
     let seconds = text.get(..19).unwrap_or(&text).replace('T', " ");
-    format!("{seconds}Z ({})", span(now.0.saturating_sub(at.0) / 1000))
+    format!("{seconds}Z ({})", format_duration(now.0.saturating_sub(at.0) / 1000))
 }
 
-fn span(seconds: u64) -> String {
+fn format_duration(seconds: u64) -> String {
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds}s"),
@@ -353,7 +354,7 @@ fn span(seconds: u64) -> String {
 #[must_use]
 pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> String {
     let mut text = groups(std::slice::from_ref(&explanation.group), now, color);
-    let heading = |words: &str| format!("\n{}\n", Style::Bold.paint(words, color));
+    let heading = |title: &str| format!("\n{}\n", Style::Bold.paint(title, color));
     text.push_str(&heading("Reasons"));
     for sentence in &explanation.because {
         text.push_str(&format!("  {}\n", stored_text::explained(sentence)));
@@ -362,9 +363,9 @@ pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> Str
         text.push_str(&heading("Other servers"));
     }
     for not in &explanation.not_there {
-        let (word, style) =
+        let (label, style) =
             if not.available { ("could take it", Style::Good) } else { ("cannot take it", Style::Warn) };
-        text.push_str(&format!("  {}: {}\n", not.server, style.paint(word, color)));
+        text.push_str(&format!("  {}: {}\n", not.server, style.paint(label, color)));
         for sentence in &not.because {
             text.push_str(&format!("    {}\n", stored_text::explained(sentence)));
         }
@@ -375,12 +376,12 @@ pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> Str
     for failure in &explanation.failures {
         text.push_str(&format!("  {failure}\n"));
     }
-    let lately: Vec<Change> =
+    let recent_changes: Vec<Change> =
         explanation.history.iter().filter(|change| !stored_text::is_passing(change)).cloned().collect();
-    if !lately.is_empty() {
+    if !recent_changes.is_empty() {
         text.push_str(&heading("Recent changes"));
     }
-    for line in changes(&lately, color) {
+    for line in changes(&recent_changes, color) {
         text.push_str(&format!("  {line}\n"));
     }
     text

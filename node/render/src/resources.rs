@@ -58,8 +58,8 @@ pub fn list(resources: &[ResourceView]) -> String {
 }
 
 /// Pads the values so that those of one instance line up; the last has no trailing padding.
-fn side_by_side<'a>(words: impl Iterator<Item = &'a str>, widths: &[usize]) -> String {
-    let padded: Vec<String> = words.zip(widths).map(|(word, width)| format!("{word:<width$}")).collect();
+fn side_by_side<'a>(values: impl Iterator<Item = &'a str>, widths: &[usize]) -> String {
+    let padded: Vec<String> = values.zip(widths).map(|(value, width)| format!("{value:<width$}")).collect();
     padded.join(", ").trim_end().to_owned()
 }
 
@@ -107,9 +107,9 @@ fn target(instance: &InstanceView) -> &'static str {
 }
 
 fn state(instance: &InstanceView) -> String {
-    let word = instance.state.word();
+    let label = instance.state.word();
     match &instance.server {
-        Some(server) if instance.state != InstanceState::Offline => format!("{word} on {server}"),
-        _ => word.to_owned(),
+        Some(server) if instance.state != InstanceState::Offline => format!("{label} on {server}"),
+        _ => label.to_owned(),
     }
 }

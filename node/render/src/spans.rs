@@ -69,22 +69,22 @@ const FORM: &str = "0000-00-00T00:00:00.000Z";
 const SHOWN: usize = "0000-00-00T00:00:00".len();
 
 /// Whether `text` matches `form`, in which `0` stands for any digit.
-fn is_like(text: &str, form: &str) -> bool {
+fn matches_form(text: &str, form: &str) -> bool {
     let fits = |(found, wanted): (char, char)| found == wanted || (wanted == '0' && found.is_ascii_digit());
     text.len() == form.len() && text.chars().zip(form.chars()).all(fits)
 }
 
 /// Converts a time with a UTC offset, as the web manager shows it, to UTC. Other text is returned unchanged.
-fn in_utc(text: String) -> String {
+fn to_utc(text: String) -> String {
     let moved = || {
         let (time, distance) =
-            text.split_at_checked(SHOWN).filter(|(time, _)| is_like(time, &FORM[..SHOWN]))?;
+            text.split_at_checked(SHOWN).filter(|(time, _)| matches_form(time, &FORM[..SHOWN]))?;
         let distance = distance.trim_start();
         if distance == "Z" {
             return Some(time.to_owned());
         }
-        let is_ahead = is_like(distance, "+00:00");
-        if !is_ahead && !is_like(distance, "-00:00") {
+        let is_ahead = matches_form(distance, "+00:00");
+        if !is_ahead && !matches_form(distance, "-00:00") {
             return None;
         }
         let number = |part: &str| part.parse::<u64>().ok();
@@ -103,10 +103,10 @@ pub fn since(text: &str) -> Result<Since, String> {
     if let Ok(span) = span(text) {
         return Ok(Since::Ago(span));
     }
-    let time = in_utc(text.trim().replacen(' ', "T", 1));
+    let time = to_utc(text.trim().replacen(' ', "T", 1));
     if ["0000-00-00".len(), "0000-00-00T00:00".len(), SHOWN, FORM.len()]
         .into_iter()
-        .any(|some| is_like(&time, &FORM[..some]))
+        .any(|some| matches_form(&time, &FORM[..some]))
     {
         return Ok(Since::At(time));
     }

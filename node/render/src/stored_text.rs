@@ -47,20 +47,20 @@ const FAILURES: &str = "{}: {} retries used, handed on {} times";
 const TIGHT: &str = "TSK-1790: {} apart on {}: `detect` of {} ms is too tight for it; {} ms would do";
 
 /// Rewords the reason for a group's placement, or for its having no owner.
-pub(super) fn because(reason: &str, owned: bool) -> Cow<'_, str> {
+pub(super) fn reword_reason(reason: &str, owned: bool) -> Cow<'_, str> {
     reword(reason, if owned { &MOVED } else { &LEFT })
 }
 
 /// Rewords one sentence of an explanation.
 pub fn explained(sentence: &str) -> String {
-    if let Some(parts) = parts(sentence, FAILURES)
+    if let Some(parts) = match_template(sentence, FAILURES)
         && let [what, retries, failovers] = parts[..]
     {
         return format!("{what}: restarted {}, failed over {}", times(retries), times(failovers));
     }
     for (before, owned) in [("): ", true), ("it was given up: ", false)] {
         if let Some((start, reason)) = sentence.split_once(before) {
-            return format!("{start}{before}{}", because(reason, owned));
+            return format!("{start}{before}{}", reword_reason(reason, owned));
         }
     }
     sentence.to_owned()
@@ -76,16 +76,17 @@ pub(super) fn times(count: &str) -> String {
 
 /// Merges all TSK-1790 warnings into one, which recommends the largest value.
 pub fn warnings(all: &[String]) -> Vec<String> {
-    let longest = all.iter().filter_map(|warning| tight(warning)).max().map(|(fits, detect)| {
-        format!("detect = {detect:?} is too low for the heartbeat jitter; use {fits:?} (TSK-1790)")
-    });
-    let others = all.iter().filter(|warning| tight(warning).is_none()).cloned();
+    let longest =
+        all.iter().filter_map(|warning| parse_tight_warning(warning)).max().map(|(fits, detect)| {
+            format!("detect = {detect:?} is too low for the heartbeat jitter; use {fits:?} (TSK-1790)")
+        });
+    let others = all.iter().filter(|warning| parse_tight_warning(warning).is_none()).cloned();
     longest.into_iter().chain(others).collect()
 }
 
 /// Parses a TSK-1790 warning into the recommended `detect` and the current one.
-fn tight(warning: &str) -> Option<(Duration, Duration)> {
-    let parts = parts(warning, TIGHT)?;
+fn parse_tight_warning(warning: &str) -> Option<(Duration, Duration)> {
+    let parts = match_template(warning, TIGHT)?;
     let time = |at: usize| Some(Duration::from_millis(parts.get(at)?.parse().ok()?));
     Some((time(3)?, time(2)?))
 }
@@ -94,7 +95,7 @@ fn tight(warning: &str) -> Option<(Duration, Duration)> {
 pub fn is_passing(change: &Change) -> bool {
     ["{} is Online Pending on {}", "{} is Offline Pending on {}"]
         .iter()
-        .any(|kept| parts(&change.what, kept).is_some())
+        .any(|kept| match_template(&change.what, kept).is_some())
 }
 
 /// Rewords changes for display. The server that must release a group is looked up in the other changes.
@@ -102,38 +103,39 @@ pub fn is_passing(change: &Change) -> bool {
 pub fn changes(all: &[Change]) -> Vec<Change> {
     let mut owners = BTreeMap::new();
     for change in all {
-        let found = OWNERS.iter().find_map(|kept| parts(&change.what, kept));
+        let found = OWNERS.iter().find_map(|kept| match_template(&change.what, kept));
         if let Some([server, group, epoch]) = found.as_deref() {
             owners.insert((*group, *epoch), *server);
         }
     }
-    let what = |change: &Change| match parts(&change.what, RELEASE).as_deref() {
+    let what = |change: &Change| match match_template(&change.what, RELEASE).as_deref() {
         Some([group, epoch]) => {
             format!("{group} has to leave {}", owners.get(&(*group, *epoch)).unwrap_or(&"its server"))
         }
         _ => reword(&change.what, &CHANGES).into_owned(),
     };
-    let told = all.iter().map(|change| {
-        let owned = parts(&change.what, OWNERS[0]).is_some();
+    let reworded = all.iter().map(|change| {
+        let owned = match_template(&change.what, OWNERS[0]).is_some();
         let reason = change.reason.as_ref().map(|reason| match &change.author {
             // An operator's reason is shown verbatim.
             Author::Operator(_) => reason.clone(),
-            _ => because(reason, owned).into_owned(),
+            _ => reword_reason(reason, owned).into_owned(),
         });
         Change { what: what(change), reason, ..change.clone() }
     });
-    told.collect()
+    reworded.collect()
 }
 
 fn reword<'a>(text: &'a str, wordings: &[Wording]) -> Cow<'a, str> {
-    let found = wordings.iter().find_map(|(kept, told)| Some((parts(text, kept)?, told)));
-    let Some((parts, told)) = found else { return Cow::Borrowed(text) };
-    let fill = |told: String, (at, part): (usize, &&str)| told.replace(&format!("{{{}}}", at + 1), part);
-    Cow::Owned(parts.iter().enumerate().fold((*told).to_owned(), fill))
+    let found = wordings.iter().find_map(|(kept, wording)| Some((match_template(text, kept)?, wording)));
+    let Some((parts, wording)) = found else { return Cow::Borrowed(text) };
+    let fill =
+        |wording: String, (at, part): (usize, &&str)| wording.replace(&format!("{{{}}}", at + 1), part);
+    Cow::Owned(parts.iter().enumerate().fold((*wording).to_owned(), fill))
 }
 
 /// Matches `text` against a template, and returns the values of its placeholders.
-fn parts<'a>(text: &'a str, kept: &str) -> Option<Vec<&'a str>> {
+fn match_template<'a>(text: &'a str, kept: &str) -> Option<Vec<&'a str>> {
     let mut literals = kept.split("{}");
     let mut rest = text.strip_prefix(literals.next()?)?;
     let mut parts = Vec::new();
@@ -175,11 +177,11 @@ mod tests {
                 "moved when a prerequisite of ip was missing on kiki",
             ),
         ];
-        for (reason, told) in reasons {
-            assert_eq!(because(&reason.to_string(), true), told);
+        for (reason, expected) in reasons {
+            assert_eq!(reword_reason(&reason.to_string(), true), expected);
         }
-        assert_eq!(because("its server kiki is gone", false), "kiki was lost");
-        assert_eq!(because("the disk is full", true), "the disk is full");
+        assert_eq!(reword_reason("its server kiki is gone", false), "kiki was lost");
+        assert_eq!(reword_reason("the disk is full", true), "the disk is full");
     }
 
     fn change(command: &Command, author: Author, reason: Option<&str>) -> Change {
@@ -207,8 +209,8 @@ mod tests {
     #[test]
     fn operator_text_is_kept_verbatim() {
         let stop = Command::StopGroup { group: "web".into(), force: false };
-        let said = change(&stop, Author::Operator("aoi".into()), Some("its server kiki is gone"));
-        assert_eq!(changes(std::slice::from_ref(&said)), [said]);
+        let operator_change = change(&stop, Author::Operator("aoi".into()), Some("its server kiki is gone"));
+        assert_eq!(changes(std::slice::from_ref(&operator_change)), [operator_change]);
     }
 
     #[test]
@@ -225,9 +227,9 @@ mod tests {
 
     #[test]
     fn failures_are_counted_as_people_count() {
-        let told = explained("resource app failed there: 1 retries used, handed on 0 times");
-        assert_eq!(told, "resource app failed there: restarted once, failed over 0 times");
-        let told = explained("lala owns it since T (epoch 2): its server kiki is gone");
-        assert_eq!(told, "lala owns it since T (epoch 2): failed over when kiki was lost");
+        let text = explained("resource app failed there: 1 retries used, handed on 0 times");
+        assert_eq!(text, "resource app failed there: restarted once, failed over 0 times");
+        let text = explained("lala owns it since T (epoch 2): its server kiki is gone");
+        assert_eq!(text, "lala owns it since T (epoch 2): failed over when kiki was lost");
     }
 }

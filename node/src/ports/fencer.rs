@@ -26,8 +26,8 @@ impl SystemFencer {
     }
 
     /// A server's reservation key: configured in hexadecimal, or derived from its name.
-    fn key(&self, order: &FenceAttempt, server: &ServerName) -> Result<u64, String> {
-        let Some(text) = order.config.ports.get(server) else {
+    fn key(&self, attempt: &FenceAttempt, server: &ServerName) -> Result<u64, String> {
+        let Some(text) = attempt.config.ports.get(server) else {
             return Ok(key_of(self.lineage.as_str(), server.as_str()));
         };
         let digits = text.trim_start_matches("0x");
@@ -35,23 +35,23 @@ impl SystemFencer {
         key.ok_or_else(|| format!("`{text}` is not a reservation key: write it as 0x and up to 16 digits"))
     }
 
-    async fn switch(&self, order: &FenceAttempt) -> Result<(), String> {
-        let (target, port) = (order.target.as_str(), order.config.port_of(&order.target));
-        let limit = order.config.timeout;
-        let device = match &order.config.kind {
+    async fn switch(&self, attempt: &FenceAttempt) -> Result<(), String> {
+        let (target, port) = (attempt.target.as_str(), attempt.config.port_of(&attempt.target));
+        let limit = attempt.config.timeout;
+        let device = match &attempt.config.kind {
             FenceKind::Agent { program, parameters } => {
                 Switch::Agent(Agent { program, parameters, target, port })
             }
             FenceKind::Script { program } => {
                 Switch::Script(Script { program, local: self.me.as_str(), target, port })
             }
-            FenceKind::Reservation { devices } => return self.reserve(order, devices).await,
+            FenceKind::Reservation { devices } => return self.reserve(attempt, devices).await,
             // The fencing actor waits instead.
             FenceKind::Watchdog => {
                 return Err("a watchdog accepts no commands: its timeout has to expire".to_owned());
             }
         };
-        let done = match order.action {
+        let done = match attempt.action {
             FenceAction::Off => device.off(limit).await,
             FenceAction::On => device.on(limit).await,
             FenceAction::Monitor => device.monitor(limit).await,
@@ -60,14 +60,14 @@ impl SystemFencer {
         done.map_err(|error| error.to_string())
     }
 
-    async fn reserve(&self, order: &FenceAttempt, disks: &[std::path::PathBuf]) -> Result<(), String> {
-        let (disks, limit) = (disks.to_vec(), order.config.timeout);
-        let own = self.key(order, &self.me)?;
-        let done = match order.action {
-            FenceAction::Off => cut_off(disks, own, self.key(order, &order.target)?, limit).await,
+    async fn reserve(&self, attempt: &FenceAttempt, disks: &[std::path::PathBuf]) -> Result<(), String> {
+        let (disks, limit) = (disks.to_vec(), attempt.config.timeout);
+        let own = self.key(attempt, &self.me)?;
+        let done = match attempt.action {
+            FenceAction::Off => cut_off(disks, own, self.key(attempt, &attempt.target)?, limit).await,
             // A server can register only its own key.
-            FenceAction::On if order.target != self.me => {
-                return Err(format!("{} has to register itself", order.target));
+            FenceAction::On if attempt.target != self.me => {
+                return Err(format!("{} has to register itself", attempt.target));
             }
             FenceAction::On => register(disks, own, limit).await,
             FenceAction::Keep => keep(disks, own, limit).await,
@@ -79,7 +79,7 @@ impl SystemFencer {
 
 #[async_trait]
 impl Fencer for SystemFencer {
-    async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
-        self.switch(order).await
+    async fn act(&self, attempt: &FenceAttempt) -> Result<(), String> {
+        self.switch(attempt).await
     }
 }

@@ -31,7 +31,7 @@ pub struct SystemGuard {
     /// The lease duration in nanoseconds.
     lease: AtomicU64,
     /// The hang timeout of the sync service. Locked only briefly.
-    patience: Mutex<HangTimeout>,
+    hang_timeout: Mutex<HangTimeout>,
 }
 
 impl SystemGuard {
@@ -45,7 +45,7 @@ impl SystemGuard {
             client: GuardClient::connect()?,
             clocks: Mutex::default(),
             lease: AtomicU64::new(u64::MAX),
-            patience: Mutex::new(HangTimeout::new(Duration::MAX)),
+            hang_timeout: Mutex::new(HangTimeout::new(Duration::MAX)),
         })
     }
 
@@ -62,10 +62,10 @@ impl SystemGuard {
         let lease = u64::try_from(timing.lease.as_nanos()).unwrap_or(u64::MAX);
         let first = self.lease.swap(lease, Ordering::Relaxed) == u64::MAX;
         {
-            let mut patience = self.patience.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut hang_timeout = self.hang_timeout.lock().unwrap_or_else(PoisonError::into_inner);
             match first {
-                true => *patience = HangTimeout::new(timing.lease),
-                false => patience.set(timing.lease, clock::now()),
+                true => *hang_timeout = HangTimeout::new(timing.lease),
+                false => hang_timeout.set(timing.lease, clock::now()),
             }
         }
         self.client.set_times(timing.lease, timing.guard_budget, on_hang);
@@ -81,7 +81,7 @@ impl SystemGuard {
     /// service has seen it.
     #[must_use]
     pub fn patience(&self) -> Duration {
-        self.patience.lock().unwrap_or_else(PoisonError::into_inner).at(clock::now())
+        self.hang_timeout.lock().unwrap_or_else(PoisonError::into_inner).at(clock::now())
     }
 
     /// The guard's client, for the sync agent, which shares nothing else with the node.

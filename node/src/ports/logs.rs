@@ -70,7 +70,7 @@ impl Machine for SystemLogs {
             tokio::select! {
                 // The reader is gone, so stop the commands too.
                 () = to.closed() => {}
-                _read_or_gone = all(since, &to) => {}
+                _read_or_gone = collect_all(since, &to) => {}
             }
         });
         ReceiverStream::new(found).boxed()
@@ -108,59 +108,59 @@ impl WallClock for SystemWallClock {
 type Reader = mpsc::Sender<FileChunk>;
 type SendResult = Result<(), mpsc::error::SendError<FileChunk>>;
 
-async fn all(since_then: WallTime, to: &Reader) -> SendResult {
+async fn collect_all(since_then: WallTime, to: &Reader) -> SendResult {
     let since = format!("--since=@{}", since_then.0 / 1000);
     let journal = ["journalctl", "--no-pager", "--output=short-iso-precise", &since];
     let own = [&journal[..], &["--unit=tasuki", "--unit=tasuki-witness"]].concat();
     match own_log() {
-        Some(file) => copy("log/tasuki.log", &file, to).await?,
+        Some(file) => send_file("log/tasuki.log", &file, to).await?,
         None => run("log/tasuki.log", &own, LOG_WITHIN, to).await?,
     }
     if is_installed("journalctl") {
         run("log/system.log", &journal, LOG_WITHIN, to).await?;
     } else {
         for file in PLAIN_LOGS.map(Path::new).into_iter().filter(|file| file.is_file()) {
-            copy(&format!("log/{}", file.file_name().unwrap_or_default().display()), file, to).await?;
+            send_file(&format!("log/{}", file.file_name().unwrap_or_default().display()), file, to).await?;
         }
     }
-    for (name, words) in REPORTS {
-        run(&format!("machine/{name}.txt"), words, REPORT_WITHIN, to).await?;
+    for (name, argv) in REPORTS {
+        run(&format!("machine/{name}.txt"), argv, REPORT_WITHIN, to).await?;
     }
-    custom::all(Path::new(custom::CONFIG_PATH), since_then, to).await
+    custom::collect_all(Path::new(custom::CONFIG_PATH), since_then, to).await
 }
 
 /// This process's log file, if its stderr is redirected to one.
 fn own_log() -> Option<PathBuf> {
-    let place = std::fs::read_link("/proc/self/fd/2").ok()?;
-    place.is_file().then_some(place)
+    let target = std::fs::read_link("/proc/self/fd/2").ok()?;
+    target.is_file().then_some(target)
 }
 
 fn is_installed(program: &str) -> bool {
-    env::split_paths(&path()).any(|folder| folder.join(program).is_file())
+    env::split_paths(&search_path()).any(|dir| dir.join(program).is_file())
 }
 
-fn path() -> String {
+fn search_path() -> String {
     format!("{}:/usr/bin:/bin:/usr/sbin:/sbin", env::var("PATH").unwrap_or_default())
 }
 
 /// Copies a file, possibly including data appended meanwhile.
-async fn copy(name: &str, file: &Path, to: &Reader) -> SendResult {
+async fn send_file(name: &str, file: &Path, to: &Reader) -> SendResult {
     match tokio::fs::File::open(file).await {
-        Ok(open) => read(name, open, Instant::now() + LOG_WITHIN, to).await,
-        Err(error) => say(name, &format!("{} cannot be read: {error}", file.display()), to).await,
+        Ok(open) => send_stream(name, open, Instant::now() + LOG_WITHIN, to).await,
+        Err(error) => send_line(name, &format!("{} cannot be read: {error}", file.display()), to).await,
     }
 }
 
 /// A process group, killed on drop.
 struct Group {
     child: Child,
-    runs: bool,
+    running: bool,
 }
 
 impl Group {
     async fn wait(&mut self) -> io::Result<ExitStatus> {
         let ended = self.child.wait().await;
-        self.runs = false;
+        self.running = false;
         ended
     }
 }
@@ -168,19 +168,19 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         // The pid cannot be reused until the child has been reaped.
-        if let (true, Some(leader)) = (self.runs, self.child.id().and_then(|id| i32::try_from(id).ok())) {
+        if let (true, Some(leader)) = (self.running, self.child.id().and_then(|id| i32::try_from(id).ok())) {
             let _nothing_runs = killpg(Pid::from_raw(leader), Signal::SIGKILL);
         }
     }
 }
 
 /// Starts a program, with its stdout and stderr on the returned pipe.
-fn start(words: &[&str]) -> io::Result<(Group, pipe::Receiver)> {
-    let [program, arguments @ ..] = words else { return Err(io::ErrorKind::InvalidInput.into()) };
+fn start(argv: &[&str]) -> io::Result<(Group, pipe::Receiver)> {
+    let [program, arguments @ ..] = argv else { return Err(io::ErrorKind::InvalidInput.into()) };
     let (printed, print) = io::pipe()?;
     let child = Command::new(program)
         .args(arguments)
-        .env("PATH", path())
+        .env("PATH", search_path())
         .env("LC_ALL", "C.UTF-8")
         .stdin(Stdio::null())
         .stdout(print.try_clone()?)
@@ -191,38 +191,45 @@ fn start(words: &[&str]) -> io::Result<(Group, pipe::Receiver)> {
     if let Some(pid) = child.id() {
         tasuki_system::scheduling::expose_to_oom_killer(Some(pid));
     }
-    Ok((Group { child, runs: true }, pipe::Receiver::from_owned_fd(printed.into())?))
+    Ok((Group { child, running: true }, pipe::Receiver::from_owned_fd(printed.into())?))
 }
 
 /// Sends a program's stdout and stderr as the file `name`.
-async fn run(name: &str, words: &[&str], within: Duration, to: &Reader) -> SendResult {
-    let program = words.first().copied().unwrap_or_default();
-    match start(words) {
+async fn run(name: &str, argv: &[&str], within: Duration, to: &Reader) -> SendResult {
+    let program = argv.first().copied().unwrap_or_default();
+    match start(argv) {
         Ok((mut group, printed)) => {
             let until = Instant::now() + within;
-            read(name, printed, until, to).await?;
+            send_stream(name, printed, until, to).await?;
             match timeout_at(until, group.wait()).await {
-                Ok(Ok(status)) if !status.success() => say(name, &format!("{program}: {status}"), to).await,
+                Ok(Ok(status)) if !status.success() => {
+                    send_line(name, &format!("{program}: {status}"), to).await
+                }
                 _ => Ok(()),
             }
         }
-        Err(error) => say(name, &format!("{program} cannot be run: {error}"), to).await,
+        Err(error) => send_line(name, &format!("{program} cannot be run: {error}"), to).await,
     }
 }
 
-async fn read(name: &str, mut from: impl AsyncRead + Unpin, until: Instant, to: &Reader) -> SendResult {
+async fn send_stream(
+    name: &str,
+    mut from: impl AsyncRead + Unpin,
+    until: Instant,
+    to: &Reader,
+) -> SendResult {
     loop {
         let mut data = Vec::with_capacity(PIECE);
         match timeout_at(until, from.read_buf(&mut data)).await {
             // Send the final empty chunk too, so that an empty file is created.
             Ok(Ok(0)) => return to.send(FileChunk { file: name.to_owned(), data }).await,
             Ok(Ok(_)) => to.send(FileChunk { file: name.to_owned(), data }).await?,
-            Ok(Err(error)) => return say(name, &format!("the rest cannot be read: {error}"), to).await,
-            Err(_) => return say(name, "the rest is missing: it took too long", to).await,
+            Ok(Err(error)) => return send_line(name, &format!("the rest cannot be read: {error}"), to).await,
+            Err(_) => return send_line(name, "the rest is missing: it took too long", to).await,
         }
     }
 }
 
-async fn say(name: &str, what: &str, to: &Reader) -> SendResult {
+async fn send_line(name: &str, what: &str, to: &Reader) -> SendResult {
     to.send(FileChunk { file: name.to_owned(), data: format!("{what}\n").into_bytes() }).await
 }

@@ -14,8 +14,8 @@ use tokio::{process::Command, runtime::Handle, sync::watch};
 #[derive(Debug)]
 pub struct SystemProber {
     helpers: ProbePool,
-    here: BlockingSlots,
-    notes: AgentDirs,
+    in_process_slots: BlockingSlots,
+    agent_dirs: AgentDirs,
     network: Option<Network>,
 }
 
@@ -25,15 +25,15 @@ impl SystemProber {
     /// # Errors
     /// When the thread cannot be started.
     pub fn start(layout: &Layout) -> io::Result<Self> {
-        let folder = layout.data_dir().to_owned();
+        let dir = layout.data_dir().to_owned();
         let program = move |_| {
             // The running binary, even while an upgrade replaces the file.
             let mut program = Command::new("/proc/self/exe");
-            program.arg0("tasuki").arg(HELPER_COMMAND).current_dir(&folder);
+            program.arg0("tasuki").arg(HELPER_COMMAND).current_dir(&dir);
             program
         };
         let (helpers, here) = (ProbePool::start(program)?, BlockingSlots::default());
-        Ok(Self { helpers, here, notes: AgentDirs::of(layout), network: None })
+        Ok(Self { helpers, in_process_slots: here, agent_dirs: AgentDirs::of(layout), network: None })
     }
 
     /// Uses the existing network watcher for link notifications.
@@ -51,18 +51,18 @@ impl SystemProber {
 
 #[async_trait]
 impl Prober for SystemProber {
-    async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
-        if order.for_lease {
-            return probe_in_process(order.clone(), self.here.clone()).await;
+    async fn look(&self, request: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
+        if request.for_lease {
+            return probe_in_process(request.clone(), self.in_process_slots.clone()).await;
         }
-        let Some(program) = &order.program else { return self.helpers.look(order).await };
+        let Some(program) = &request.program else { return self.helpers.look(request).await };
         let mut program = program.clone();
-        self.notes.add_to_environment(&mut program.environment);
-        self.helpers.look(ProbeRequest { program: Some(program), ..order.clone() }).await
+        self.agent_dirs.add_to_environment(&mut program.environment);
+        self.helpers.look(ProbeRequest { program: Some(program), ..request.clone() }).await
     }
 
-    fn told(&self, order: &ProbeRequest) -> Option<watch::Receiver<bool>> {
-        let network = self.network.as_ref().filter(|_| order.kind() == NIC)?;
-        Some(network.linked(order.what.text("device")))
+    fn told(&self, request: &ProbeRequest) -> Option<watch::Receiver<bool>> {
+        let network = self.network.as_ref().filter(|_| request.kind() == NIC)?;
+        Some(network.linked(request.what.text("device")))
     }
 }

@@ -32,8 +32,8 @@ impl SystemRegister {
 
 #[async_trait]
 impl TieBreakRegister for SystemRegister {
-    async fn read(&self, place: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
-        match place {
+    async fn read(&self, location: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
+        match location {
             RegisterLocation::Witness(witness) => self.witness.read(witness).await,
             RegisterLocation::Files(files) => self.files.read(files).await,
         }
@@ -41,11 +41,11 @@ impl TieBreakRegister for SystemRegister {
 
     async fn swap(
         &self,
-        place: &RegisterLocation,
+        location: &RegisterLocation,
         from: Option<&Record>,
         to: &Record,
     ) -> Result<Swap, RegisterError> {
-        match place {
+        match location {
             RegisterLocation::Witness(witness) => self.witness.swap(witness, from, to).await,
             RegisterLocation::Files(files) => self.files.swap(files, from, to).await,
         }

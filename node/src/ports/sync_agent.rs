@@ -49,9 +49,10 @@ fn watch(guard: &SystemGuard) {
     loop {
         let lease = guard.lease();
         client.alive(WatchedComponent::Agent);
-        if let Some(silent) = hang(client.last_alive(WatchedComponent::Sync), clock::now(), guard.patience())
+        if let Some(silent) =
+            hang_duration(client.last_alive(WatchedComponent::Sync), clock::now(), guard.patience())
         {
-            tell(&client, silent);
+            report_hang(&client, silent);
         }
         thread::sleep((lease / LOOKS_A_LEASE).min(LONGEST));
     }
@@ -59,12 +60,12 @@ fn watch(guard: &SystemGuard) {
 
 /// How long the service has stalled, if too long. Before its first heartbeat it is still starting, which
 /// takes as long as loading the registry.
-fn hang(last: Option<Timestamp>, now: Timestamp, lease: Duration) -> Option<Duration> {
+fn hang_duration(last: Option<Timestamp>, now: Timestamp, lease: Duration) -> Option<Duration> {
     let silent = now.since(last?);
     (silent >= lease).then_some(silent)
 }
 
-fn tell(client: &GuardClient, silent: Duration) {
+fn report_hang(client: &GuardClient, silent: Duration) {
     // Notify the guard first, because logging may block.
     client.hangs(&format!("{} made no progress for {} ms", WatchedComponent::Sync, silent.as_millis()));
     tracing::error!(?silent, "the synchronisation service hangs (TSK-1509)");
@@ -80,8 +81,8 @@ mod tests {
     fn a_service_hangs_once_it_has_moved_and_then_not_for_a_lease() {
         let at = |millis: u64| Timestamp(millis * 1_000_000);
         let lease = Duration::from_millis(800);
-        assert_eq!(hang(None, at(100_000), lease), None);
-        assert_eq!(hang(Some(at(100)), at(899), lease), None);
-        assert_eq!(hang(Some(at(100)), at(900), lease), Some(lease));
+        assert_eq!(hang_duration(None, at(100_000), lease), None);
+        assert_eq!(hang_duration(Some(at(100)), at(899), lease), None);
+        assert_eq!(hang_duration(Some(at(100)), at(900), lease), Some(lease));
     }
 }

@@ -55,15 +55,15 @@ impl Votes for SystemVotes {
             Ok((header, beats)) => {
                 view.online = true;
                 view.id = header.id.to_string();
-                view.blocks = beats.into_iter().map(block).collect();
+                view.blocks = beats.into_iter().map(block_view).collect();
             }
             Err(error @ VoteError::Stuck { .. }) => view.problem = error.to_string(),
             Err(error) => {
                 view.problem = error.to_string();
                 self.files.forget(path);
                 // Not a voting file of this cluster: find out what it is.
-                let place = path.to_owned();
-                match offload(move || examine(&place)).await {
+                let owned_path = path.to_owned();
+                match offload(move || examine(&owned_path)).await {
                     Ok(Ok(FileInspection::Absent)) => {
                         view.blank = true;
                         view.problem = "is not there".to_owned();
@@ -86,8 +86,8 @@ impl Votes for SystemVotes {
     async fn make(&self, path: &Path, cluster: &str, force: bool) -> Result<String, String> {
         let owner = Owner { lineage: self.lineage(), cluster: cluster.to_owned() };
         let overwrite = if force { Overwrite::Anything } else { Overwrite::Own };
-        let place = path.to_owned();
-        let made = offload(move || create(&place, &owner, wall_now(), overwrite)).await?;
+        let owned_path = path.to_owned();
+        let made = offload(move || create(&owned_path, &owner, wall_now(), overwrite)).await?;
         made.map(|header| header.id.to_string()).map_err(|error| error.to_string())
     }
 
@@ -96,8 +96,8 @@ impl Votes for SystemVotes {
     }
 
     async fn retire(&self, path: &Path) {
-        let (place, lineage) = (path.to_owned(), self.lineage());
-        let retired = offload(move || retire(&place, &lineage)).await;
+        let (owned_path, lineage) = (path.to_owned(), self.lineage());
+        let retired = offload(move || retire(&owned_path, &lineage)).await;
         if let Err(why) | Ok(Err(why)) = retired.map(|done| done.map_err(|error| error.to_string())) {
             tracing::warn!(file = %path.display(), %why, "the voting file could not be marked as out of use");
         }
@@ -105,6 +105,6 @@ impl Votes for SystemVotes {
     }
 }
 
-fn block((slot, beat): (u32, DiskBeat)) -> BlockView {
+fn block_view((slot, beat): (u32, DiskBeat)) -> BlockView {
     BlockView { slot, server: beat.server, incarnation: beat.incarnation, sequence: beat.seq }
 }

@@ -8,14 +8,14 @@ use tasuki_storage::votes::{Files, VoteError};
 
 pub struct SystemVotingFiles {
     files: Arc<Files>,
-    within: Duration,
+    timeout: Duration,
 }
 
 impl SystemVotingFiles {
     /// `within` is the timeout of one exchange.
     #[must_use]
     pub fn new(files: Arc<Files>, within: Duration) -> Self {
-        Self { files, within }
+        Self { files, timeout: within }
     }
 }
 
@@ -23,10 +23,10 @@ impl SystemVotingFiles {
 impl VotingFiles for SystemVotingFiles {
     async fn exchange(&self, file: &Path, own: &DiskBeat) -> Result<Vec<DiskBeat>, VotingFileError> {
         let own = own.clone();
-        let worker = self.files.worker(file).map_err(|error| refused(&error))?;
+        let worker = self.files.worker(file).map_err(|error| to_voting_file_error(&error))?;
         let exchange = move |open: &mut tasuki_storage::votes::VotingFile| open.exchange(&own);
-        let found = worker.call(self.files.whose(), self.within, exchange).await;
-        let found = found.map_err(|error| refused(&error))?;
+        let found = worker.call(self.files.whose(), self.timeout, exchange).await;
+        let found = found.map_err(|error| to_voting_file_error(&error))?;
         Ok(found.into_iter().map(|(_, beat)| beat).collect())
     }
 
@@ -35,7 +35,7 @@ impl VotingFiles for SystemVotingFiles {
     }
 }
 
-fn refused(error: &VoteError) -> VotingFileError {
+fn to_voting_file_error(error: &VoteError) -> VotingFileError {
     if error.is_unusable() {
         VotingFileError::Foreign(error.to_string())
     } else {

@@ -52,7 +52,7 @@ enum StopReason {
 
 /// Serves every cluster in the directory until SIGTERM or SIGINT.
 #[must_use]
-pub fn run(folder: &WitnessDirectory) -> ExitCode {
+pub fn run(dir: &WitnessDirectory) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
@@ -61,7 +61,7 @@ pub fn run(folder: &WitnessDirectory) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let served = runtime.block_on(serve(folder));
+    let served = runtime.block_on(serve(dir));
     runtime.shutdown_timeout(END_WITHIN);
     match served {
         Ok(()) => ExitCode::SUCCESS,
@@ -78,16 +78,16 @@ struct ServedCluster {
     task: JoinHandle<()>,
 }
 
-async fn serve(folder: &WitnessDirectory) -> Result<(), WitnessError> {
-    let _alone = folder.lock()?;
-    let signals = |kind| signal(kind).map_err(WitnessError::files(folder.place()));
+async fn serve(dir: &WitnessDirectory) -> Result<(), WitnessError> {
+    let _alone = dir.lock()?;
+    let signals = |kind| signal(kind).map_err(WitnessError::files(dir.place()));
     let (mut terminate, mut interrupt) =
         (signals(SignalKind::terminate())?, signals(SignalKind::interrupt())?);
     let mut served: BTreeMap<PathBuf, ServedCluster> = BTreeMap::new();
-    tracing::info!(folder = %folder.place().display(), "the witness starts");
+    tracing::info!(folder = %dir.place().display(), "the witness starts");
     loop {
-        match folder.clusters() {
-            Ok(clusters) => follow(&mut served, clusters).await,
+        match dir.clusters() {
+            Ok(clusters) => reconcile_clusters(&mut served, clusters).await,
             Err(error) => tracing::warn!(code = error.code(), "{error}; {}", error.remedy()),
         }
         tokio::select! {
@@ -96,13 +96,13 @@ async fn serve(folder: &WitnessDirectory) -> Result<(), WitnessError> {
             _ = interrupt.recv() => break,
         }
     }
-    follow(&mut served, Vec::new()).await;
+    reconcile_clusters(&mut served, Vec::new()).await;
     tracing::info!("the witness has stopped");
     Ok(())
 }
 
 /// Stops serving removed clusters, and starts serving new ones.
-async fn follow(served: &mut BTreeMap<PathBuf, ServedCluster>, clusters: Vec<PathBuf>) {
+async fn reconcile_clusters(served: &mut BTreeMap<PathBuf, ServedCluster>, clusters: Vec<PathBuf>) {
     let gone: Vec<PathBuf> = served.keys().filter(|known| !clusters.contains(known)).cloned().collect();
     let gone: Vec<ServedCluster> = gone.iter().filter_map(|cluster| served.remove(cluster)).collect();
     gone.iter().for_each(|one| one.stop.cancel());
@@ -121,14 +121,14 @@ async fn follow(served: &mut BTreeMap<PathBuf, ServedCluster>, clusters: Vec<Pat
 }
 
 /// Serves one cluster and restarts it after a failure, without affecting the others.
-async fn keep_serving(folder: PathBuf, stop: CancellationToken) {
+async fn keep_serving(dir: PathBuf, stop: CancellationToken) {
     let mut pause = RETRY_DELAY.0;
     while !stop.is_cancelled() {
-        match serve_cluster(&folder, stop.clone()).await {
+        match serve_cluster(&dir, stop.clone()).await {
             Ok(StopReason::Asked) => return,
             Ok(StopReason::Changed) => pause = RETRY_DELAY.0,
             Err(error) => {
-                let cluster = folder.display();
+                let cluster = dir.display();
                 tracing::error!(%cluster, code = error.code(), "{error}; {}", error.remedy());
                 tokio::select! {
                     () = tokio::time::sleep(pause) => {}
@@ -140,8 +140,8 @@ async fn keep_serving(folder: PathBuf, stop: CancellationToken) {
     }
 }
 
-async fn serve_cluster(folder: &Path, stop: CancellationToken) -> Result<StopReason, WitnessError> {
-    let membership = Membership::load(folder)?;
+async fn serve_cluster(dir: &Path, stop: CancellationToken) -> Result<StopReason, WitnessError> {
+    let membership = Membership::load(dir)?;
     let (cluster, name) = (membership.identity.cluster(), membership.identity.server());
     let role = membership.role();
     tracing::info!(cluster, %name, ?role, "the witness serves a cluster");

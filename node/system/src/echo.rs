@@ -58,12 +58,12 @@ pub async fn echo(address: IpAddr, limit: Duration) -> Result<Duration, EchoErro
     let socket = readable(socket).map_err(|source| EchoError::NotPermitted { source })?;
     let mark = mark();
     for request in 1..=REQUESTS {
-        match send(socket.as_fd(), &message(address, request, &mark), SendFlags::NOSIGNAL) {
+        match send(socket.as_fd(), &echo_request(address, request, &mark), SendFlags::NOSIGNAL) {
             // A full queue is packet loss, which the repetitions cover.
             Ok(_) | Err(Errno::NOBUFS | Errno::AGAIN) => {}
             Err(error) => return Err(unreachable(error.into())),
         }
-        let heard = within(limit / u32::from(REQUESTS), answer(&socket, address, &mark)).await;
+        let heard = within(limit / u32::from(REQUESTS), wait_for_reply(&socket, address, &mark)).await;
         if let Some(heard) = heard {
             return heard.map(|()| began.elapsed()).map_err(unreachable);
         }
@@ -86,13 +86,13 @@ fn open(address: IpAddr) -> io::Result<OwnedFd> {
 }
 
 /// Waits for the answer with this mark.
-async fn answer(socket: &AsyncFd<OwnedFd>, address: IpAddr, mark: &[u8; MARK]) -> io::Result<()> {
+async fn wait_for_reply(socket: &AsyncFd<OwnedFd>, address: IpAddr, mark: &[u8; MARK]) -> io::Result<()> {
     let mut buffer = [0; 256];
     loop {
         let mut ready = socket.readable().await?;
         let heard = ready.try_io(|fd| Ok(recv(fd.as_fd(), &mut buffer[..], RecvFlags::DONTWAIT)?.0));
         if let Ok(length) = heard
-            && answers(&buffer[..length?], address, mark)
+            && is_reply(&buffer[..length?], address, mark)
         {
             return Ok(());
         }
@@ -101,7 +101,7 @@ async fn answer(socket: &AsyncFd<OwnedFd>, address: IpAddr, mark: &[u8; MARK]) -
 
 /// An echo request. The kernel fills the identifier in for a datagram socket, and both checksums
 /// except that of a raw IPv4 socket.
-fn message(address: IpAddr, sequence: u16, mark: &[u8; MARK]) -> [u8; HEADER + MARK] {
+fn echo_request(address: IpAddr, sequence: u16, mark: &[u8; MARK]) -> [u8; HEADER + MARK] {
     let mut bytes = [0; HEADER + MARK];
     bytes[0] = if address.is_ipv4() { 8 } else { 128 };
     bytes[4..6].copy_from_slice(&mark[2..4]);
@@ -116,7 +116,7 @@ fn message(address: IpAddr, sequence: u16, mark: &[u8; MARK]) -> [u8; HEADER + M
 
 /// Whether a packet is the reply with this mark. A raw IPv4 socket also receives the IP header, and every raw
 /// socket receives other programs' ICMP messages.
-fn answers(packet: &[u8], address: IpAddr, mark: &[u8; MARK]) -> bool {
+fn is_reply(packet: &[u8], address: IpAddr, mark: &[u8; MARK]) -> bool {
     let reply = if address.is_ipv4() { 0 } else { 129 };
     let is = |message: &[u8]| {
         message.first() == Some(&reply) && message.get(HEADER..HEADER + MARK) == Some(mark.as_slice())
@@ -159,26 +159,26 @@ mod tests {
     #[test]
     fn the_checksum_is_that_of_the_rfc() {
         assert_eq!(checksum(&[0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6, 0xf7]), 0x220d);
-        let message = message(V4, 1, &[7; MARK]);
+        let message = echo_request(V4, 1, &[7; MARK]);
         assert_eq!(checksum(&message), 0, "a message with its checksum adds up to nothing");
     }
 
     #[test]
     fn only_the_answer_with_the_mark_counts() {
         let mark = [7; MARK];
-        let asked = message(V4, 1, &mark);
-        assert!(!answers(&asked, V4, &mark), "the request itself, heard on loopback");
+        let asked = echo_request(V4, 1, &mark);
+        assert!(!is_reply(&asked, V4, &mark), "the request itself, heard on loopback");
         let mut answer = asked;
         answer[0] = 0;
-        assert!(answers(&answer, V4, &mark));
-        assert!(!answers(&answer, V4, &[8; MARK]), "somebody else's");
+        assert!(is_reply(&answer, V4, &mark));
+        assert!(!is_reply(&answer, V4, &[8; MARK]), "somebody else's");
         let mut whole = vec![0x45; 20];
         whole.extend(answer);
-        assert!(answers(&whole, V4, &mark), "with the IP header before it");
-        assert!(!answers(&whole[..30], V4, &mark), "cut off");
-        assert!(!answers(&[], V4, &mark));
-        let mut answer = message(V6, 1, &mark);
+        assert!(is_reply(&whole, V4, &mark), "with the IP header before it");
+        assert!(!is_reply(&whole[..30], V4, &mark), "cut off");
+        assert!(!is_reply(&[], V4, &mark));
+        let mut answer = echo_request(V6, 1, &mark);
         answer[0] = 129;
-        assert!(answers(&answer, V6, &mark));
+        assert!(is_reply(&answer, V6, &mark));
     }
 }

@@ -37,7 +37,7 @@ fn kill_tree(supervisor: ProcessId, deadline: Timestamp) -> io::Result<Vec<Proce
     supervisor.signal(Signal::STOP);
     let left = process::kill_all(deadline, |all| {
         let is_there = all.iter().any(|stat| stat.id == supervisor);
-        if is_there { process::below(all, supervisor.pid) } else { Vec::new() }
+        if is_there { process::strict_descendants(all, supervisor.pid) } else { Vec::new() }
     });
     supervisor.signal(if left.as_ref().is_ok_and(Vec::is_empty) { Signal::KILL } else { Signal::CONT });
     left

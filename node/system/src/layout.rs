@@ -13,12 +13,12 @@ use tasuki_core::types::{SYSTEMD, TYPES};
 ///
 /// # Errors
 /// If it cannot be created.
-pub fn make_private(folder: &Path) -> io::Result<()> {
-    if let Some(above) = folder.parent() {
+pub fn make_private(dir: &Path) -> io::Result<()> {
+    if let Some(above) = dir.parent() {
         fs::create_dir_all(above)?;
     }
-    match DirBuilder::new().mode(0o700).create(folder) {
-        Err(_) if folder.is_dir() => Ok(()),
+    match DirBuilder::new().mode(0o700).create(dir) {
+        Err(_) if dir.is_dir() => Ok(()),
         made => made,
     }
 }
@@ -45,8 +45,8 @@ impl Layout {
         let (data_dir, run_dir) = (data_dir.canonicalize()?, run_dir.canonicalize()?);
         // Unique on this machine until it reboots, which no process survives. A copy of the data directory is
         // another instance.
-        let folder = fs::metadata(&data_dir)?;
-        let instance = format!("{:x}-{:x}", folder.dev(), folder.ino());
+        let dir = fs::metadata(&data_dir)?;
+        let instance = format!("{:x}-{:x}", dir.dev(), dir.ino());
         let layout = Self { data_dir, run_dir, instance };
         layout.create_directories()?;
         Ok(layout)
@@ -164,17 +164,17 @@ mod tests {
 
     #[test]
     fn a_data_directory_is_private_from_creation() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().mode() & 0o777;
-        let data = folder.path().join("lib/tasuki");
-        Layout::open(&data, &folder.path().join("run")).unwrap();
+        let data = dir.path().join("lib/tasuki");
+        Layout::open(&data, &dir.path().join("run")).unwrap();
         assert_eq!(mode(&data), 0o700);
-        assert_ne!(mode(&folder.path().join("lib")), 0o700, "what is above it is for others too");
+        assert_ne!(mode(&dir.path().join("lib")), 0o700, "what is above it is for others too");
         // An existing mode is kept.
         fs::set_permissions(&data, Permissions::from_mode(0o750)).unwrap();
         make_private(&data).unwrap();
         assert_eq!(mode(&data), 0o750);
-        fs::write(folder.path().join("file"), "").unwrap();
-        assert!(make_private(&folder.path().join("file")).is_err());
+        fs::write(dir.path().join("file"), "").unwrap();
+        assert!(make_private(&dir.path().join("file")).is_err());
     }
 }

@@ -44,7 +44,7 @@ pub fn without_waiting() {
 /// Prefixes each line with its syslog priority if stderr is the journal, so that `journalctl -p warning`
 /// works.
 pub struct JournalPriority<M> {
-    make: M,
+    inner: M,
     journal: bool,
 }
 
@@ -54,7 +54,7 @@ impl<M> JournalPriority<M> {
     pub fn new(make: M) -> Self {
         // systemd identifies the journal stream by device and inode.
         let stream = fstat(io::stderr()).map(|stream| format!("{}:{}", stream.st_dev, stream.st_ino));
-        Self { make, journal: stream.is_ok_and(|stream| env::var("JOURNAL_STREAM") == Ok(stream)) }
+        Self { inner: make, journal: stream.is_ok_and(|stream| env::var("JOURNAL_STREAM") == Ok(stream)) }
     }
 }
 
@@ -62,17 +62,17 @@ impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for JournalPriority<M> {
     type Writer = JournalPriorityWriter<M::Writer>;
 
     fn make_writer(&'a self) -> Self::Writer {
-        JournalPriorityWriter { before: "", to: self.make.make_writer() }
+        JournalPriorityWriter { prefix: "", inner: self.inner.make_writer() }
     }
 
     fn make_writer_for(&'a self, of: &Metadata<'_>) -> Self::Writer {
-        let before = if self.journal { weight(*of.level()) } else { "" };
-        JournalPriorityWriter { before, to: self.make.make_writer_for(of) }
+        let before = if self.journal { priority_prefix(*of.level()) } else { "" };
+        JournalPriorityWriter { prefix: before, inner: self.inner.make_writer_for(of) }
     }
 }
 
 /// As in sd-daemon(3).
-fn weight(level: Level) -> &'static str {
+fn priority_prefix(level: Level) -> &'static str {
     match level {
         Level::ERROR => "<3>",
         Level::WARN => "<4>",
@@ -83,28 +83,28 @@ fn weight(level: Level) -> &'static str {
 
 /// Expects one whole line per write, as `tracing` sends it.
 pub struct JournalPriorityWriter<W> {
-    before: &'static str,
-    to: W,
+    prefix: &'static str,
+    inner: W,
 }
 
 impl<W: Write> Write for JournalPriorityWriter<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.before.is_empty() {
-            return self.to.write(line);
+        if self.prefix.is_empty() {
+            return self.inner.write(line);
         }
         // One write, or other threads' lines could interleave.
-        self.to.write_all(&[self.before.as_bytes(), line].concat())?;
+        self.inner.write_all(&[self.prefix.as_bytes(), line].concat())?;
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
+        self.inner.flush()
     }
 }
 
 /// Summarises the lines of a statement that logs too often: the next line that passes says how many were dropped.
 struct RateLimited<M> {
-    make: M,
+    inner: M,
     statements: Mutex<HashMap<Identifier, Allowance>>,
 }
 
@@ -128,7 +128,7 @@ impl Allowance {
 
 impl<M> RateLimited<M> {
     fn new(make: M) -> Self {
-        Self { make, statements: Mutex::default() }
+        Self { inner: make, statements: Mutex::default() }
     }
 }
 
@@ -136,37 +136,37 @@ impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for RateLimited<M> {
     type Writer = RateLimitedWriter<M::Writer>;
 
     fn make_writer(&'a self) -> Self::Writer {
-        RateLimitedWriter { dropped: Some(0), to: self.make.make_writer() }
+        RateLimitedWriter { dropped: Some(0), inner: self.inner.make_writer() }
     }
 
     fn make_writer_for(&'a self, of: &Metadata<'_>) -> Self::Writer {
         let (mut all, now) = (self.statements.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
         let dropped = all.entry(of.callsite()).or_insert(Allowance { full_at: now, dropped: 0 }).admit(now);
-        RateLimitedWriter { dropped, to: self.make.make_writer_for(of) }
+        RateLimitedWriter { dropped, inner: self.inner.make_writer_for(of) }
     }
 }
 
 struct RateLimitedWriter<W> {
     /// The result of [`Allowance::admit`].
     dropped: Option<u64>,
-    to: W,
+    inner: W,
 }
 
 impl<W: Write> Write for RateLimitedWriter<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         match self.dropped {
             None => {}
-            Some(0) => self.to.write_all(line)?,
+            Some(0) => self.inner.write_all(line)?,
             Some(count) => {
                 let summary = format!(" ({count} similar lines were dropped)\n");
-                self.to.write_all(&[line.trim_ascii_end(), summary.as_bytes()].concat())?;
+                self.inner.write_all(&[line.trim_ascii_end(), summary.as_bytes()].concat())?;
             }
         }
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
+        self.inner.flush()
     }
 }
 
@@ -214,20 +214,20 @@ mod tests {
 
     #[test]
     fn only_the_journal_gets_priority_prefixes() {
-        let said = |journal| {
+        let logged = |journal| {
             let kept = Kept::default();
             let make = kept.clone();
             let log = tracing_subscriber::fmt().with_ansi(false).without_time().with_target(false);
-            let log = log.with_writer(JournalPriority { make: move || make.clone(), journal }).finish();
+            let log = log.with_writer(JournalPriority { inner: move || make.clone(), journal }).finish();
             tracing::subscriber::with_default(log, || {
                 tracing::warn!("lala owns web");
                 tracing::info!("all is well");
             });
-            let said = kept.0.lock().unwrap().clone();
-            String::from_utf8(said).unwrap()
+            let logged = kept.0.lock().unwrap().clone();
+            String::from_utf8(logged).unwrap()
         };
-        assert_eq!(said(true), "<4> WARN lala owns web\n<6> INFO all is well\n");
-        assert_eq!(said(false), " WARN lala owns web\n INFO all is well\n");
+        assert_eq!(logged(true), "<4> WARN lala owns web\n<6> INFO all is well\n");
+        assert_eq!(logged(false), " WARN lala owns web\n INFO all is well\n");
     }
 
     #[test]
@@ -245,9 +245,9 @@ mod tests {
         let now = Instant::now();
         let mut allowance = Allowance { full_at: now, dropped: 0 };
         assert_eq!((0..1000).filter_map(|_| allowance.admit(now)).count(), 20);
-        let mut writer = RateLimitedWriter { dropped: allowance.admit(now + REFILL), to: Vec::new() };
+        let mut writer = RateLimitedWriter { dropped: allowance.admit(now + REFILL), inner: Vec::new() };
         writer.write_all(b"again\n").unwrap();
-        assert_eq!(writer.to, b"again (980 similar lines were dropped)\n");
+        assert_eq!(writer.inner, b"again (980 similar lines were dropped)\n");
     }
 
     #[test]

@@ -126,7 +126,7 @@ pub fn descendants(processes: &[Stat], root: i32) -> Vec<ProcessId> {
 }
 
 /// Its descendants without itself.
-pub(crate) fn below(processes: &[Stat], root: i32) -> Vec<ProcessId> {
+pub(crate) fn strict_descendants(processes: &[Stat], root: i32) -> Vec<ProcessId> {
     descendants(processes, root).into_iter().filter(|process| process.pid != root).collect()
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn kill_all(
 /// subreaper, or orphans are missed.
 pub fn kill_below(root: i32) {
     let deadline = clock::now() + Duration::from_secs(10);
-    let _they_end_when_the_kernel_lets_them = kill_all(deadline, |all| below(all, root));
+    let _they_end_when_the_kernel_lets_them = kill_all(deadline, |all| strict_descendants(all, root));
 }
 
 #[cfg(test)]

@@ -76,16 +76,16 @@ pub struct Undo {
 /// A directory of records of one kind.
 #[derive(Clone, Debug)]
 pub struct Records<T> {
-    folder: PathBuf,
+    dir: PathBuf,
     boot: BootId,
     kind: PhantomData<fn() -> T>,
 }
 
 impl<T: Serialize + DeserializeOwned> Records<T> {
-    /// The records in `folder`, of which those of `boot` count.
+    /// The records in `dir`, of which those of `boot` count.
     #[must_use]
-    pub fn new(folder: PathBuf, boot: BootId) -> Self {
-        Self { folder, boot, kind: PhantomData }
+    pub fn new(dir: PathBuf, boot: BootId) -> Self {
+        Self { dir, boot, kind: PhantomData }
     }
 
     /// Writes a record atomically.
@@ -127,7 +127,7 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
     /// If the directory cannot be read. An unreadable record is skipped with a warning.
     pub fn all(&self) -> io::Result<Vec<Record<T>>> {
         let mut records = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "json") {
                 match self.parse(&path) {
@@ -144,7 +144,7 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
     /// # Errors
     /// When it cannot be removed.
     pub fn remove(&self, group: &GroupName, resource: &ResourceName) -> io::Result<()> {
-        absent_is_fine(fs::remove_file(self.path(group, resource)))
+        ignore_not_found(fs::remove_file(self.path(group, resource)))
     }
 
     /// Removes every record, of any boot.
@@ -152,8 +152,8 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
     /// # Errors
     /// When one cannot be removed.
     pub fn clear(&self) -> io::Result<()> {
-        for entry in fs::read_dir(&self.folder)? {
-            absent_is_fine(fs::remove_file(entry?.path()))?;
+        for entry in fs::read_dir(&self.dir)? {
+            ignore_not_found(fs::remove_file(entry?.path()))?;
         }
         Ok(())
     }
@@ -163,11 +163,11 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
     /// # Errors
     /// When one cannot be removed.
     pub fn clear_but(&self, keep: impl Fn(&GroupName, &ResourceName) -> bool) -> io::Result<()> {
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
             let kept = self.parse(&path).ok().flatten();
             if !kept.is_some_and(|record| keep(&record.group, &record.resource)) {
-                absent_is_fine(fs::remove_file(path))?;
+                ignore_not_found(fs::remove_file(path))?;
             }
         }
         Ok(())
@@ -184,7 +184,7 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
     }
 
     fn path(&self, group: &GroupName, resource: &ResourceName) -> PathBuf {
-        self.folder.join(format!("{}.json", file_name(group, resource)))
+        self.dir.join(format!("{}.json", file_name(group, resource)))
     }
 }
 
@@ -230,7 +230,7 @@ fn decode(name: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-fn absent_is_fine(result: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
@@ -252,12 +252,12 @@ mod tests {
 
     #[test]
     fn a_record_of_another_boot_is_void() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let (group, resource) = ("g".into(), "r".into());
-        let before = Records::<u32>::new(folder.path().into(), BootId::new("before"));
+        let before = Records::<u32>::new(dir.path().into(), BootId::new("before"));
         before.write(&group, &resource, Epoch(1), 7).unwrap();
         assert_eq!(before.all().unwrap().len(), 1);
-        let after = Records::<u32>::new(folder.path().into(), BootId::new("after"));
+        let after = Records::<u32>::new(dir.path().into(), BootId::new("after"));
         assert_eq!(after.read(&group, &resource).unwrap(), None);
         assert!(after.all().unwrap().is_empty());
     }
@@ -269,17 +269,17 @@ mod tests {
             group: GroupName,
             content: u32,
         }
-        let folder = tempfile::tempdir().unwrap();
-        let records = Records::<u32>::new(folder.path().into(), BootId::new("b"));
+        let dir = tempfile::tempdir().unwrap();
+        let records = Records::<u32>::new(dir.path().into(), BootId::new("b"));
         let before = r#"{"group":"g","resource":"r","epoch":1,"boot":"b","content":7}"#;
-        fs::write(folder.path().join("g.r.json"), before).unwrap();
+        fs::write(dir.path().join("g.r.json"), before).unwrap();
         assert_eq!(records.read(&"g".into(), &"r".into()).unwrap().unwrap().content, 7);
         records.write(&"g".into(), &"r".into(), Epoch(1), 8).unwrap();
-        let written = fs::read_to_string(folder.path().join("g.r.json")).unwrap();
+        let written = fs::read_to_string(dir.path().join("g.r.json")).unwrap();
         assert!(written.contains(r#""format":1"#), "{written}");
         let seen: Before = serde_json::from_str(&written).unwrap();
         assert_eq!((seen.group, seen.content), ("g".into(), 8));
-        fs::write(folder.path().join("g.r.json"), written.replace(r#""format":1"#, r#""format":2"#)).unwrap();
+        fs::write(dir.path().join("g.r.json"), written.replace(r#""format":1"#, r#""format":2"#)).unwrap();
         let refused = records.read(&"g".into(), &"r".into()).unwrap_err().to_string();
         assert!(refused.contains("a newer version of Tasuki wrote it"), "{refused}");
     }

@@ -31,7 +31,7 @@ pub async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option
         tokio::select! {
             biased;
             done = &mut work => return Some(done),
-            () = step(limit.saturating_sub(spent)) => {}
+            () = next_tick(limit.saturating_sub(spent)) => {}
         }
         if spent >= limit {
             return None;
@@ -41,28 +41,28 @@ pub async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option
 }
 
 /// Waits for the next tick, or for `left` if that is at most a step.
-async fn step(left: Duration) {
+async fn next_tick(left: Duration) {
     if left <= STEP {
         return sleep(left).await;
     }
-    let _either_way_it_is_over = steps().changed().await;
+    let _either_way_it_is_over = subscribe_ticks().changed().await;
 }
 
-fn steps() -> watch::Receiver<()> {
+fn subscribe_ticks() -> watch::Receiver<()> {
     STEPS.with_borrow_mut(|steps| {
         if let Some(steps) = steps.upgrade() {
             return steps.subscribe();
         }
-        let (tell, told) = watch::channel(());
-        let tell = Arc::new(tell);
-        *steps = Arc::downgrade(&tell);
+        let (tx, rx) = watch::channel(());
+        let tx = Arc::new(tx);
+        *steps = Arc::downgrade(&tx);
         tokio::spawn(async move {
-            while !tell.is_closed() {
+            while !tx.is_closed() {
                 sleep(STEP).await;
-                tell.send_replace(());
+                tx.send_replace(());
             }
         });
-        told
+        rx
     })
 }
 
@@ -86,15 +86,15 @@ mod tests {
     /// The work needs two turns of this process, which is paused for a minute before the first.
     #[tokio::test(start_paused = true)]
     async fn time_in_which_this_process_stood_still_does_not_count() {
-        let (tell, told) = oneshot::channel();
+        let (tx, rx) = oneshot::channel();
         let looking = tokio::spawn(within(LIMIT, async {
-            told.await.ok()?;
+            rx.await.ok()?;
             sleep(LIMIT / 2).await;
             Some(7)
         }));
         sleep(LIMIT / 4).await;
         advance(Duration::from_secs(60)).await;
-        let _it_waits = tell.send(());
+        let _it_waits = tx.send(());
         assert_eq!(looking.await.ok().flatten().flatten(), Some(7));
     }
 }

@@ -9,7 +9,7 @@ pub fn harmless(text: &str, with_colours: bool) -> String {
     while let Some((at, control)) = rest.char_indices().find(|(_, letter)| letter.is_control()) {
         harmless.push_str(&rest[..at]);
         let from = &rest[at..];
-        if let Some(colour) = colour(from) {
+        if let Some(colour) = sgr_prefix(from) {
             if with_colours && is_legible(colour) {
                 harmless.push_str(colour);
             }
@@ -28,7 +28,7 @@ pub fn harmless(text: &str, with_colours: bool) -> String {
 }
 
 /// The SGR sequence at the start of `text`, if any: `ESC [ 1 ; 31 m`.
-fn colour(text: &str) -> Option<&str> {
+fn sgr_prefix(text: &str) -> Option<&str> {
     const BEGIN: &str = "\u{1b}[";
     let parameters = text.strip_prefix(BEGIN)?;
     let end = parameters.find(|letter: char| !letter.is_ascii_digit() && !";:".contains(letter))?;
@@ -48,10 +48,10 @@ pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {
-        let said = cause.to_string();
-        if !text.contains(&said) {
+        let message = cause.to_string();
+        if !text.contains(&message) {
             text.push_str(": ");
-            text.push_str(&said);
+            text.push_str(&message);
         }
         next = cause.source();
     }

@@ -52,7 +52,7 @@ pub struct GrantedPriority {
 #[must_use]
 pub fn prefer_in_time() -> GrantedPriority {
     // The highest priority, so that no program of root's can delay lease expiry.
-    let real_time = [HIGHEST, LOWEST].into_iter().any(real_time);
+    let real_time = [HIGHEST, LOWEST].into_iter().any(set_real_time);
     GrantedPriority { real_time, locked_memory: lock_memory() }
 }
 
@@ -91,7 +91,7 @@ pub fn thread_ahead() -> bool {
 
 /// Real-time priority for a thread that only watches and shares no lock with others, if permitted.
 pub fn watcher_in_time() -> bool {
-    real_time(LOWEST)
+    set_real_time(LOWEST)
 }
 
 /// Makes a process with one thread lose its real-time priority when it spins (`RLIMIT_RTTIME`). Only the soft limit
@@ -144,7 +144,7 @@ fn lock_memory() -> bool {
     may_lock() && mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE).is_ok()
 }
 
-fn real_time(priority: i32) -> bool {
+fn set_real_time(priority: i32) -> bool {
     kernel::schedule(Policy::RoundRobin(priority)).is_ok()
 }
 
@@ -216,7 +216,7 @@ mod tests {
     fn no_program_outranks_the_guard() {
         let asked = std::thread::spawn(|| {
             // As the guard does, without locking the memory of all tests.
-            let permitted = real_time(HIGHEST);
+            let permitted = set_real_time(HIGHEST);
             let stat = fs::read_to_string("/proc/thread-self/stat").unwrap();
             let mut fields = stat.rsplit(')').next().unwrap().split_whitespace();
             // The 40th field, counted from 1; the third follows the name.

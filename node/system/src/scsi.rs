@@ -76,13 +76,13 @@ fn command_in(question: ReserveInAction) -> [u8; 10] {
     [PERSISTENT_RESERVE_IN, question as u8, 0, 0, 0, 0, 0, high, low, 0]
 }
 
-fn command_out(order: ReserveOutAction) -> [u8; 10] {
+fn command_out(action: ReserveOutAction) -> [u8; 10] {
     // A registration has no type; scope 0 is the whole disk.
-    let kind = match order {
+    let kind = match action {
         ReserveOutAction::Register | ReserveOutAction::RegisterAndIgnoreExistingKey => 0,
         ReserveOutAction::Reserve | ReserveOutAction::PreemptAndAbort => WRITE_EXCLUSIVE_REGISTRANTS_ONLY,
     };
-    [PERSISTENT_RESERVE_OUT, order as u8, kind, 0, 0, 0, 0, 0, OUT_LENGTH, 0]
+    [PERSISTENT_RESERVE_OUT, action as u8, kind, 0, 0, 0, 0, 0, OUT_LENGTH, 0]
 }
 
 /// The parameter list: our key, the service action key, and whether to persist through a power loss (APTPL).
@@ -96,51 +96,51 @@ fn parameters(own: u64, other: u64, through_power_loss: bool) -> [u8; OUT_LENGTH
 
 /// The registered keys. A key appears once per path.
 pub(crate) fn keys(disk: &mut impl Disk) -> Result<Vec<u64>, ScsiError> {
-    let answer = ask(disk, ReserveInAction::Keys)?;
-    Ok(answer.chunks_exact(8).map(number).collect())
+    let answer = reserve_in(disk, ReserveInAction::Keys)?;
+    Ok(answer.chunks_exact(8).map(be_u64).collect())
 }
 
 /// The current reservation, if any.
 pub(crate) fn reservation(disk: &mut impl Disk) -> Result<Option<DiskReservation>, ScsiError> {
-    let answer = ask(disk, ReserveInAction::Reservation)?;
+    let answer = reserve_in(disk, ReserveInAction::Reservation)?;
     let (Some(key), Some(kind)) = (answer.get(..8), answer.get(13)) else { return Ok(None) };
-    Ok(Some(DiskReservation { key: number(key), kind: kind & 0x0f }))
+    Ok(Some(DiskReservation { key: be_u64(key), kind: kind & 0x0f }))
 }
 
-fn number(bytes: &[u8]) -> u64 {
+fn be_u64(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 /// Sends PERSISTENT RESERVE IN, and returns the data after the header.
-fn ask(disk: &mut impl Disk, question: ReserveInAction) -> Result<Vec<u8>, ScsiError> {
+fn reserve_in(disk: &mut impl Disk, question: ReserveInAction) -> Result<Vec<u8>, ScsiError> {
     let mut answer = vec![0; usize::from(IN_LENGTH)];
-    let came = attentive(|| disk.ask(command_in(question), &mut answer))?;
+    let came = retry_unit_attention(|| disk.ask(command_in(question), &mut answer))?;
     answer.truncate(came);
     let header =
         answer.get(..8).ok_or_else(|| ScsiError::Transport("the disk's response is truncated".into()))?;
-    let length = usize::try_from(number(&header[4..8])).unwrap_or(usize::MAX);
+    let length = usize::try_from(be_u64(&header[4..8])).unwrap_or(usize::MAX);
     let length = length.min(answer.len() - 8);
     Ok(answer[8..8 + length].to_vec())
 }
 
 /// Sends PERSISTENT RESERVE OUT.
-pub(crate) fn order(
+pub(crate) fn reserve_out(
     disk: &mut impl Disk,
-    order: ReserveOutAction,
+    action: ReserveOutAction,
     own: u64,
     other: u64,
 ) -> Result<(), ScsiError> {
-    let (own, other) = match order {
+    let (own, other) = match action {
         // The old key is ignored, and the new one is the service action key.
         ReserveOutAction::RegisterAndIgnoreExistingKey => (0, own),
         _ => (own, other),
     };
     let registers =
-        matches!(order, ReserveOutAction::Register | ReserveOutAction::RegisterAndIgnoreExistingKey);
-    match attentive(|| disk.tell(command_out(order), &parameters(own, other, registers))) {
+        matches!(action, ReserveOutAction::Register | ReserveOutAction::RegisterAndIgnoreExistingKey);
+    match retry_unit_attention(|| disk.tell(command_out(action), &parameters(own, other, registers))) {
         // Retry without APTPL. Such a disk forgets us at a power loss, and we register again.
         Err(ScsiError::Sense(5, 0x26, _)) if registers => {
-            attentive(|| disk.tell(command_out(order), &parameters(own, other, false)))
+            retry_unit_attention(|| disk.tell(command_out(action), &parameters(own, other, false)))
         }
         done => done,
     }
@@ -152,15 +152,15 @@ pub(crate) fn order(
 /// The disk's error, or why the command could not be sent.
 pub fn ready(disk: File, limit: Duration) -> Result<(), String> {
     let limit_ms = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
-    let mut disk = RealDisk { file: disk, limit_ms };
-    match attentive(|| disk.execute(&[0; 6], kernel::Data::Out(&[]))) {
+    let mut disk = RealDisk { file: disk, timeout_ms: limit_ms };
+    match retry_unit_attention(|| disk.execute(&[0; 6], kernel::Data::Out(&[]))) {
         Ok(_) | Err(ScsiError::Conflict) => Ok(()),
         Err(error) => Err(error.to_string()),
     }
 }
 
 /// Retries a command that ended with a unit attention.
-fn attentive<T>(mut command: impl FnMut() -> Result<T, ScsiError>) -> Result<T, ScsiError> {
+fn retry_unit_attention<T>(mut command: impl FnMut() -> Result<T, ScsiError>) -> Result<T, ScsiError> {
     for _ in 0..5 {
         match command() {
             Err(ScsiError::Sense(6, ..)) => {}
@@ -173,12 +173,12 @@ fn attentive<T>(mut command: impl FnMut() -> Result<T, ScsiError>) -> Result<T, 
 /// A disk of this machine.
 pub(crate) struct RealDisk {
     pub(crate) file: File,
-    pub(crate) limit_ms: u32,
+    pub(crate) timeout_ms: u32,
 }
 
 impl RealDisk {
     fn execute(&mut self, command: &[u8], data: kernel::Data<'_>) -> Result<usize, ScsiError> {
-        judge(kernel::execute(self.file.as_raw_fd(), command, data, self.limit_ms))
+        check_status(kernel::execute(self.file.as_raw_fd(), command, data, self.timeout_ms))
     }
 }
 
@@ -201,7 +201,7 @@ struct SgResult {
     sense: [u8; 32],
 }
 
-fn judge(done: io::Result<SgResult>) -> Result<usize, ScsiError> {
+fn check_status(done: io::Result<SgResult>) -> Result<usize, ScsiError> {
     const CHECK_CONDITION: u8 = 0x02;
     const RESERVATION_CONFLICT: u8 = 0x18;
     let done = done.map_err(|error| {
@@ -217,7 +217,7 @@ fn judge(done: io::Result<SgResult>) -> Result<usize, ScsiError> {
         0 => Err(ScsiError::Transport(format!("the disk does not answer (host status {:#x})", done.host))),
         RESERVATION_CONFLICT => Err(ScsiError::Conflict),
         CHECK_CONDITION => {
-            let (key, code, qualifier) = sense(&done.sense);
+            let (key, code, qualifier) = parse_sense(&done.sense);
             Err(ScsiError::Sense(key, code, qualifier))
         }
         other => Err(ScsiError::Transport(format!("the disk answers with status {other:#04x}"))),
@@ -225,7 +225,7 @@ fn judge(done: io::Result<SgResult>) -> Result<usize, ScsiError> {
 }
 
 /// Key, code and qualifier, from either of the two formats.
-fn sense(data: &[u8; 32]) -> (u8, u8, u8) {
+fn parse_sense(data: &[u8; 32]) -> (u8, u8, u8) {
     match data[0] & 0x7f {
         0x72 | 0x73 => (data[1] & 0x0f, data[2], data[3]),
         _ => (data[2] & 0x0f, data[12], data[13]),
@@ -260,7 +260,7 @@ mod kernel {
         direction: c_int,
         command_length: c_uchar,
         sense_length: c_uchar,
-        pieces: c_ushort,
+        iovec_count: c_ushort,
         data_length: c_uint,
         data: *mut c_void,
         command: *const c_uchar,
@@ -268,15 +268,15 @@ mod kernel {
         timeout: c_uint,
         flags: c_uint,
         id: c_int,
-        user: *const c_void,
+        user_ptr: *const c_void,
         status: c_uchar,
         masked_status: c_uchar,
         message_status: c_uchar,
         sense_written: c_uchar,
         host_status: c_ushort,
         driver_status: c_ushort,
-        left: c_int,
-        took: c_uint,
+        residual: c_int,
+        duration: c_uint,
         info: c_uint,
     }
 
@@ -297,7 +297,7 @@ mod kernel {
             direction,
             command_length: c_uchar::try_from(command.len()).map_err(io::Error::other)?,
             sense_length: 32,
-            pieces: 0,
+            iovec_count: 0,
             data_length: c_uint::try_from(length).map_err(io::Error::other)?,
             data: if length == 0 { null_mut() } else { pointer },
             command: command.as_ptr(),
@@ -305,15 +305,15 @@ mod kernel {
             timeout: limit_ms,
             flags: 0,
             id: 0,
-            user: null(),
+            user_ptr: null(),
             status: 0,
             masked_status: 0,
             message_status: 0,
             sense_written: 0,
             host_status: 0,
             driver_status: 0,
-            left: 0,
-            took: 0,
+            residual: 0,
+            duration: 0,
             info: 0,
         };
         // SAFETY: the header is laid out as the kernel wants it; every pointer in it is to memory of
@@ -323,7 +323,7 @@ mod kernel {
         if answer < 0 {
             return Err(io::Error::last_os_error());
         }
-        let left = usize::try_from(header.left).unwrap_or(0);
+        let left = usize::try_from(header.residual).unwrap_or(0);
         Ok(SgResult {
             status: header.status,
             host: header.host_status,
@@ -362,16 +362,16 @@ mod tests {
     fn sense_is_read_in_both_formats() {
         let mut fixed = [0; 32];
         (fixed[0], fixed[2], fixed[12], fixed[13]) = (0x70, 0x05, 0x20, 0x01);
-        assert_eq!(sense(&fixed), (5, 0x20, 1));
+        assert_eq!(parse_sense(&fixed), (5, 0x20, 1));
         let mut described = [0; 32];
         (described[0], described[1], described[2], described[3]) = (0x72, 0x06, 0x29, 0x02);
-        assert_eq!(sense(&described), (6, 0x29, 2));
+        assert_eq!(parse_sense(&described), (6, 0x29, 2));
     }
 
     #[test]
     fn a_file_is_no_disk() {
         let file = tempfile::tempfile().unwrap();
-        let error = keys(&mut RealDisk { file, limit_ms: 1000 }).unwrap_err().to_string();
+        let error = keys(&mut RealDisk { file, timeout_ms: 1000 }).unwrap_err().to_string();
         assert_eq!(error, "not a SCSI disk: it does not accept SCSI commands");
         assert_eq!(ready(tempfile::tempfile().unwrap(), Duration::from_secs(1)), Err(error));
     }

@@ -17,8 +17,8 @@ pub const HELD_COMMAND: &str = "__held";
 /// Executes the command that `arguments` name. On failure, returns the exit code that a shell would.
 #[must_use]
 pub fn exec_tethered(arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    let words: Vec<OsString> = arguments.collect();
-    let [parent, program, arguments @ ..] = words.as_slice() else { return ExitCode::from(2) };
+    let args: Vec<OsString> = arguments.collect();
+    let [parent, program, arguments @ ..] = args.as_slice() else { return ExitCode::from(2) };
     // The supervisor of a job blocks all signals, and the mask is inherited.
     let asked = set_pdeathsig(Signal::SIGKILL).and_then(|()| SigSet::empty().thread_set_mask());
     // The parent may have exited before the signal was set.

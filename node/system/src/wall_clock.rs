@@ -33,12 +33,12 @@ mod kernel {
 
     pub(super) fn adjust(modes: u32, offset: i64) -> io::Result<libc::timex> {
         // SAFETY: it is made of numbers, which may all be zero.
-        let mut words: libc::timex = unsafe { zeroed() };
-        words.modes = modes;
-        words.offset = offset as _;
+        let mut timex: libc::timex = unsafe { zeroed() };
+        timex.modes = modes;
+        timex.offset = offset as _;
         // SAFETY: the pointer is valid for the call, which keeps nothing of it.
-        Errno::result(unsafe { libc::adjtimex(&raw mut words) })?;
-        Ok(words)
+        Errno::result(unsafe { libc::adjtimex(&raw mut timex) })?;
+        Ok(timex)
     }
 }
 

@@ -52,9 +52,9 @@ struct Held {
 
 impl Held {
     /// Waits until something is reported missing, or nothing is, and returns the report.
-    async fn says(&mut self, something: bool) -> Option<String> {
-        let said = timeout(SOON, self.missing.wait_for(|what| what.is_some() == something)).await;
-        said.unwrap().unwrap().clone()
+    async fn wait_for_missing(&mut self, something: bool) -> Option<String> {
+        let report = timeout(SOON, self.missing.wait_for(|what| what.is_some() == something)).await;
+        report.unwrap().unwrap().clone()
     }
 
     fn is_present(&self) -> bool {
@@ -68,7 +68,7 @@ impl Held {
     }
 }
 
-fn look_after(held: HeldAddress, options: WatchOptions) -> Held {
+fn watch_address(held: HeldAddress, options: WatchOptions) -> Held {
     let network = Network::follow();
     let device = Some(held.device.clone());
     let spec = AddressSpec { address: held.address, prefix: held.prefix, device, label: None };
@@ -87,7 +87,7 @@ async fn conflict(lost: oneshot::Receiver<Loss>) -> String {
 
 /// Acquires the address and watches it.
 async fn hold(text: &str, options: WatchOptions) -> Held {
-    look_after(take(text).await.unwrap(), options)
+    watch_address(take(text).await.unwrap(), options)
 }
 
 /// Gives `host` a wrong neighbour entry for the address.
@@ -98,9 +98,9 @@ fn mislead(host: &Namespace, address: IpAddr) {
 /// The MAC address to which `host` resolves `address`.
 fn believed(host: &Namespace, address: IpAddr) -> Option<String> {
     let text = host.ip(&format!("neigh show {address} dev eth0"));
-    let mut words = text.split_whitespace();
-    words.find(|word| *word == "lladdr")?;
-    words.next().map(str::to_owned)
+    let mut fields = text.split_whitespace();
+    fields.find(|field| *field == "lladdr")?;
+    fields.next().map(str::to_owned)
 }
 
 fn resolve(host: &Namespace, address: IpAddr) {
@@ -322,7 +322,7 @@ fn r39_the_new_owner_stays_and_the_old_one_drops() {
             resolve(lan.host(3), address);
             lan.host(2).run(async || {
                 acquire(&old.held).unwrap();
-                let mut new = look_after(old.held.clone(), WatchOptions::acquired(Duration::from_secs(3)));
+                let mut new = watch_address(old.held.clone(), WatchOptions::acquired(Duration::from_secs(3)));
                 assert_eq!(conflict(old.lost).await, lan.mac(2));
                 // The old holder announces it once more, as after a freeze.
                 lan.host(1).run(async || {
@@ -348,8 +348,8 @@ fn r39_announcements_are_repeated() {
             for _ in 0..2 {
                 // As if the announcements so far had been lost.
                 mislead(lan.host(2), address);
-                let told = || believed(lan.host(2), address) == Some(lan.mac(1));
-                println!("{text}: told again after {:?}", eventually("another announcement", told));
+                let announced = || believed(lan.host(2), address) == Some(lan.mac(1));
+                println!("{text}: told again after {:?}", eventually("another announcement", announced));
             }
         });
     }
@@ -362,15 +362,15 @@ fn without_a_carrier_the_address_stays_and_its_return_is_announced() {
     lan.host(1).run(async || {
         let mut one = hold(FLOATING[0], WatchOptions::adopted()).await;
         lan.cut(1);
-        let said = one.says(true).await.unwrap();
-        assert!(said.starts_with("TSK-1412: interface eth0") && said.contains("no carrier"), "{said}");
+        let report = one.wait_for_missing(true).await.unwrap();
+        assert!(report.starts_with("TSK-1412: interface eth0") && report.contains("no carrier"), "{report}");
         assert!(one.is_present() && one.lost.try_recv().is_err());
 
         mislead(lan.host(2), one.held.address);
         lan.heal(1);
-        one.says(false).await;
-        let told = || believed(lan.host(2), one.held.address) == Some(lan.mac(1));
-        println!("announced {:?} after the cable was back", eventually("an announcement", told));
+        one.wait_for_missing(false).await;
+        let announced = || believed(lan.host(2), one.held.address) == Some(lan.mac(1));
+        println!("announced {:?} after the cable was back", eventually("an announcement", announced));
 
         // During a partition the other side may have taken it.
         lan.host(2).run(async || acquire(&one.held).unwrap());
@@ -440,10 +440,10 @@ fn an_interface_that_is_made_anew_gets_its_address_back() {
         lan.host(1).run(async || {
             let mut one = hold(text, WatchOptions::adopted()).await;
             lan.delete_interface(1);
-            let said = one.says(true).await.unwrap();
-            assert!(said.contains("interface eth0") && said.contains("does not exist"), "{said}");
+            let report = one.wait_for_missing(true).await.unwrap();
+            assert!(report.contains("interface eth0") && report.contains("does not exist"), "{report}");
             lan.add_interface(1);
-            one.says(false).await;
+            one.wait_for_missing(false).await;
             eventually("its return", || one.is_present());
             assert!(one.is_untroubled());
             mislead(lan.host(2), address);
@@ -462,7 +462,7 @@ fn r39_an_address_taken_by_another_host_is_not_restored() {
         lan.host(1).run(async || {
             let mut one = hold(text, WatchOptions::adopted()).await;
             lan.delete_interface(1);
-            one.says(true).await;
+            one.wait_for_missing(true).await;
             // Gone for so long that restoring it requires duplicate address detection.
             tokio::time::sleep(Duration::from_secs(1)).await;
             lan.host(2).run(async || drop(take(text).await.unwrap()));
@@ -484,8 +484,8 @@ fn missing_prerequisites_of_an_address_are_reported_without_holding_it() {
         assert_eq!(*network.missing(&spec).borrow(), None);
         let mut missing = network.missing(&spec);
         lan.cut(1);
-        let said = timeout(SOON, missing.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
-        assert!(said.unwrap().starts_with("TSK-1404: interface eth0 has no carrier"));
+        let report = timeout(SOON, missing.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
+        assert!(report.unwrap().starts_with("TSK-1404: interface eth0 has no carrier"));
         // A new subscriber sees it at once.
         assert!(network.missing(&spec).borrow().is_some());
         assert!(plan(&spec).unwrap_err().may_pass());
@@ -512,7 +512,7 @@ fn r6_a_restarted_node_finds_its_address_and_goes_on() {
         assert!(is_present(&before.held).unwrap(), "the end of a watch removes nothing");
         let error = acquire(&before.held).unwrap_err();
         assert_eq!(error.code(), "TSK-1402");
-        let mut next = look_after(before.held, WatchOptions::adopted());
+        let mut next = watch_address(before.held, WatchOptions::adopted());
         assert!(next.is_untroubled());
         // A released address is no longer watched, so it is not restored.
         drop(next.watch);
@@ -532,7 +532,7 @@ fn loopback_addresses_change_nothing() {
                 serde_json::from_str::<HeldAddress>(&serde_json::to_string(&held).unwrap()).unwrap(),
                 held
             );
-            assert!(look_after(held.clone(), WatchOptions::adopted()).is_untroubled());
+            assert!(watch_address(held.clone(), WatchOptions::adopted()).is_untroubled());
             release(&held).unwrap();
         }
     });

@@ -19,7 +19,7 @@ pub const TESTS: &[Test] = &[
 ];
 
 /// Records what it reads, at its start and on each notification.
-const DOOR: &str = r#"
+const LISTENER: &str = r#"
 cd "$(dirname "$0")"
 read_it() { cat run/made/door.conf >> seen; echo . >> seen; }
 trap read_it HUP
@@ -27,10 +27,10 @@ read_it
 echo $$ > pid
 while :; do sleep 0.05; done"#;
 
-fn door(server: &Server, addresses: &str) -> ResourceRequest {
+fn listener(server: &Server, addresses: &str) -> ResourceRequest {
     let path = |name: &str| server.path(name).display().to_string();
-    let script = server.script("door", DOOR).display().to_string();
-    let told = [
+    let script = server.script("door", LISTENER).display().to_string();
+    let variables = [
         ("_CRS_NAME", "door".to_owned()),
         ("_CRS_PORT", "1521".to_owned()),
         ("_CRS_END_POINTS_TEMPLATE", path("door.conf.in")),
@@ -44,7 +44,7 @@ fn door(server: &Server, addresses: &str) -> ResourceRequest {
         resource: "door".into(),
         epoch: Epoch(1),
         kind: ResourceKind::Exec(ExecConfig { wait: false, ..ExecConfig::of(vec![script]) }),
-        environment: told.map(|(name, value)| (name.to_owned(), value)).into(),
+        environment: variables.map(|(name, value)| (name.to_owned(), value)).into(),
         at_lease_end: AtLeaseEnd::Stop,
         after_loss: false,
     }
@@ -59,7 +59,7 @@ fn template(server: &Server, text: &str) {
 fn learns() {
     let mut server = Server::new();
     template(&server, "listen {{end_point}}\n");
-    let first = door(&server, "10.1.0.91");
+    let first = listener(&server, "10.1.0.91");
     server.start(&first).unwrap();
     await_true("its first end point", || server.read("seen") == "listen 10.1.0.91:1521\n.\n");
     await_true("its number", || !server.read("pid").is_empty());
@@ -67,7 +67,7 @@ fn learns() {
     assert_eq!(fs::metadata(&made).unwrap().permissions().mode() & 0o777, 0o640, "as secret as its template");
     assert_eq!(server.reload(&first).unwrap(), Reload::Known);
 
-    let mut second = door(&server, "10.1.0.91 10.2.0.91");
+    let mut second = listener(&server, "10.1.0.91 10.2.0.91");
     assert_eq!(server.reload(&second).unwrap(), Reload::Taken);
     let both = "listen 10.1.0.91:1521\nlisten 10.2.0.91:1521\n.\n";
     await_true("the second end point", || server.read("seen").ends_with(both));
@@ -98,33 +98,33 @@ fn learns() {
 
 fn wrong() {
     let server = Server::new();
-    let order = door(&server, "10.1.0.91");
+    let request = listener(&server, "10.1.0.91");
     let configured = || {
-        let mut door = ResourceConfig::of(order.kind.clone());
+        let mut resource = ResourceConfig::of(request.kind.clone());
         let own =
-            order.environment.iter().filter_map(|(name, value)| Some((name.strip_prefix("_CRS_")?, value)));
-        door.attributes = own.map(|(name, value)| (name.to_owned(), value.clone())).collect();
-        let group = GroupConfig { resources: [("door".into(), door)].into(), ..GroupConfig::default() };
+            request.environment.iter().filter_map(|(name, value)| Some((name.strip_prefix("_CRS_")?, value)));
+        resource.attributes = own.map(|(name, value)| (name.to_owned(), value.clone())).collect();
+        let group = GroupConfig { resources: [("door".into(), resource)].into(), ..GroupConfig::default() };
         server.unfit(&BTreeMap::from([("door#1".into(), group)]))
     };
-    let said = configured();
+    let problems = configured();
     assert!(
-        matches!(&said[..], [one] if one.contains("TSK-1345") && one.contains("No such file")),
-        "{said:?}"
+        matches!(&problems[..], [one] if one.contains("TSK-1345") && one.contains("No such file")),
+        "{problems:?}"
     );
-    let error = server.start(&order).unwrap_err().to_string();
+    let error = server.start(&request).unwrap_err().to_string();
     assert!(error.contains("door.conf.in: cannot be read: No such file"), "{error}");
 
     template(&server, "listen {{end_point}}\n");
     assert_eq!(configured(), [""; 0]);
-    server.start(&order).unwrap();
+    server.start(&request).unwrap();
     await_true("its end point", || server.read("seen").ends_with(".\n"));
     template(&server, "# mine\nlisten {{host}}\n");
-    let said = configured();
-    assert!(matches!(&said[..], [one] if one.contains("line 2 has `{{host}}`")), "{said:?}");
-    assert!(server.reload(&order).unwrap_err().to_string().contains("line 2 has `{{host}}`"));
+    let problems = configured();
+    assert!(matches!(&problems[..], [one] if one.contains("line 2 has `{{host}}`")), "{problems:?}");
+    assert!(server.reload(&request).unwrap_err().to_string().contains("line 2 has `{{host}}`"));
     assert_eq!(server.read("run/made/door.conf"), "listen 10.1.0.91:1521\n");
-    assert!(server.runs(&order));
-    server.stop(&order).unwrap();
-    assert!(!server.runs(&order));
+    assert!(server.runs(&request));
+    server.stop(&request).unwrap();
+    assert!(!server.runs(&request));
 }

@@ -19,9 +19,9 @@ fn main() -> ExitCode {
     if arguments.next().is_some_and(|role| role == TRAMPOLINE_COMMAND) {
         trampoline(arguments);
     }
-    let words: Vec<String> = std::env::args().skip(1).collect();
+    let args: Vec<String> = std::env::args().skip(1).collect();
     let all = || ocf::TESTS.iter().chain(script::TESTS).chain(end_points::TESTS);
-    if words.iter().any(|word| word == "--list") {
+    if args.iter().any(|arg| arg == "--list") {
         all().for_each(|(name, _)| println!("{name}: test"));
         return ExitCode::SUCCESS;
     }
@@ -29,7 +29,7 @@ fn main() -> ExitCode {
         println!("skipped, because {why}");
         return ExitCode::SUCCESS;
     }
-    let filters: Vec<&String> = words.iter().filter(|word| !word.starts_with('-')).collect();
+    let filters: Vec<&String> = args.iter().filter(|arg| !arg.starts_with('-')).collect();
     let wanted =
         |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
     let mut failed: Vec<&str> = Vec::new();

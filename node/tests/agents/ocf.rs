@@ -74,26 +74,26 @@ fn life() {
         return;
     }
     let mut server = server();
-    let order = thing(&server, &[]);
-    assert!(!server.runs(&order));
-    server.start(&order).unwrap();
-    assert!(server.runs(&order));
+    let request = thing(&server, &[]);
+    assert!(!server.runs(&request));
+    server.start(&request).unwrap();
+    assert!(server.runs(&request));
     assert!(server.running() > 0);
     server.restart();
-    assert!(server.runs(&order), "the next node finds it");
-    server.start(&order).unwrap();
-    server.stop(&order).unwrap();
-    assert!(!server.runs(&order));
-    assert_eq!((server.running(), server.remarks(&order)), (0, Vec::new()));
-    server.stop(&order).unwrap();
+    assert!(server.runs(&request), "the next node finds it");
+    server.start(&request).unwrap();
+    server.stop(&request).unwrap();
+    assert!(!server.runs(&request));
+    assert_eq!((server.running(), server.remarks(&request)), (0, Vec::new()));
+    server.stop(&request).unwrap();
     let log = server.read("log");
     let started = log.lines().filter(|line| line.starts_with("start")).count();
     assert_eq!(started, 1, "what is up is not started again: {log}");
     assert!(log.lines().all(|line| line.ends_with(" 0")), "first looks, all of them: {log}");
     // A resource that is no longer configured is stopped from its record.
-    server.start(&order).unwrap();
-    server.clean(&order).unwrap();
-    assert!(!server.runs(&order));
+    server.start(&request).unwrap();
+    server.clean(&request).unwrap();
+    assert!(!server.runs(&request));
     assert_eq!(server.running(), 0);
 }
 
@@ -108,8 +108,8 @@ fn start_codes() {
         ("5", Some("not installed on this server")),
         ("6", Some("wrong on every server")),
     ] {
-        let order = thing(&server, &[("parameters.start", code)]);
-        let error = server.start(&order).unwrap_err();
+        let request = thing(&server, &[("parameters.start", code)]);
+        let error = server.start(&request).unwrap_err();
         let text = error.to_string();
         assert!(text.contains("as asked") && text.contains(&format!("exit code {code}")), "{text}");
         match meaning {
@@ -122,10 +122,12 @@ fn start_codes() {
         }
         assert_eq!(server.running(), 0, "{code}");
     }
-    let nobody = order("ocf:test:nobody", &[]);
-    assert!(matches!(server.start(&nobody), Err(AgentError::Unfit(why)) if why.contains("does not exist")));
-    assert!(!server.runs(&nobody));
-    server.stop(&nobody).unwrap();
+    let missing_agent = order("ocf:test:nobody", &[]);
+    assert!(
+        matches!(server.start(&missing_agent), Err(AgentError::Unfit(why)) if why.contains("does not exist"))
+    );
+    assert!(!server.runs(&missing_agent));
+    server.stop(&missing_agent).unwrap();
 }
 
 fn stop_codes() {
@@ -135,8 +137,8 @@ fn stop_codes() {
     let server = server();
     server.start(&thing(&server, &[])).unwrap();
     for code in ["1", "5"] {
-        let order = thing(&server, &[("parameters.stop", code)]);
-        let error = server.stop(&order).unwrap_err().to_string();
+        let request = thing(&server, &[("parameters.stop", code)]);
+        let error = server.stop(&request).unwrap_err().to_string();
         assert!(error.contains(&format!("exit code {code}")), "{error}");
         assert!(server.running() > 0, "{code}");
     }
@@ -149,10 +151,10 @@ fn adopted() {
         return;
     }
     let server = server();
-    let order = thing(&server, &[]);
+    let request = thing(&server, &[]);
     fs::write(server.path("run/agents/thing"), "").unwrap();
-    assert!(server.runs(&order), "somebody else had started it");
-    server.stop(&order).unwrap();
+    assert!(server.runs(&request), "somebody else had started it");
+    server.stop(&request).unwrap();
     fs::write(server.path("run/agents/thing"), "").unwrap();
     let broken = thing(&server, &[("parameters.monitor", "1")]);
     assert!(!server.runs(&broken));
@@ -299,33 +301,33 @@ fn crashes() {
     }
     let server = Server::new();
     server.agent("pgsqlms", CRASHES);
-    let place = server.path("").display().to_string();
-    let given = [("parameters.place", place.as_str()), ("promotable", "yes")];
-    let mut order = order("ocf:test:pgsqlms", &given);
-    order.environment.insert("TASUKI_INSTANCE".into(), "web".into());
+    let dir = server.path("").display().to_string();
+    let given = [("parameters.place", dir.as_str()), ("promotable", "yes")];
+    let mut request = order("ocf:test:pgsqlms", &given);
+    request.environment.insert("TASUKI_INSTANCE".into(), "web".into());
     let crash = || fs::write(server.path("crashed"), "").unwrap();
-    server.start(&order).unwrap();
-    assert!(!server.recover(&order), "nothing is wrong with it");
+    server.start(&request).unwrap();
+    assert!(!server.recover(&request), "nothing is wrong with it");
     crash();
-    assert!(!server.recover(&order), "nobody has told it of a recovery");
-    let mut told = order.clone();
-    told.environment.insert("OCF_RESKEY_CRM_meta_notify_demote_uname".into(), "kiki".into());
-    assert!(server.recover(&told) && server.runs(&order));
+    assert!(!server.recover(&request), "nobody has told it of a recovery");
+    let mut notified = request.clone();
+    notified.environment.insert("OCF_RESKEY_CRM_meta_notify_demote_uname".into(), "kiki".into());
+    assert!(server.recover(&notified) && server.runs(&request));
 
     // An unrepaired instance is killed before it is started again.
     crash();
-    server.stop(&order).unwrap();
+    server.stop(&request).unwrap();
     assert_eq!(server.running(), 0);
-    assert!(server.remarks(&order).iter().any(|remark| remark.contains("its stop failed")));
-    let refused = server.start(&order).unwrap_err();
+    assert!(server.remarks(&request).iter().any(|remark| remark.contains("its stop failed")));
+    let refused = server.start(&request).unwrap_err();
     assert!(
         matches!(&refused, AgentError::Unfit(why) if why.ends_with("it has crashed")),
         "{refused}: in the agent's words"
     );
     assert_eq!(server.running(), 0);
     fs::remove_file(server.path("crashed")).unwrap();
-    server.start(&order).unwrap();
-    server.stop(&order).unwrap();
+    server.start(&request).unwrap();
+    server.stop(&request).unwrap();
 }
 
 fn hangs() {
@@ -334,9 +336,9 @@ fn hangs() {
     }
     let server = Server::new();
     server.agent("deaf", "trap '' TERM\n[ \"$1\" = monitor ] && exit 7\n[ \"$1\" = stop ] && exit 0\nyes");
-    let order = order("ocf:test:deaf", &[("start_timeout", "700 ms")]);
+    let request = order("ocf:test:deaf", &[("start_timeout", "700 ms")]);
     let began = Instant::now();
-    let error = server.start(&order).unwrap_err();
+    let error = server.start(&request).unwrap_err();
     assert!(matches!(&error, AgentError::Timeout { .. }), "{error}");
     println!("given up after {:?}", began.elapsed());
     assert_eq!(server.running(), 0);
@@ -345,17 +347,17 @@ fn hangs() {
 }
 
 /// Starts, probes and stops a resource, each twice; `up` checks independently whether it runs.
-fn lives(server: &Server, order: &ResourceRequest, up: impl Fn() -> bool) {
-    assert!(!server.runs(order) && !up());
+fn lives(server: &Server, request: &ResourceRequest, up: impl Fn() -> bool) {
+    assert!(!server.runs(request) && !up());
     for _ in 0..2 {
-        server.start(order).unwrap();
-        assert!(server.runs(order) && up());
+        server.start(request).unwrap();
+        assert!(server.runs(request) && up());
     }
     for _ in 0..2 {
-        server.stop(order).unwrap();
-        assert!(!server.runs(order) && !up());
+        server.stop(request).unwrap();
+        assert!(!server.runs(request) && !up());
     }
-    assert_eq!((server.running(), server.remarks(order)), (0, Vec::new()));
+    assert_eq!((server.running(), server.remarks(request)), (0, Vec::new()));
 }
 
 fn ipaddr2() {
@@ -363,11 +365,11 @@ fn ipaddr2() {
         return;
     }
     let server = Server::new();
-    let order = order(
+    let request = order(
         "ocf:heartbeat:IPaddr2",
         &[("parameters.ip", "10.77.0.88"), ("parameters.cidr_netmask", "24"), ("parameters.nic", "d0")],
     );
-    lives(&server, &order, || run("ip", "addr show dev d0").contains("10.77.0.88/24"));
+    lives(&server, &request, || run("ip", "addr show dev d0").contains("10.77.0.88/24"));
     let wrong = crate::place::order("ocf:heartbeat:IPaddr2", &[("parameters.ip", "10.77.0.888")]);
     let error = server.start(&wrong).unwrap_err();
     assert!(matches!(error, AgentError::Misconfigured(_)), "{error}");
@@ -378,19 +380,19 @@ fn filesystem() {
         return;
     }
     let server = Server::new();
-    let (data, folder) = (server.path("image"), server.path("mnt"));
+    let (data, dir) = (server.path("image"), server.path("mnt"));
     fs::File::create(&data).unwrap().set_len(32 << 20).unwrap();
     run("mkfs.ext4", &format!("-q {}", data.display()));
     let device = run("losetup", &format!("-f --show {}", data.display())).trim().to_owned();
-    fs::create_dir(&folder).unwrap();
-    let folder = folder.display().to_string();
+    fs::create_dir(&dir).unwrap();
+    let dir = dir.display().to_string();
     let given = [
         ("parameters.device", device.as_str()),
-        ("parameters.directory", &folder),
+        ("parameters.directory", &dir),
         ("parameters.fstype", "ext4"),
     ];
     lives(&server, &order("ocf:heartbeat:Filesystem", &given), || {
-        fs::read_to_string("/proc/self/mounts").unwrap().contains(&folder)
+        fs::read_to_string("/proc/self/mounts").unwrap().contains(&dir)
     });
     run("losetup", &format!("-d {device}"));
 }
@@ -411,10 +413,10 @@ fn nginx() {
     }
     let server = Server::new();
     fs::write(server.path("index.html"), "from nginx").unwrap();
-    let folder = server.path("").display().to_string();
+    let dir = server.path("").display().to_string();
     let config = format!(
-        "pid {folder}/nginx.pid;\nerror_log {folder}/error.log;\nevents {{}}\nhttp {{ access_log off; \
-         server {{ listen 8077; root {folder}; }} }}\n"
+        "pid {dir}/nginx.pid;\nerror_log {dir}/error.log;\nevents {{}}\nhttp {{ access_log off; \
+         server {{ listen 8077; root {dir}; }} }}\n"
     );
     let file = server.path("nginx.conf");
     fs::write(&file, config).unwrap();
@@ -430,14 +432,14 @@ fn apache() {
     }
     let server = Server::new();
     fs::write(server.path("index.html"), "from apache").unwrap();
-    let folder = server.path("").display().to_string();
+    let dir = server.path("").display().to_string();
     let modules = "/usr/lib/apache2/modules";
     let config = format!(
-        "ServerRoot {folder}\nServerName localhost\nListen 8078\nPidFile {folder}/apache.pid\nErrorLog \
-         {folder}/error.log\nUser www-data\nGroup www-data\nLoadModule mpm_event_module \
+        "ServerRoot {dir}\nServerName localhost\nListen 8078\nPidFile {dir}/apache.pid\nErrorLog \
+         {dir}/error.log\nUser www-data\nGroup www-data\nLoadModule mpm_event_module \
          {modules}/mod_mpm_event.so\nLoadModule authz_core_module {modules}/mod_authz_core.so\nLoadModule \
          dir_module {modules}/mod_dir.so\nLoadModule status_module {modules}/mod_status.so\nDocumentRoot \
-         {folder}\nDirectoryIndex index.html\n<Location /server-status>\nSetHandler \
+         {dir}\nDirectoryIndex index.html\n<Location /server-status>\nSetHandler \
          server-status\n</Location>\n"
     );
     let file = server.path("apache.conf");

@@ -62,17 +62,17 @@ pub fn run(program: &str, arguments: &str) -> String {
 
 /// A server: its directories, and the code that starts and stops its resources.
 pub struct Server {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     runtime: tokio::runtime::Runtime,
     agent: Option<SystemAgent>,
 }
 
 impl Server {
     pub fn new() -> Self {
-        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-        fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let mut server = Self { folder, runtime, agent: None };
+        let mut server = Self { dir, runtime, agent: None };
         server.restart();
         server
     }
@@ -89,7 +89,7 @@ impl Server {
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     pub fn read(&self, name: &str) -> String {
@@ -123,24 +123,24 @@ impl Server {
         self.agent.as_ref().unwrap()
     }
 
-    pub fn start(&self, order: &ResourceRequest) -> Result<(), AgentError> {
-        self.runtime.block_on(self.ours().start(order)).map(drop)
+    pub fn start(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        self.runtime.block_on(self.ours().start(request)).map(drop)
     }
 
-    pub fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
-        self.runtime.block_on(self.ours().stop(order))
+    pub fn stop(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        self.runtime.block_on(self.ours().stop(request))
     }
 
-    pub fn reload(&self, order: &ResourceRequest) -> Result<Reload, AgentError> {
-        self.runtime.block_on(self.ours().reload(order))
+    pub fn reload(&self, request: &ResourceRequest) -> Result<Reload, AgentError> {
+        self.runtime.block_on(self.ours().reload(request))
     }
 
-    pub fn recover(&self, order: &ResourceRequest) -> bool {
-        self.runtime.block_on(self.ours().recover(order)).unwrap()
+    pub fn recover(&self, request: &ResourceRequest) -> bool {
+        self.runtime.block_on(self.ours().recover(request)).unwrap()
     }
 
-    pub fn runs(&self, order: &ResourceRequest) -> bool {
-        match self.runtime.block_on(self.ours().probe(order)).unwrap() {
+    pub fn runs(&self, request: &ResourceRequest) -> bool {
+        match self.runtime.block_on(self.ours().probe(request)).unwrap() {
             RunStatus::Running(None) => true,
             RunStatus::Running(Some(mut ended)) => ended.try_recv().is_err(),
             RunStatus::Stopped => false,
@@ -156,12 +156,12 @@ impl Server {
         self.runtime.block_on(self.ours().running()).unwrap().len()
     }
 
-    pub fn clean(&self, order: &ResourceRequest) -> Result<(), AgentError> {
-        self.runtime.block_on(self.ours().clean(&order.group, &order.resource))
+    pub fn clean(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        self.runtime.block_on(self.ours().clean(&request.group, &request.resource))
     }
 
-    pub fn remarks(&self, order: &ResourceRequest) -> Vec<String> {
-        self.ours().remarks(&order.group, &order.resource)
+    pub fn remarks(&self, request: &ResourceRequest) -> Vec<String> {
+        self.ours().remarks(&request.group, &request.resource)
     }
 }
 

@@ -30,7 +30,7 @@ fn script(server: &Server) -> ResourceRequest {
     order("script", &[("action_script", &path), ("start_timeout", "1500 ms"), ("stop_timeout", "1500 ms")])
 }
 
-fn told(server: &Server) -> Vec<String> {
+fn take_calls(server: &Server) -> Vec<String> {
     let all = server.read("told").lines().map(|line| line.trim_end_matches(" thing").to_owned()).collect();
     std::fs::remove_file(server.path("told")).unwrap();
     all
@@ -46,51 +46,51 @@ fn unset(server: &Server, name: &str) {
 
 fn life() {
     let mut server = Server::new();
-    let order = script(&server);
-    server.start(&order).unwrap();
-    assert!(server.runs(&order));
+    let request = script(&server);
+    server.start(&request).unwrap();
+    assert!(server.runs(&request));
     server.restart();
-    assert!(server.runs(&order), "the next node finds it");
-    server.stop(&order).unwrap();
-    assert!(!server.runs(&order));
-    assert_eq!((server.running(), told(&server)), (0, vec!["start".to_owned(), "stop".to_owned()]));
+    assert!(server.runs(&request), "the next node finds it");
+    server.stop(&request).unwrap();
+    assert!(!server.runs(&request));
+    assert_eq!((server.running(), take_calls(&server)), (0, vec!["start".to_owned(), "stop".to_owned()]));
 }
 
 fn forced() {
     let server = Server::new();
-    let order = script(&server);
+    let request = script(&server);
     set(&server, "fail-start");
-    let error = server.start(&order).unwrap_err().to_string();
+    let error = server.start(&request).unwrap_err().to_string();
     assert!(error.ends_with("it says: no start today"), "{error}");
-    assert_eq!(told(&server), ["start", "clean", "check"]);
+    assert_eq!(take_calls(&server), ["start", "clean", "check"]);
     unset(&server, "fail-start");
 
     set(&server, "hang-start");
-    assert!(matches!(server.start(&order), Err(AgentError::Timeout { .. })));
+    assert!(matches!(server.start(&request), Err(AgentError::Timeout { .. })));
     assert_eq!(
-        (server.running(), told(&server)),
+        (server.running(), take_calls(&server)),
         (0, ["start", "abort", "clean", "check"].map(Into::into).into())
     );
     unset(&server, "hang-start");
 
-    server.start(&order).unwrap();
+    server.start(&request).unwrap();
     set(&server, "hang-stop");
-    server.stop(&order).unwrap();
-    assert_eq!(told(&server), ["start", "stop", "abort", "clean", "check"]);
-    assert!(matches!(&server.remarks(&order)[..], [one] if one.contains("stopped by its clean action")));
+    server.stop(&request).unwrap();
+    assert_eq!(take_calls(&server), ["start", "stop", "abort", "clean", "check"]);
+    assert!(matches!(&server.remarks(&request)[..], [one] if one.contains("stopped by its clean action")));
     assert_eq!(server.running(), 0);
 
-    server.start(&order).unwrap();
+    server.start(&request).unwrap();
     set(&server, "fail-clean");
-    let error = server.stop(&order).unwrap_err().to_string();
+    let error = server.stop(&request).unwrap_err().to_string();
     assert!(error.contains("its clean ended with exit code 1"), "{error}");
 }
 
 fn elsewhere() {
     let server = Server::new();
-    let order = script(&server);
+    let request = script(&server);
     set(&server, "elsewhere");
-    let error = server.start(&order).unwrap_err().to_string();
+    let error = server.start(&request).unwrap_err().to_string();
     assert!(error.starts_with("TSK-1308"), "{error}");
     assert_eq!(server.running(), 0);
 }

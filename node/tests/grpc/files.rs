@@ -90,7 +90,7 @@ fn file(file: &FileDescriptorProto) -> File {
     assert!(file.service.len() <= 1, "{}: one service a file", file.name());
     let calls = file.service.first().map(|service| &service.method).into_iter().flatten().enumerate();
     let calls = calls.map(|(at, method)| {
-        let (about, role) = split_role(&said(&comments, &[6, 0, 2, at]));
+        let (about, role) = split_role(&comment_at(&comments, &[6, 0, 2, at]));
         let streams =
             |streams: bool, of: &str| format!("{}{}", if streams { "stream of " } else { "" }, plain(of));
         Call {
@@ -120,10 +120,10 @@ fn message(it: &DescriptorProto, comments: &Comments, path: &[usize], outer: &st
     let fields = it.field.iter().enumerate().map(|(at, field)| Field {
         name: field.name().to_owned(),
         of: of(field, it),
-        about: said(comments, &below(2, at)),
+        about: comment_at(comments, &below(2, at)),
     });
     let mut all = vec![Message {
-        about: said(comments, path),
+        about: comment_at(comments, path),
         kind: Kind::Message,
         fields: fields.collect(),
         name: name.clone(),
@@ -143,12 +143,12 @@ fn enumeration(it: &EnumDescriptorProto, comments: &Comments, path: &[usize], ou
     let values = it.value.iter().enumerate().map(|(at, value)| Field {
         name: value.name().to_owned(),
         of: value.number().to_string(),
-        about: said(comments, &[path, &[2, at]].concat()),
+        about: comment_at(comments, &[path, &[2, at]].concat()),
     });
     Message {
         name: format!("{outer}{}", it.name()),
         kind: Kind::Enum,
-        about: said(comments, path),
+        about: comment_at(comments, path),
         fields: values.collect(),
     }
 }
@@ -181,7 +181,7 @@ fn plain(name: &str) -> String {
     name.trim_start_matches(".tasuki.v1.").trim_start_matches('.').to_owned()
 }
 
-fn said(comments: &Comments, path: &[usize]) -> String {
+fn comment_at(comments: &Comments, path: &[usize]) -> String {
     let path: Vec<i32> = path.iter().map(|part| i32::try_from(*part).unwrap()).collect();
     comments.get(&path).cloned().unwrap_or_default()
 }

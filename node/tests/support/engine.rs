@@ -47,7 +47,7 @@ fn definition(type_name: &str, cardinality: Cardinality) -> ResourceDefinition {
     }
 }
 
-fn monitor(kind: MonitorKind, target: Option<&str>, mends: RecoveryTarget) -> MonitorConfig {
+fn monitor(kind: MonitorKind, target: Option<&str>, recovery_target: RecoveryTarget) -> MonitorConfig {
     MonitorConfig {
         comment: String::new(),
         kind,
@@ -59,7 +59,12 @@ fn monitor(kind: MonitorKind, target: Option<&str>, mends: RecoveryTarget) -> Mo
         target: target.map(Into::into),
         nice: 0,
         servers: Vec::new(),
-        recovery: RecoveryConfig { target: mends, restarts: 2, failovers: 1, last: FinalAction::None },
+        recovery: RecoveryConfig {
+            target: recovery_target,
+            restarts: 2,
+            failovers: 1,
+            last: FinalAction::None,
+        },
     }
 }
 
@@ -169,12 +174,12 @@ pub fn say(registry: &mut Registry, unit: &str, state: GroupState, resource: Res
     let ownership = registry.0.groups[&unit.into()].ownership.value.clone();
     let (server, epoch): (ServerName, Epoch) = (ownership.owner.unwrap(), ownership.epoch);
     let name = unit.split('#').next().unwrap();
-    let said = ResourceReport { state: resource, detail: detail.into(), since: AT };
+    let resource_report = ResourceReport { state: resource, detail: detail.into(), since: AT };
     let report = GroupReport {
         epoch,
         server: server.clone(),
         state,
-        resources: BTreeMap::from([(name.into(), said)]),
+        resources: BTreeMap::from([(name.into(), resource_report)]),
         failed: None,
     };
     let by = Author::Server(server);

@@ -230,13 +230,13 @@ impl Registry {
         resource: ResourceState,
         detail: &str,
     ) {
-        let said = ResourceReport { state: resource, detail: detail.into(), since: AT };
+        let resource_report = ResourceReport { state: resource, detail: detail.into(), since: AT };
         let config = &self.0.groups[&group.into()].config.as_ref().unwrap().value;
         let report = GroupReport {
             epoch,
             server: server.into(),
             state,
-            resources: config.resources.keys().map(|name| (name.clone(), said.clone())).collect(),
+            resources: config.resources.keys().map(|name| (name.clone(), resource_report.clone())).collect(),
             failed: None,
         };
         self.must(Author::Server(server.into()), None, Command::Report { group: group.into(), report });

@@ -22,11 +22,11 @@ use tokio::sync::{mpsc, oneshot};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let [way, file, folder, run] = &words[..] else {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [backend_name, file, dir, run] = &args[..] else {
         return Err("usage: volume_device ublk|nbd|loop FILE FOLDER RUN".into());
     };
-    let backend = match way.as_str() {
+    let backend = match backend_name.as_str() {
         "ublk" => DeviceBackend::Ublk,
         "nbd" => DeviceBackend::Nbd,
         "loop" => DeviceBackend::Loop,
@@ -34,23 +34,23 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let file = OpenOptions::new().read(true).write(true).open(file)?;
     let (requests, asked) = mpsc::channel(128);
-    let door = VolumeHandle { size: Size::of(file.metadata()?.len()), block: 4096, requests };
+    let handle = VolumeHandle { size: Size::of(file.metadata()?.len()), block: 4096, requests };
     let file = Arc::new(file);
     tokio::spawn(answer(file.clone(), asked));
-    let order = DeviceSpec {
+    let spec = DeviceSpec {
         name: "data".to_owned(),
         backend: Some(backend),
-        door,
+        door: handle,
         link: None,
-        folder: folder.into(),
+        folder: dir.into(),
         run: run.into(),
     };
-    let mut device = Device::attach(order).await?;
+    let mut device = Device::attach(spec).await?;
     println!("{} is {}", device.path().display(), device.node().display());
-    let (orders, mut ordered) = mpsc::unbounded_channel();
-    thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|order| orders.send(order)));
-    while let Some(order) = ordered.recv().await {
-        match order.as_str() {
+    let (tx, mut ordered) = mpsc::unbounded_channel();
+    thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|spec| tx.send(spec)));
+    while let Some(spec) = ordered.recv().await {
+        match spec.as_str() {
             "detach" => match device.detach().await {
                 Ok(()) => return Ok(()),
                 Err(error) => println!("{error}"),
@@ -79,16 +79,16 @@ async fn answer(file: Arc<File>, mut asked: mpsc::Receiver<Request>) {
             Request::Read { offset, length, answer } => {
                 let mut data = vec![0; length as usize];
                 let read = file.read_exact_at(&mut data, offset).map(|()| Bytes::from(data));
-                say(answer, read);
+                reply(answer, read);
             }
             Request::Write { offset, data, durable, answer } => {
-                say(answer, file.write_all_at(&data, offset).and_then(|()| synced(&file, durable)));
+                reply(answer, file.write_all_at(&data, offset).and_then(|()| synced(&file, durable)));
             }
-            Request::Flush { answer } => say(answer, synced(&file, true)),
+            Request::Flush { answer } => reply(answer, synced(&file, true)),
             Request::Trim { offset, length, durable, answer }
             | Request::Zero { offset, length, durable, answer, .. } => {
                 let zeroed = zero(&file, offset, length).and_then(|()| synced(&file, durable));
-                say(answer, zeroed);
+                reply(answer, zeroed);
             }
         }
     }
@@ -110,6 +110,6 @@ fn zero(file: &File, mut offset: u64, mut length: u64) -> io::Result<()> {
 }
 
 /// The requester may be gone.
-fn say<T>(answer: oneshot::Sender<Result<T, BlockError>>, done: io::Result<T>) {
+fn reply<T>(answer: oneshot::Sender<Result<T, BlockError>>, done: io::Result<T>) {
     let _gone = answer.send(done.map_err(|_| BlockError::Io));
 }

@@ -16,46 +16,46 @@ use crate::served::{FOLDER, Running, attach, child, clean, folder, mount_apart, 
 
 #[test]
 fn r34_killed_while_it_attaches() {
-    if let Some(folder) = child() {
-        attach(&folder, &Arc::new(AtomicBool::new(false)));
+    if let Some(dir) = child() {
+        attach(&dir, &Arc::new(AtomicBool::new(false)));
         panic!("a device whose file cannot be written out was attached");
     }
-    let Some(folder) = folder() else { return };
-    killed(&folder, "r34_killed_while_it_attaches");
+    let Some(dir) = folder() else { return };
+    killed(&dir, "r34_killed_while_it_attaches");
 }
 
 #[test]
 fn r34_killed_while_it_mounts() {
-    if let Some(folder) = child() {
+    if let Some(dir) = child() {
         let answering = Arc::new(AtomicBool::new(true));
-        let device = attach(&folder, &answering);
+        let device = attach(&dir, &answering);
         answering.store(false, SeqCst);
-        let at = folder.join("mnt");
+        let at = dir.join("mnt");
         fs::create_dir(&at).unwrap();
         let mounted = mount_apart(device, at);
         panic!("it came back: {mounted:?}");
     }
-    let Some(folder) = folder() else { return };
-    killed(&folder, "r34_killed_while_it_mounts");
+    let Some(dir) = folder() else { return };
+    killed(&dir, "r34_killed_while_it_mounts");
 }
 
 /// Runs the test again in a child process, and kills it while it waits for its own device.
-fn killed(folder: &TempDir, test: &str) {
+fn killed(dir: &TempDir, test: &str) {
     let mut running = Running(
         Command::new(env::current_exe().unwrap())
             .args(["--exact", &format!("device_killed::{test}"), "--nocapture"])
-            .env(FOLDER, folder.path())
+            .env(FOLDER, dir.path())
             .stdout(Stdio::null())
             .spawn()
             .unwrap(),
     );
     until("the child to wait for its own device", || {
         assert!(running.0.try_wait().unwrap().is_none(), "it ended by itself");
-        folder.path().join("silent").exists() && is_waiting(&running.0)
+        dir.path().join("silent").exists() && is_waiting(&running.0)
     });
     running.0.kill().unwrap();
     until("the killed process to end", || running.0.try_wait().unwrap().is_some());
-    clean(folder);
+    clean(dir);
 }
 
 /// Whether the child has a thread in an isolated call.

@@ -32,7 +32,8 @@ fn ready(programs: &[&str]) -> Option<()> {
     if !nix::unistd::geteuid().is_root() {
         return skip("devices need root");
     }
-    if let Some(why) = probe().into_iter().find(|way| way.backend == DeviceBackend::Loop)?.missing {
+    if let Some(why) = probe().into_iter().find(|candidate| candidate.backend == DeviceBackend::Loop)?.missing
+    {
         return skip(&why);
     }
     let there = |program: &&str| {
@@ -47,34 +48,34 @@ fn ready(programs: &[&str]) -> Option<()> {
 /// A device over an in-memory volume that has its own thread, like the data path.
 struct Bench {
     runtime: Runtime,
-    folder: TempDir,
+    dir: TempDir,
     memory: Memory,
-    door: VolumeHandle,
+    handle: VolumeHandle,
     device: Option<Device>,
 }
 
 impl Bench {
     fn new(size: usize) -> Self {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let (memory, door) = runtime.block_on(async { Memory::serve(size) });
-        let mut bench = Self { runtime, folder: TempDir::new().unwrap(), memory, door, device: None };
+        let (memory, handle) = runtime.block_on(async { Memory::serve(size) });
+        let mut bench = Self { runtime, dir: TempDir::new().unwrap(), memory, handle, device: None };
         bench.device = Some(bench.attach(None).unwrap());
         bench
     }
 
-    fn order(&self, link: Option<PathBuf>) -> DeviceSpec {
+    fn spec(&self, link: Option<PathBuf>) -> DeviceSpec {
         DeviceSpec {
             name: "data".to_owned(),
             backend: Some(DeviceBackend::Loop),
-            door: self.door.clone(),
+            door: self.handle.clone(),
             link,
-            folder: self.folder.path().join("dev"),
-            run: self.folder.path().join("run"),
+            folder: self.dir.path().join("dev"),
+            run: self.dir.path().join("run"),
         }
     }
 
     fn attach(&self, link: Option<PathBuf>) -> Result<Device, DeviceError> {
-        self.runtime.block_on(async { tokio::spawn(Device::attach(self.order(link))).await.unwrap() })
+        self.runtime.block_on(async { tokio::spawn(Device::attach(self.spec(link))).await.unwrap() })
     }
 
     fn device(&self) -> &Device {
@@ -90,7 +91,7 @@ impl Bench {
     }
 
     fn mount(&self) -> Mounted {
-        let at = self.folder.path().join("mount");
+        let at = self.dir.path().join("mount");
         fs::create_dir_all(&at).unwrap();
         good(Command::new("mount").arg("-odiscard").arg(self.device().path()).arg(&at));
         Mounted { at }
@@ -186,7 +187,7 @@ fn a_file_system_keeps_its_files_and_its_flushes_reach_the_volume() {
     let file = behind(&node).unwrap();
     bench.detach().unwrap();
     await_end(&node, &file);
-    assert!(!bench.folder.path().join("dev/data").exists(), "its name is gone");
+    assert!(!bench.dir.path().join("dev/data").exists(), "its name is gone");
     // A second device over the same bytes shows the same file system.
     bench.device = Some(bench.attach(None).unwrap());
     good(Command::new("fsck.ext4").args(["-f", "-n"]).arg(bench.device().path()));
@@ -302,7 +303,7 @@ fn names_point_to_the_device_and_what_is_not_ours_is_never_replaced() {
     let Some(()) = ready(&[]) else { return };
     let mut bench = Bench::new(8 * MIB);
     bench.detach().unwrap();
-    let taken = bench.folder.path().join("NMP1");
+    let taken = bench.dir.path().join("NMP1");
     fs::write(&taken, b"precious").unwrap();
     match bench.attach(Some(taken.clone())) {
         Err(DeviceError::NotOurs(path)) => assert_eq!(path, taken),
@@ -390,20 +391,20 @@ fn many_writers_side_by_side_find_what_they_wrote() {
 /// Not a test: the process that the next test kills.
 #[test]
 fn kept_until_killed() {
-    let Some(folder) = std::env::var_os("TASUKI_TEST_KILLED") else { return };
+    let Some(dir) = std::env::var_os("TASUKI_TEST_KILLED") else { return };
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(async {
-        let folder = PathBuf::from(folder);
-        let (_memory, door) = Memory::serve(32 * MIB);
-        let order = DeviceSpec {
+        let dir = PathBuf::from(dir);
+        let (_memory, handle) = Memory::serve(32 * MIB);
+        let spec = DeviceSpec {
             name: "data".to_owned(),
             backend: Some(DeviceBackend::Loop),
-            door,
+            door: handle,
             link: None,
-            folder: folder.join("dev"),
-            run: folder.join("run"),
+            folder: dir.join("dev"),
+            run: dir.join("run"),
         };
-        let device = Device::attach(order).await.unwrap();
+        let device = Device::attach(spec).await.unwrap();
         println!("NODE {}", device.node().display());
         std::future::pending::<()>().await;
     });
@@ -412,23 +413,23 @@ fn kept_until_killed() {
 #[test]
 fn leftovers_of_a_killed_process_are_removed() {
     let Some(()) = ready(&["mkfs.ext4", "mount"]) else { return };
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "device_loop::kept_until_killed", "--nocapture"])
-        .env("TASUKI_TEST_KILLED", folder.path())
+        .env("TASUKI_TEST_KILLED", dir.path())
         .stdout(std::process::Stdio::piped())
         .spawn()
         .unwrap();
-    let mut said = String::new();
+    let mut output = String::new();
     let mut out = child.stdout.take().unwrap();
     let mut byte = [0];
-    while !said.contains("NODE ") || !said.ends_with('\n') {
-        assert_eq!(out.read(&mut byte).unwrap(), 1, "{said}");
-        said.push(byte[0] as char);
+    while !output.contains("NODE ") || !output.ends_with('\n') {
+        assert_eq!(out.read(&mut byte).unwrap(), 1, "{output}");
+        output.push(byte[0] as char);
     }
-    let node = PathBuf::from(said.split("NODE ").nth(1).unwrap().trim());
+    let node = PathBuf::from(output.split("NODE ").nth(1).unwrap().trim());
     good(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&node));
-    let at = folder.path().join("mount");
+    let at = dir.path().join("mount");
     fs::create_dir(&at).unwrap();
     good(Command::new("mount").arg(&node).arg(&at));
     let mounted = Mounted { at };
@@ -440,13 +441,13 @@ fn leftovers_of_a_killed_process_are_removed() {
             .and_then(|()| File::open(mounted.at.join("lost"))?.sync_all())
             .is_err()
     );
-    let run = folder.path().join("run");
+    let run = dir.path().join("run");
     assert!(clean_up_left(&run, |name| name != "data").is_empty(), "only what is asked for");
     let left = clean_up_left(&run, |_| true);
     assert_eq!(left.len(), 1);
     assert_eq!(left[0].node, node);
     assert_eq!(left[0].users, [format!("mounted at {}", mounted.at.display())]);
-    assert!(!folder.path().join("dev/data").exists());
+    assert!(!dir.path().join("dev/data").exists());
     let file = behind(&node).unwrap();
     drop(mounted);
     await_end(&node, &file);

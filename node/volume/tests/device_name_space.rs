@@ -23,9 +23,9 @@ const READY: &str = "ready";
 
 #[test]
 fn r34_the_last_in_a_mount_name_space_is_who_serves_the_device_there() {
-    if let Some(folder) = child() {
+    if let Some(dir) = child() {
         // Still dirty when the process is killed, so the unmount has data to write.
-        mounted(&folder, "head -c 8388608 /dev/zero >file", |mut written| {
+        mounted(&dir, "head -c 8388608 /dev/zero >file", |mut written| {
             assert!(written.wait().unwrap().success());
         });
     }
@@ -34,15 +34,15 @@ fn r34_the_last_in_a_mount_name_space_is_who_serves_the_device_there() {
 
 #[test]
 fn r34_a_container_is_killed_while_it_writes() {
-    if let Some(folder) = child() {
+    if let Some(dir) = child() {
         let write =
             "while :; do dd if=/dev/zero of=file bs=1M count=4 conv=notrunc,fsync 2>/dev/null; echo; done";
-        mounted(&folder, write, |mut writer| {
+        mounted(&dir, write, |mut writer| {
             let mut line = String::new();
-            let mut said = BufReader::new(writer.stdout.take().unwrap());
-            said.read_line(&mut line).unwrap();
+            let mut stdout = BufReader::new(writer.stdout.take().unwrap());
+            stdout.read_line(&mut line).unwrap();
             // The writer keeps running, so its output must be drained.
-            thread::spawn(move || io::copy(&mut said, &mut io::sink()));
+            thread::spawn(move || io::copy(&mut stdout, &mut io::sink()));
         });
     }
     let container = ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -50,13 +50,13 @@ fn r34_a_container_is_killed_while_it_writes() {
 }
 
 /// In the child: mounts the device, runs `write` there, and waits to be killed.
-fn mounted(folder: &Path, write: &str, then: impl FnOnce(std::process::Child)) -> ! {
-    let device = attach(folder, &Arc::new(AtomicBool::new(true)));
-    let at = folder.join("mnt");
+fn mounted(dir: &Path, write: &str, then: impl FnOnce(std::process::Child)) -> ! {
+    let device = attach(dir, &Arc::new(AtomicBool::new(true)));
+    let at = dir.join("mnt");
     fs::create_dir(&at).unwrap();
     mount_apart(device, at.clone()).unwrap();
     then(Command::new("sh").args(["-c", write]).current_dir(at).stdout(Stdio::piped()).spawn().unwrap());
-    File::create(folder.join(READY)).unwrap();
+    File::create(dir.join(READY)).unwrap();
     loop {
         thread::sleep(Duration::from_secs(60));
     }
@@ -70,25 +70,25 @@ fn killed(test: &str, spaces: &[&str]) {
         return;
     }
     for _round in 0..ROUNDS {
-        let Some(folder) = folder() else { return };
-        once(&folder, test, spaces);
+        let Some(dir) = folder() else { return };
+        once(&dir, test, spaces);
     }
 }
 
-fn once(folder: &TempDir, test: &str, spaces: &[&str]) {
+fn once(dir: &TempDir, test: &str, spaces: &[&str]) {
     let mut running = Running(
         Command::new("unshare")
             .args(spaces)
             .arg(env::current_exe().unwrap())
             .args(["--exact", &format!("device_name_space::{test}"), "--nocapture"])
-            .env(FOLDER, folder.path())
+            .env(FOLDER, dir.path())
             .stdout(Stdio::null())
             .spawn()
             .unwrap(),
     );
     until("the file system to be in use", || {
         assert!(running.0.try_wait().unwrap().is_none(), "it ended by itself");
-        folder.path().join(READY).exists()
+        dir.path().join(READY).exists()
     });
     let below = tree(running.0.id());
     running.0.kill().unwrap();
@@ -96,7 +96,7 @@ fn once(folder: &TempDir, test: &str, spaces: &[&str]) {
     for process in below {
         until("what was below it to end", || has_ended(process));
     }
-    clean(folder);
+    clean(dir);
 }
 
 /// The descendants of a process.

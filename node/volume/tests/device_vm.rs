@@ -17,7 +17,7 @@ fn scripts() -> PathBuf {
 }
 
 /// The console output of a machine that ran the scenario. `None` if the test is skipped, with a notice.
-fn run(scenario: &str, program: &str, way: &str, release: &str, module: &str) -> Option<String> {
+fn run(scenario: &str, program: &str, backend: &str, release: &str, module: &str) -> Option<String> {
     let needed = [
         "qemu-system-x86_64",
         "busybox",
@@ -38,7 +38,7 @@ fn run(scenario: &str, program: &str, way: &str, release: &str, module: &str) ->
     }
     let base =
         std::env::var_os("TASUKI_VM_DIR").map_or_else(|| env!("CARGO_TARGET_TMPDIR").into(), PathBuf::from);
-    let kit = base.join(format!("vm-{way}"));
+    let kit = base.join(format!("vm-{backend}"));
     if !kit.join("made-2").exists() {
         let built = Command::new("sh")
             .arg(scripts().join("build.sh"))
@@ -54,15 +54,15 @@ fn run(scenario: &str, program: &str, way: &str, release: &str, module: &str) ->
             return None;
         }
     }
-    let folder = tempfile::tempdir().unwrap();
-    let inside = folder.path().join("scenario");
+    let dir = tempfile::tempdir().unwrap();
+    let inside = dir.path().join("scenario");
     fs::create_dir(&inside).unwrap();
     fs::copy(scripts().join("scenarios").join(scenario), inside.join("scenario.sh")).unwrap();
-    fs::write(inside.join("order"), way).unwrap();
+    fs::write(inside.join("order"), backend).unwrap();
     fs::File::create(inside.join("image")).unwrap().set_len(32 * 1024 * 1024).unwrap();
     good(Command::new("mkfs.ext4").args(["-q", "-F", "-b", "4096"]).arg(inside.join("image")));
     let program = std::env::current_exe().unwrap().parent().unwrap().join("../examples").join(program);
-    let first = folder.path().join("initrd");
+    let first = dir.path().join("initrd");
     good(Command::new("sh").arg(scripts().join("pack.sh")).args([&kit, &inside, &first, &program]));
     let console = machine(&kit.join("vmlinuz"), &first);
     if !console.contains("Kernel panic") {
@@ -99,17 +99,17 @@ fn good(command: &mut Command) {
 
 /// Checks that the device waited for its next server without errors or data loss, and that `cut` removed it.
 fn outlived(console: &str, node: &str) {
-    let says = |what: &str| assert!(console.contains(what), "{what} is missing in\n{console}");
-    says(&format!("MARK server said /dev/tasuki/data is {node}"));
-    says("MARK killed");
-    says("MARK nothing failed");
-    says("MARK detached with 0");
-    says("MARK found first and 300 lines");
-    says("TSK-1837");
-    says("mounted at /mnt");
-    says("MARK cut off with 0");
-    says("MARK writing fails");
-    says("MARK end of the scenario");
+    let assert_printed = |what: &str| assert!(console.contains(what), "{what} is missing in\n{console}");
+    assert_printed(&format!("MARK server said /dev/tasuki/data is {node}"));
+    assert_printed("MARK killed");
+    assert_printed("MARK nothing failed");
+    assert_printed("MARK detached with 0");
+    assert_printed("MARK found first and 300 lines");
+    assert_printed("TSK-1837");
+    assert_printed("mounted at /mnt");
+    assert_printed("MARK cut off with 0");
+    assert_printed("MARK writing fails");
+    assert_printed("MARK end of the scenario");
     assert!(!console.contains("MARK not mounted"), "{console}");
     assert!(!console.contains("the kernel complains"), "{console}");
 }
@@ -133,12 +133,12 @@ fn grew(console: &str) {
         eprintln!("skipped, because this kernel's driver knows no other size of a device");
         return;
     }
-    let says = |what: &str| assert!(console.contains(what), "{what} is missing in\n{console}");
-    says("MARK server said grown to 67108864");
-    says("MARK size 33554432 became 67108864");
-    says("MARK written beyond the old end");
-    says("MARK the volume has new");
-    says("MARK detached with 0");
+    let assert_printed = |what: &str| assert!(console.contains(what), "{what} is missing in\n{console}");
+    assert_printed("MARK server said grown to 67108864");
+    assert_printed("MARK size 33554432 became 67108864");
+    assert_printed("MARK written beyond the old end");
+    assert_printed("MARK the volume has new");
+    assert_printed("MARK detached with 0");
 }
 
 #[test]
@@ -157,19 +157,19 @@ fn a_device_of_the_user_space_block_driver_grows_with_its_volume() {
 /// The same with a mirrored volume: killing its server or the peer causes no I/O error, both replicas end up
 /// equal, and self-fencing removes the device.
 fn mirrored(console: &str, node: &str) {
-    let says = |what: &str| assert!(console.contains(what), "{what} is missing in\n{console}");
-    says(&format!("MARK server said /dev/tasuki/data is {node}"));
-    says("MARK killed");
-    says("MARK server said resync");
-    says("MARK server said back");
-    says("MARK server said out");
-    says("MARK nothing failed");
-    says("MARK closed with 0");
-    says("MARK the copies are equal");
-    says("MARK found first and 300 lines");
-    says("MARK stood down with 0");
-    says("MARK writing fails");
-    says("MARK end of the scenario");
+    let assert_printed = |what: &str| assert!(console.contains(what), "{what} is missing in\n{console}");
+    assert_printed(&format!("MARK server said /dev/tasuki/data is {node}"));
+    assert_printed("MARK killed");
+    assert_printed("MARK server said resync");
+    assert_printed("MARK server said back");
+    assert_printed("MARK server said out");
+    assert_printed("MARK nothing failed");
+    assert_printed("MARK closed with 0");
+    assert_printed("MARK the copies are equal");
+    assert_printed("MARK found first and 300 lines");
+    assert_printed("MARK stood down with 0");
+    assert_printed("MARK writing fails");
+    assert_printed("MARK end of the scenario");
     assert!(!console.contains("MARK not mounted"), "{console}");
     assert!(!console.contains("the kernel complains"), "{console}");
 }

@@ -39,10 +39,10 @@ const BESIDES: usize = 4 * MIB;
 const COMMANDS: u64 = 256;
 
 /// Connects a client. Its server task ends with the stream.
-fn connect(door: VolumeHandle) -> (DuplexStream, watch::Sender<bool>) {
+fn connect(handle: VolumeHandle) -> (DuplexStream, watch::Sender<bool>) {
     let (client, server) = duplex(64 * 1024);
     let (open, closing) = watch::channel(false);
-    tokio::spawn(transmit(server, BytesMut::new(), door, false, closing));
+    tokio::spawn(transmit(server, BytesMut::new(), handle, false, closing));
     (client, open)
 }
 
@@ -51,8 +51,8 @@ fn command(command: u16, cookie: u64, length: usize) -> Vec<u8> {
 }
 
 /// Serves another client many times, so that every runnable task has had time to run.
-async fn others_are_served(door: &VolumeHandle) {
-    let (mut client, _open) = connect(door.clone());
+async fn others_are_served(handle: &VolumeHandle) {
+    let (mut client, _open) = connect(handle.clone());
     for cookie in 0..200 {
         client.write_all(&command(command::TRIM, cookie, 0)).await.unwrap();
         let mut answer = [0; 16];
@@ -86,14 +86,14 @@ async fn answers(client: &mut DuplexStream, length: usize) {
 #[test]
 fn a_client_that_reads_no_answers_holds_no_more_than_the_bound() {
     run(async {
-        let (memory, door) = Memory::serve(MIB);
+        let (memory, handle) = Memory::serve(MIB);
         let since = heap::Since::now();
-        let (mut client, _open) = connect(door.clone());
+        let (mut client, _open) = connect(handle.clone());
         for cookie in 0..COMMANDS {
             client.write_all(&command(command::READ, cookie, MIB)).await.unwrap();
         }
         until(|| memory.counts.reads.load(SeqCst) >= 60).await;
-        others_are_served(&door).await;
+        others_are_served(&handle).await;
         println!("{} reads, {} bytes at most", memory.counts.reads.load(SeqCst), since.most());
         assert!(since.most() > 60 * MIB, "it was to be measured");
         answers(&mut client, MIB).await;
@@ -105,11 +105,11 @@ fn a_client_that_reads_no_answers_holds_no_more_than_the_bound() {
 #[test]
 fn writes_that_a_volume_does_not_answer_hold_no_more_than_the_bound() {
     run(async {
-        let (memory, door) = Memory::serve(MIB);
+        let (memory, handle) = Memory::serve(MIB);
         let data = vec![7; MIB];
         memory.freeze(true);
         let since = heap::Since::now();
-        let (client, _open) = connect(door.clone());
+        let (client, _open) = connect(handle.clone());
         let (mut read, mut write) = tokio::io::split(client);
         let sending = tokio::spawn(async move {
             for cookie in 0..COMMANDS {
@@ -118,7 +118,7 @@ fn writes_that_a_volume_does_not_answer_hold_no_more_than_the_bound() {
             }
         });
         until(|| memory.waiting() >= 60).await;
-        others_are_served(&door).await;
+        others_are_served(&handle).await;
         println!("{} writes, {} bytes at most", memory.waiting(), since.most());
         assert!(since.most() > 60 * MIB, "it was to be measured");
         assert!(since.most() <= BOUND + BESIDES, "{} bytes", since.most());

@@ -27,7 +27,7 @@ const MIB: usize = 1024 * 1024;
 /// A volume in memory, exported on a unix socket.
 struct Bench {
     runtime: Runtime,
-    folder: TempDir,
+    dir: TempDir,
     memory: Memory,
     export: Option<Export>,
 }
@@ -42,17 +42,17 @@ impl Bench {
             return None;
         }
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let folder = TempDir::new().unwrap();
-        let socket = folder.path().join("data.sock");
+        let dir = TempDir::new().unwrap();
+        let socket = dir.path().join("data.sock");
         let (memory, export) = runtime.block_on(async {
-            let (memory, door) = Memory::serve(size);
-            (memory, Export::unix(&socket, ExportSpec::new("data", door)).unwrap())
+            let (memory, handle) = Memory::serve(size);
+            (memory, Export::unix(&socket, ExportSpec::new("data", handle)).unwrap())
         });
-        Some(Self { runtime, folder, memory, export: Some(export) })
+        Some(Self { runtime, dir, memory, export: Some(export) })
     }
 
     fn socket(&self) -> PathBuf {
-        self.folder.path().join("data.sock")
+        self.dir.path().join("data.sock")
     }
 
     fn uri(&self) -> String {
@@ -88,7 +88,7 @@ fn script(bench: &Bench, what: &str) -> [String; 2] {
     ["-c".to_owned(), format!("import nbd\nh = nbd.NBD()\nh.connect_uri('{}')\n{what}", bench.uri())]
 }
 
-fn said(output: Output) -> String {
+fn stdout_of(output: Output) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -112,7 +112,7 @@ fn only_root_reaches_the_socket_and_it_goes_with_the_export() {
 #[test]
 fn libnbd_sees_what_the_export_can_do() {
     let Some(bench) = Bench::new(10 * MIB, &["nbdinfo"]) else { return };
-    let told = said(good(Command::new("nbdinfo").arg(bench.uri())));
+    let output = stdout_of(good(Command::new("nbdinfo").arg(bench.uri())));
     for line in [
         "export-size: 10485760",
         "can_flush: true",
@@ -125,9 +125,9 @@ fn libnbd_sees_what_the_export_can_do() {
         "block_size_maximum: 33554432",
         "protocol: newstyle-fixed without TLS, using structured packets",
     ] {
-        assert!(told.contains(line), "{line} is missing in\n{told}");
+        assert!(output.contains(line), "{line} is missing in\n{output}");
     }
-    let listed = said(good(Command::new("nbdinfo").args(["--list", "--json"]).arg(bench.uri())));
+    let listed = stdout_of(good(Command::new("nbdinfo").args(["--list", "--json"]).arg(bench.uri())));
     assert!(listed.contains("\"export-name\": \"data\""), "{listed}");
     let other = format!("nbd+unix:///nothing?socket={}", bench.socket().display());
     assert!(!Command::new("nbdinfo").arg(other).output().unwrap().status.success());
@@ -136,7 +136,7 @@ fn libnbd_sees_what_the_export_can_do() {
 #[test]
 fn data_round_trips_over_many_connections() {
     let Some(bench) = Bench::new(48 * MIB, &["nbdcopy"]) else { return };
-    let (there, back) = (bench.folder.path().join("there"), bench.folder.path().join("back"));
+    let (there, back) = (bench.dir.path().join("there"), bench.dir.path().join("back"));
     let content = noise(48 * MIB);
     fs::write(&there, &content).unwrap();
     good(Command::new("nbdcopy").args(["--connections=4", "--flush"]).arg(&there).arg(bench.uri()));
@@ -171,13 +171,13 @@ fn qemu_writes_zeroes_trims_flushes_and_finds_its_patterns() {
     for command in commands {
         program.args(["-c", command]);
     }
-    let told = said(good(program.arg(bench.uri())));
-    assert!(!told.contains("failed"), "{told}");
+    let output = stdout_of(good(program.arg(bench.uri())));
+    assert!(!output.contains("failed"), "{output}");
     let counts = &bench.memory.counts;
     assert!(
         counts.durable.load(SeqCst) > 0 && counts.zeroes.load(SeqCst) > 0 && counts.trims.load(SeqCst) > 0
     );
-    let image = bench.folder.path().join("image");
+    let image = bench.dir.path().join("image");
     good(Command::new("qemu-img").args(["convert", "-f", "raw", "-O", "raw"]).arg(bench.uri()).arg(&image));
     assert!(fs::read(image).unwrap() == *bench.memory.bytes());
 }
@@ -249,13 +249,13 @@ fn closing_answers_what_is_under_way_first() {
 #[test]
 fn fio_finds_what_it_wrote_with_many_requests_under_way() {
     let Some(bench) = Bench::new(32 * MIB, &["fio"]) else { return };
-    if !said(good(Command::new("fio").arg("--enghelp"))).contains("nbd") {
+    if !stdout_of(good(Command::new("fio").arg("--enghelp"))).contains("nbd") {
         eprintln!("skipped, because this fio does not speak NBD");
         return;
     }
     good(
         Command::new("fio")
-            .current_dir(bench.folder.path())
+            .current_dir(bench.dir.path())
             .args(["--name=check", "--ioengine=nbd", "--rw=randwrite", "--bsrange=512-64k", "--size=32m"])
             .args(["--iodepth=32", "--verify=crc32c", "--verify_fatal=1", "--fsync=100", "--bs_unaligned"])
             .arg(format!("--uri={}", bench.uri())),
@@ -263,7 +263,7 @@ fn fio_finds_what_it_wrote_with_many_requests_under_way() {
 }
 
 /// Writes CA, server and client certificates to a directory, in the layout that GnuTLS expects.
-fn certificates(folder: &std::path::Path) -> Arc<ServerConfig> {
+fn certificates(dir: &std::path::Path) -> Arc<ServerConfig> {
     let authority_key = rcgen::KeyPair::generate().unwrap();
     let mut authority = rcgen::CertificateParams::new(Vec::<String>::new()).unwrap();
     authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -276,9 +276,9 @@ fn certificates(folder: &std::path::Path) -> Arc<ServerConfig> {
     };
     let (server, server_key) = issue("localhost");
     let (client, client_key) = issue("client");
-    fs::write(folder.join("ca-cert.pem"), authority_certificate.pem()).unwrap();
-    fs::write(folder.join("client-cert.pem"), client.pem()).unwrap();
-    fs::write(folder.join("client-key.pem"), client_key.serialize_pem()).unwrap();
+    fs::write(dir.join("ca-cert.pem"), authority_certificate.pem()).unwrap();
+    fs::write(dir.join("client-cert.pem"), client.pem()).unwrap();
+    fs::write(dir.join("client-key.pem"), client_key.serialize_pem()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(authority_certificate.der().to_vec())).unwrap();
     let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
@@ -299,41 +299,41 @@ fn certificates(folder: &std::path::Path) -> Arc<ServerConfig> {
 #[test]
 fn over_tcp_nothing_is_disclosed_before_tls() {
     let Some(bench) = Bench::new(MIB, &["nbdinfo", "nbdcopy"]) else { return };
-    let folder = bench.folder.path().join("keys");
-    fs::create_dir(&folder).unwrap();
-    let tls = certificates(&folder);
+    let dir = bench.dir.path().join("keys");
+    fs::create_dir(&dir).unwrap();
+    let tls = certificates(&dir);
     let (memory, export) = bench.runtime.block_on(async {
-        let (memory, door) = Memory::serve(4 * MIB);
+        let (memory, handle) = Memory::serve(4 * MIB);
         (
             memory,
-            Export::tcp("127.0.0.1:0".parse().unwrap(), ExportSpec::new("data", door), tls).await.unwrap(),
+            Export::tcp("127.0.0.1:0".parse().unwrap(), ExportSpec::new("data", handle), tls).await.unwrap(),
         )
     });
     let port = export.address().unwrap().port();
     let clear = Command::new("nbdinfo").arg(format!("nbd://localhost:{port}/data")).output().unwrap();
     assert!(!clear.status.success());
     assert!(!String::from_utf8_lossy(&clear.stdout).contains("export-size"));
-    let uri = format!("nbds://localhost:{port}/data?tls-certificates={}", folder.display());
-    let told = said(good(Command::new("nbdinfo").arg(&uri)));
-    assert!(told.contains("with TLS") && told.contains("export-size: 4194304"), "{told}");
-    let (there, content) = (folder.join("there"), noise(4 * MIB));
+    let uri = format!("nbds://localhost:{port}/data?tls-certificates={}", dir.display());
+    let output = stdout_of(good(Command::new("nbdinfo").arg(&uri)));
+    assert!(output.contains("with TLS") && output.contains("export-size: 4194304"), "{output}");
+    let (there, content) = (dir.join("there"), noise(4 * MIB));
     fs::write(&there, &content).unwrap();
     good(Command::new("nbdcopy").arg(&there).arg(&uri));
     assert!(*memory.bytes() == content);
     // TLS requires a client certificate from the cluster's CA.
-    fs::remove_file(folder.join("client-cert.pem")).unwrap();
-    fs::remove_file(folder.join("client-key.pem")).unwrap();
+    fs::remove_file(dir.join("client-cert.pem")).unwrap();
+    fs::remove_file(dir.join("client-key.pem")).unwrap();
     assert!(!Command::new("nbdinfo").arg(&uri).output().unwrap().status.success());
 }
 
 #[test]
 fn idle_connections_make_room_for_others() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let runtime = Runtime::new().unwrap();
     let export = runtime.block_on(async {
-        let (_, door) = Memory::serve(MIB);
-        let tls = certificates(folder.path());
-        Export::tcp("127.0.0.1:0".parse().unwrap(), ExportSpec::new("data", door), tls).await.unwrap()
+        let (_, handle) = Memory::serve(MIB);
+        let tls = certificates(dir.path());
+        Export::tcp("127.0.0.1:0".parse().unwrap(), ExportSpec::new("data", handle), tls).await.unwrap()
     });
     let greeted = || {
         let mut stream = TcpStream::connect(export.address().unwrap()).unwrap();

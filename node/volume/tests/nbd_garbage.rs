@@ -22,7 +22,7 @@ const SIZE: usize = 256 * 1024;
 /// Only turns a hang into a failure.
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn told() -> ExportInfo {
+fn export_info() -> ExportInfo {
     ExportInfo { name: "data".to_owned(), size: SIZE as u64, block: 4096 }
 }
 
@@ -33,10 +33,10 @@ fn runtime() -> Runtime {
 /// Sends these bytes as commands, and returns the export's output once both sides have finished.
 fn exchange(sent: Vec<u8>, structured: bool) -> Vec<u8> {
     runtime().block_on(async {
-        let (memory, door) = Memory::serve(SIZE);
+        let (memory, handle) = Memory::serve(SIZE);
         let (client, server) = duplex(1024 * 1024);
         let (_open, closing) = watch::channel(false);
-        let serving = tokio::spawn(transmit(server, BytesMut::new(), door, structured, closing));
+        let serving = tokio::spawn(transmit(server, BytesMut::new(), handle, structured, closing));
         let (mut read, mut write) = tokio::io::split(client);
         let writing = tokio::spawn(async move {
             // The export may disconnect before all is sent.
@@ -134,7 +134,7 @@ proptest! {
             client.write_all(&sent).await.unwrap();
             client.shutdown().await.unwrap();
             let mut buffer = BytesMut::new();
-            let told = told();
+            let told = export_info();
             let ended = negotiate(&mut server, &mut buffer, &told, tls, true);
             let _outcome = tokio::time::timeout(LIMIT, ended).await.expect("it hangs");
         });
@@ -147,7 +147,7 @@ proptest! {
     ) {
         let mut out = BytesMut::new();
         let mut structured = false;
-        let outcome = answer(which, Bytes::from(body), &told(), Tls::Demanded, true, &mut structured, &mut out);
+        let outcome = answer(which, Bytes::from(body), &export_info(), Tls::Demanded, true, &mut structured, &mut out);
         let begins = matches!(outcome, Some(tasuki_volume::export::negotiate::Outcome::Transmit { .. }));
         prop_assert!(!begins && !structured);
         let size = (SIZE as u64).to_be_bytes();
@@ -164,7 +164,7 @@ fn an_export_is_chosen_by_its_name_or_by_none() {
         body.put_slice(name);
         body.put_u16(0);
         let mut out = BytesMut::new();
-        answer(option::GO, body.freeze(), &told(), Tls::Absent, true, &mut true, &mut out)
+        answer(option::GO, body.freeze(), &export_info(), Tls::Absent, true, &mut true, &mut out)
     };
     assert!(ask(b"data").is_some() && ask(b"").is_some());
     assert!(ask(b"dat").is_none() && ask(b"data2").is_none());

@@ -17,13 +17,13 @@ const MANY: usize = 8192;
 type Answer = oneshot::Receiver<Result<(), BlockError>>;
 
 /// Submits writes until the handle accepts no more.
-fn fill(door: &VolumeHandle, data: &Bytes, answers: &mut Vec<Answer>) {
+fn fill(handle: &VolumeHandle, data: &Bytes, answers: &mut Vec<Answer>) {
     while answers.len() < MANY {
         let (answer, answered) = oneshot::channel();
-        let places = path_common::SIZE / LENGTH as u64;
-        let offset = answers.len() as u64 % places * LENGTH as u64;
+        let slots = path_common::SIZE / LENGTH as u64;
+        let offset = answers.len() as u64 % slots * LENGTH as u64;
         let request = Request::Write { offset, data: data.clone(), durable: false, answer };
-        match door.requests.try_send(request) {
+        match handle.requests.try_send(request) {
             Ok(()) => answers.push(answered),
             Err(TrySendError::Full(_)) => return,
             Err(TrySendError::Closed(_)) => panic!("it is closed"),
@@ -35,31 +35,31 @@ fn fill(door: &VolumeHandle, data: &Bytes, answers: &mut Vec<Answer>) {
 fn a_peer_that_never_answers_holds_no_more_than_what_may_be_under_way() {
     run(async {
         let mut pair = Pair::new(None);
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         pair.both_good().await;
-        write(&door, 0, block(1)).await.unwrap();
-        flush(&door).await.unwrap();
+        write(&handle, 0, block(1)).await.unwrap();
+        flush(&handle).await.unwrap();
         pair.cable.hold(true);
         let volume = pair.up(0).volume.clone();
-        let under_way = || volume.view().counters.in_flight;
+        let in_flight = || volume.view().counters.in_flight;
         let bound = Options::default().in_flight as u64;
         let (data, mut answers) = (Bytes::from(vec![9; LENGTH]), Vec::new());
         until(|| {
-            fill(&door, &data, &mut answers);
-            assert!(under_way() <= bound, "{} bytes", under_way());
-            under_way() == bound
+            fill(&handle, &data, &mut answers);
+            assert!(in_flight() <= bound, "{} bytes", in_flight());
+            in_flight() == bound
         })
         .await;
-        fill(&door, &data, &mut answers);
+        fill(&handle, &data, &mut answers);
         assert!(answers.len() < MANY, "the door took all of them");
-        assert_eq!(under_way(), bound);
+        assert_eq!(in_flight(), bound);
         println!("{} writes were taken, with {bound} bytes under way", answers.len());
         pair.cable.hold(false);
         for answer in answers {
             answer.await.unwrap().unwrap();
         }
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         assert!(pair.equal());
-        assert_eq!(under_way(), 0);
+        assert_eq!(in_flight(), 0);
     });
 }

@@ -33,22 +33,22 @@ fn full(area: &MemoryArea) {
 fn a_server_without_its_peer_reports_the_error_and_continues() {
     run(async {
         let mut pair = Pair::new(None);
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         pair.both_good().await;
         pair.cable.cut();
-        write(&door, 0, block(1)).await.unwrap();
+        write(&handle, 0, block(1)).await.unwrap();
         full(&pair.hosts[0].data);
-        assert_eq!(write(&door, 2 << 20, block(2)).await, Err(BlockError::NoSpace));
-        assert_eq!(write(&door, 3 << 20, vec![2; 2 << 20]).await, Err(BlockError::NoSpace));
-        write(&door, EXTENT, block(3)).await.unwrap();
-        flush(&door).await.unwrap();
-        assert_eq!(read(&door, 0, 4096).await.unwrap()[..], [1; 4096]);
+        assert_eq!(write(&handle, 2 << 20, block(2)).await, Err(BlockError::NoSpace));
+        assert_eq!(write(&handle, 3 << 20, vec![2; 2 << 20]).await, Err(BlockError::NoSpace));
+        write(&handle, EXTENT, block(3)).await.unwrap();
+        flush(&handle).await.unwrap();
+        assert_eq!(read(&handle, 0, 4096).await.unwrap()[..], [1; 4096]);
         assert_eq!(pair.up(0).volume.copy().disk, DiskState::Consistent);
         pair.hosts[0].data.unwatch();
-        write(&door, 2 << 20, block(4)).await.unwrap();
+        write(&handle, 2 << 20, block(4)).await.unwrap();
         pair.cable.mend();
         pair.both_good().await;
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         assert!(pair.equal(), "what failed is of one content on both");
     });
 }
@@ -57,17 +57,17 @@ fn a_server_without_its_peer_reports_the_error_and_continues() {
 fn r27_with_a_peer_the_service_continues_there_and_the_replica_has_failed() {
     run(async {
         let mut pair = Pair::new(None);
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         pair.both_good().await;
         full(&pair.hosts[0].data);
         for at in 0..64 {
-            write(&door, (2 << 20) + at * EXTENT, block(at as u8 + 1)).await.unwrap();
+            write(&handle, (2 << 20) + at * EXTENT, block(at as u8 + 1)).await.unwrap();
         }
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         assert_eq!(pair.up(0).volume.copy().disk, DiskState::Failed);
         assert_eq!(pair.facts.lock().unwrap().good, BTreeSet::from([1]));
         for at in 0..64 {
-            let found = read(&door, (2 << 20) + at * EXTENT, 4096).await.unwrap();
+            let found = read(&handle, (2 << 20) + at * EXTENT, 4096).await.unwrap();
             assert_eq!(found[..], block(at as u8 + 1));
         }
         assert_eq!(pair.hosts[1].data.unsynced(), 0, "R32");
@@ -78,13 +78,13 @@ fn r27_with_a_peer_the_service_continues_there_and_the_replica_has_failed() {
 fn a_peer_without_space_is_put_out_and_writes_go_on() {
     run(async {
         let mut pair = Pair::new(None);
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         pair.both_good().await;
         full(&pair.hosts[1].data);
-        write(&door, 2 << 20, block(1)).await.unwrap();
-        flush(&door).await.unwrap();
+        write(&handle, 2 << 20, block(1)).await.unwrap();
+        flush(&handle).await.unwrap();
         assert_eq!(pair.facts.lock().unwrap().good, BTreeSet::from([0]));
-        assert_eq!(read(&door, 2 << 20, 4096).await.unwrap()[..], [1; 4096]);
+        assert_eq!(read(&handle, 2 << 20, 4096).await.unwrap()[..], [1; 4096]);
     });
 }
 
@@ -93,22 +93,22 @@ fn a_peer_without_space_is_put_out_and_writes_go_on() {
 fn r27_reads_stay_right_when_the_own_disk_fails_under_load() {
     run(async {
         let mut pair = Pair::new(None);
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         pair.both_good().await;
         let own = pair.hosts[0].data.clone();
         let writers = (0..8_u64).map(|who| {
-            let (door, own) = (door.clone(), own.clone());
+            let (handle, own) = (handle.clone(), own.clone());
             async move {
                 for turn in 0..40_u64 {
                     let at = (who * 64 + turn) * EXTENT;
                     let value = (who * 40 + turn) as u8;
-                    write(&door, at, block(value)).await.unwrap();
+                    write(&handle, at, block(value)).await.unwrap();
                     if who == 3 && turn == 20 {
                         own.watch(|_| Err(io::Error::other("the disk is broken")));
                     }
-                    assert_eq!(read(&door, at, 4096).await.unwrap()[..], block(value));
+                    assert_eq!(read(&handle, at, 4096).await.unwrap()[..], block(value));
                     if turn % 7 == 0 {
-                        flush(&door).await.unwrap();
+                        flush(&handle).await.unwrap();
                     }
                 }
             }
@@ -116,7 +116,7 @@ fn r27_reads_stay_right_when_the_own_disk_fails_under_load() {
         futures::future::join_all(writers).await;
         for who in 0..8_u64 {
             for turn in 0..40_u64 {
-                let found = read(&door, (who * 64 + turn) * EXTENT, 4096).await.unwrap();
+                let found = read(&handle, (who * 64 + turn) * EXTENT, 4096).await.unwrap();
                 assert_eq!(found[..], block((who * 40 + turn) as u8));
             }
         }
@@ -163,13 +163,13 @@ impl Drop for Mounted {
 
 #[test]
 fn a_sparse_file_on_a_full_file_system_is_such_an_area() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let small = Some("size=16m");
-    if let Err(why) = mount(Some("none"), folder.path(), Some("tmpfs"), MsFlags::empty(), small) {
+    if let Err(why) = mount(Some("none"), dir.path(), Some("tmpfs"), MsFlags::empty(), small) {
         println!("skipped, because a small file system cannot be mounted: {why}");
         return;
     }
-    let mounted = Mounted(folder);
+    let mounted = Mounted(dir);
     let path = mounted.0.path().join("data");
     File::create(&path).unwrap().set_len(SIZE).unwrap();
     let data = FileArea::data(&path, None).unwrap();
@@ -192,24 +192,24 @@ fn a_sparse_file_on_a_full_file_system_is_such_an_area() {
         volume.store_epoch(Epoch(1)).await.unwrap();
         volume.store_step(Generation(1), &me).await.unwrap();
         volume.become_primary(Epoch(1)).await.unwrap();
-        let door = volume.door();
+        let handle = volume.door();
         let mut kept = 0;
         let why = loop {
-            match write(&door, kept * EXTENT, block(kept as u8 | 1)).await {
+            match write(&handle, kept * EXTENT, block(kept as u8 | 1)).await {
                 Ok(()) => kept += 1,
                 Err(why) => break why,
             }
         };
         assert_eq!(why, BlockError::NoSpace);
         assert!(kept > 256, "{kept}");
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         for at in 0..kept {
-            assert_eq!(read(&door, at * EXTENT, 4096).await.unwrap()[..], block(at as u8 | 1));
+            assert_eq!(read(&handle, at * EXTENT, 4096).await.unwrap()[..], block(at as u8 | 1));
         }
         fs::remove_file(mounted.0.path().join("other")).unwrap();
-        write(&door, kept * EXTENT, block(9)).await.unwrap();
+        write(&handle, kept * EXTENT, block(9)).await.unwrap();
         assert_eq!(volume.copy().disk, DiskState::Consistent);
-        drop(door);
+        drop(handle);
         volume.become_secondary().await.unwrap();
     });
 }

@@ -29,28 +29,28 @@ fn size_of(pair: &Pair, number: usize) -> u64 {
 fn it_grows_on_both_when_both_have_room_and_what_is_new_is_zeroes() {
     run(async {
         let mut pair = Pair::new(None);
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         pair.both_good().await;
-        write(&door, SIZE - EXTENT, block(3)).await.unwrap();
+        write(&handle, SIZE - EXTENT, block(3)).await.unwrap();
         lengthen(&pair, 0, LARGER);
         assert_eq!(pair.up(0).volume.resize().await, Ok(SIZE), "the other has no room");
-        assert_eq!(write(&door, SIZE, block(1)).await, Err(BlockError::Invalid));
+        assert_eq!(write(&handle, SIZE, block(1)).await, Err(BlockError::Invalid));
         lengthen(&pair, 1, LARGER + EXTENT);
         assert_eq!(pair.up(0).volume.resize().await, Ok(LARGER));
         assert_eq!((size_of(&pair, 0), size_of(&pair, 1)), (LARGER, LARGER));
-        assert_eq!(read(&door, LARGER - EXTENT, 4096).await.unwrap()[..], [0; 4096]);
-        write(&door, SIZE, block(1)).await.unwrap();
-        flush(&door).await.unwrap();
+        assert_eq!(read(&handle, LARGER - EXTENT, 4096).await.unwrap()[..], [0; 4096]);
+        write(&handle, SIZE, block(1)).await.unwrap();
+        flush(&handle).await.unwrap();
         let mut far = vec![0; 4096];
         pair.hosts[1].data.read_at(&mut far, LARGER - EXTENT).unwrap();
         assert_eq!(far, [0; 4096]);
         pair.hosts[1].data.read_at(&mut far, SIZE).unwrap();
         assert_eq!(far, [1; 4096]);
-        drop(door);
+        drop(handle);
         pair.demote(0).await;
-        let door = pair.promote(1).await;
-        assert_eq!(door.size.get(), LARGER);
-        assert_eq!(read(&door, SIZE, 4096).await.unwrap()[..], [1; 4096]);
+        let handle = pair.promote(1).await;
+        assert_eq!(handle.size.get(), LARGER);
+        assert_eq!(read(&handle, SIZE, 4096).await.unwrap()[..], [1; 4096]);
     });
 }
 
@@ -58,9 +58,9 @@ fn it_grows_on_both_when_both_have_room_and_what_is_new_is_zeroes() {
 fn a_server_that_was_away_takes_over_the_size_and_what_was_written_there() {
     run(async {
         let mut pair = Pair::new(None);
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         pair.both_good().await;
-        write(&door, 0, block(1)).await.unwrap();
+        write(&handle, 0, block(1)).await.unwrap();
         pair.kill(1).await;
         pair.facts_are(|facts| facts.good.len() == 1).await;
         // With the peer absent, only the local data area is measured.
@@ -68,12 +68,12 @@ fn a_server_that_was_away_takes_over_the_size_and_what_was_written_there() {
             .await;
         lengthen(&pair, 0, LARGER);
         assert_eq!(pair.up(0).volume.resize().await, Ok(LARGER));
-        write(&door, LARGER - EXTENT, block(2)).await.unwrap();
+        write(&handle, LARGER - EXTENT, block(2)).await.unwrap();
         lengthen(&pair, 1, LARGER);
         pair.boot(1);
         assert_eq!(size_of(&pair, 1), SIZE);
         pair.both_good().await;
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         assert_eq!(size_of(&pair, 1), LARGER);
         assert!(pair.equal());
     });
@@ -87,10 +87,10 @@ fn power_that_is_lost_while_it_grows_leaves_both_with_one_size_again_and_all_tha
         for survives in [false, true] {
             run(async {
                 let mut pair = Pair::new(None);
-                let door = pair.promote(0).await;
+                let handle = pair.promote(0).await;
                 pair.both_good().await;
-                write(&door, SIZE - EXTENT, block(3)).await.unwrap();
-                flush(&door).await.unwrap();
+                write(&handle, SIZE - EXTENT, block(3)).await.unwrap();
+                flush(&handle).await.unwrap();
                 lengthen(&pair, 0, LARGER);
                 lengthen(&pair, 1, LARGER);
                 let gone = Arc::new(AtomicBool::new(false));
@@ -117,19 +117,19 @@ fn power_that_is_lost_while_it_grows_leaves_both_with_one_size_again_and_all_tha
                 pair.cable.cut();
                 growing.abort();
                 let _it_was_given_up = growing.await;
-                drop(door);
+                drop(handle);
                 pair.power(0, |_| survives).await;
                 pair.cable.hold(false);
                 pair.cable.mend();
                 pair.boot(0);
-                let door = pair.promote(1).await;
+                let handle = pair.promote(1).await;
                 pair.both_good().await;
                 assert_eq!(size_of(&pair, 0), size_of(&pair, 1), "after {after}");
-                assert_eq!(read(&door, SIZE - EXTENT, 4096).await.unwrap()[..], [3; 4096]);
+                assert_eq!(read(&handle, SIZE - EXTENT, 4096).await.unwrap()[..], [3; 4096]);
                 assert_eq!(pair.up(1).volume.resize().await, Ok(LARGER));
-                write(&door, LARGER - 2 * EXTENT, block(4)).await.unwrap();
-                flush(&door).await.unwrap();
-                assert_eq!(read(&door, LARGER - EXTENT, 4096).await.unwrap()[..], [0; 4096]);
+                write(&handle, LARGER - 2 * EXTENT, block(4)).await.unwrap();
+                flush(&handle).await.unwrap();
+                assert_eq!(read(&handle, LARGER - EXTENT, 4096).await.unwrap()[..], [0; 4096]);
                 assert!(pair.equal(), "after {after}");
             });
         }

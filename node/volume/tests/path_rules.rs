@@ -24,7 +24,7 @@ use crate::path_common::{
 };
 
 /// Runs a scenario with its rule and without it.
-fn told<F: Future<Output = bool>>(rule: Planted, story: impl Fn(Pair) -> F) {
+fn assert_rule_needed<F: Future<Output = bool>>(rule: Planted, story: impl Fn(Pair) -> F) {
     assert!(run(story(Pair::new(None))), "with the rule nothing may be lost");
     assert!(!run(story(Pair::new(Some(rule)))), "without {rule:?} something has to be lost");
 }
@@ -32,26 +32,26 @@ fn told<F: Future<Output = bool>>(rule: Planted, story: impl Fn(Pair) -> F) {
 /// A write reaches only the primary's disk, and the primary is killed. The peer takes over, and the old
 /// primary returns. Both replicas must then be equal.
 async fn half_a_write(mut pair: Pair) -> bool {
-    let door = pair.promote(0).await;
-    write(&door, 0, block(1)).await.unwrap();
-    flush(&door).await.unwrap();
+    let handle = pair.promote(0).await;
+    write(&handle, 0, block(1)).await.unwrap();
+    flush(&handle).await.unwrap();
     pair.cable.hold(true);
-    let unanswered = begin_write(&door, 5 * EXTENT, block(2)).await;
+    let unanswered = begin_write(&handle, 5 * EXTENT, block(2)).await;
     let own = pair.hosts[0].data.clone();
     until(|| holds(&own, 5 * EXTENT, 2)).await;
-    drop(door);
+    drop(handle);
     pair.still(0).await;
     pair.cable.cut();
     pair.kill(0).await;
     drop(unanswered);
     pair.cable.hold(false);
     pair.facts.lock().unwrap().good.insert(1);
-    let door = pair.promote(1).await;
-    assert!(read(&door, 5 * EXTENT, 4096).await.unwrap() == block(0));
+    let handle = pair.promote(1).await;
+    assert!(read(&handle, 5 * EXTENT, 4096).await.unwrap() == block(0));
     pair.boot(0);
     pair.cable.mend();
     pair.both_good().await;
-    flush(&door).await.unwrap();
+    flush(&handle).await.unwrap();
     pair.equal()
 }
 
@@ -63,21 +63,21 @@ fn holds(area: &impl Area, offset: u64, value: u8) -> bool {
 
 #[test]
 fn r29_the_log_names_a_region_before_either_leg_is_sent() {
-    told(Planted::R29NoLog, half_a_write);
+    assert_rule_needed(Planted::R29NoLog, half_a_write);
 }
 
 #[test]
 fn r30_a_resync_copies_the_extents_in_the_maps_and_logs_of_both_sides() {
-    told(Planted::R30NoUnion, half_a_write);
+    assert_rule_needed(Planted::R30NoUnion, half_a_write);
 }
 
 #[test]
 fn r29_unflushed_writes_of_a_lost_peer_join_its_dirty_map() {
-    told(Planted::R29ForgetUnflushed, |mut pair| async move {
-        let door = pair.promote(0).await;
-        write(&door, 0, block(1)).await.unwrap();
-        flush(&door).await.unwrap();
-        write(&door, 3 * EXTENT, block(2)).await.unwrap();
+    assert_rule_needed(Planted::R29ForgetUnflushed, |mut pair| async move {
+        let handle = pair.promote(0).await;
+        write(&handle, 0, block(1)).await.unwrap();
+        flush(&handle).await.unwrap();
+        write(&handle, 3 * EXTENT, block(2)).await.unwrap();
         pair.cable.cut();
         pair.power(1, |_| false).await;
         assert!(!holds(&pair.hosts[1].data, 3 * EXTENT, 2));
@@ -85,17 +85,17 @@ fn r29_unflushed_writes_of_a_lost_peer_join_its_dirty_map() {
         pair.cable.mend();
         pair.facts_are(|facts| facts.good.len() == 1).await;
         pair.both_good().await;
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         pair.equal()
     });
 }
 
 #[test]
 fn r30_a_resync_block_and_a_write_to_the_same_place_exclude_each_other() {
-    told(Planted::R30NoExclusion, |mut pair| async move {
-        let door = pair.promote(0).await;
+    assert_rule_needed(Planted::R30NoExclusion, |mut pair| async move {
+        let handle = pair.promote(0).await;
         pair.cable.cut();
-        write(&door, 0, vec![1; 64 * 1024]).await.unwrap();
+        write(&handle, 0, vec![1; 64 * 1024]).await.unwrap();
         // Between the resync's read and its write, a client tries to write to the same range.
         let passed = Arc::new((Mutex::new(false), Condvar::new()));
         let seen = passed.clone();
@@ -127,20 +127,20 @@ fn r30_a_resync_block_and_a_write_to_the_same_place_exclude_each_other() {
         });
         pair.cable.mend();
         until(|| asked.load(Ordering::SeqCst)).await;
-        write(&door, 0, block(9)).await.unwrap();
+        write(&handle, 0, block(9)).await.unwrap();
         pair.both_good().await;
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         pair.equal()
     });
 }
 
 #[test]
 fn r31_a_frame_of_an_older_primary_changes_nothing() {
-    told(Planted::R31OlderFrames, |mut pair| async move {
-        let door = pair.promote(0).await;
-        write(&door, 0, block(1)).await.unwrap();
+    assert_rule_needed(Planted::R31OlderFrames, |mut pair| async move {
+        let handle = pair.promote(0).await;
+        write(&handle, 0, block(1)).await.unwrap();
         pair.cable.hold(true);
-        let unanswered = begin_write(&door, EXTENT, block(2)).await;
+        let unanswered = begin_write(&handle, EXTENT, block(2)).await;
         let own = pair.hosts[0].data.clone();
         until(|| holds(&own, EXTENT, 2)).await;
         // The old primary is stalled; the other server is about to be promoted.
@@ -148,12 +148,13 @@ fn r31_a_frame_of_an_older_primary_changes_nothing() {
         let delivered = pair.cable.delivered.load(Ordering::SeqCst);
         pair.cable.hold(false);
         // Its frame arrives, or its stream has ended.
-        let lost =
-            |said: &Vec<VolumeEvent>| said.iter().any(|event| matches!(event, VolumeEvent::PeerLost { .. }));
-        let said = pair.up(0).said.subscribe();
+        let lost = |events: &Vec<VolumeEvent>| {
+            events.iter().any(|event| matches!(event, VolumeEvent::PeerLost { .. }))
+        };
+        let events = pair.up(0).said.subscribe();
         let far = pair.hosts[1].data.clone();
         until(|| {
-            lost(&said.borrow())
+            lost(&events.borrow())
                 || (holds(&far, EXTENT, 2) && pair.cable.delivered.load(Ordering::SeqCst) > delivered)
         })
         .await;
@@ -164,7 +165,7 @@ fn r31_a_frame_of_an_older_primary_changes_nothing() {
 
 /// Begins a barrier while the peer's disk cannot flush. Returns whether it completes only after that flush.
 async fn waits_for_the_far_disk(mut pair: Pair, durable: bool) -> bool {
-    let door = pair.promote(0).await;
+    let handle = pair.promote(0).await;
     let gate = Arc::new((Mutex::new(false), Condvar::new()));
     let (wait, far) = (gate.clone(), pair.hosts[1].data.clone());
     far.watch(move |operation| {
@@ -175,16 +176,16 @@ async fn waits_for_the_far_disk(mut pair: Pair, durable: bool) -> bool {
         Ok(())
     });
     let mut barrier = if durable {
-        begin_durable(&door, 0, block(1)).await
+        begin_durable(&handle, 0, block(1)).await
     } else {
-        write(&door, 0, block(1)).await.unwrap();
-        begin_flush(&door).await
+        write(&handle, 0, block(1)).await.unwrap();
+        begin_flush(&handle).await
     };
     let own = pair.hosts[0].data.clone();
     until(|| own.unsynced() == 0 && holds(&own, 0, 1)).await;
     // Give the primary ample time to acknowledge.
     for _ in 0..50 {
-        read(&door, 0, 1).await.unwrap();
+        read(&handle, 0, 1).await.unwrap();
     }
     let early = barrier.try_recv().is_ok();
     *gate.0.lock().unwrap() = true;
@@ -198,36 +199,36 @@ async fn waits_for_the_far_disk(mut pair: Pair, durable: bool) -> bool {
 
 #[test]
 fn r32_a_flush_is_answered_when_both_have_flushed() {
-    told(Planted::R32OwnOnly, |pair| waits_for_the_far_disk(pair, false));
+    assert_rule_needed(Planted::R32OwnOnly, |pair| waits_for_the_far_disk(pair, false));
 }
 
 #[test]
 fn r32_a_durable_write_is_answered_when_both_have_flushed() {
-    told(Planted::R32OwnOnly, |pair| waits_for_the_far_disk(pair, true));
+    assert_rule_needed(Planted::R32OwnOnly, |pair| waits_for_the_far_disk(pair, true));
 }
 
 /// A write that was only sent to the peer is not acknowledged: it could be lost in the next failover.
 #[test]
 fn r33_a_write_is_acknowledged_when_both_replicas_have_it() {
-    told(Planted::R33Early, |mut pair| async move {
-        let door = pair.promote(0).await;
+    assert_rule_needed(Planted::R33Early, |mut pair| async move {
+        let handle = pair.promote(0).await;
         pair.both_good().await;
         pair.cable.hold(true);
-        let mut written = begin_write(&door, 0, block(2)).await;
+        let mut written = begin_write(&handle, 0, block(2)).await;
         let own = pair.hosts[0].data.clone();
         until(|| holds(&own, 0, 2)).await;
         // Give the primary ample time to acknowledge.
         for _ in 0..50 {
-            read(&door, EXTENT, 1).await.unwrap();
+            read(&handle, EXTENT, 1).await.unwrap();
         }
         let answered = written.try_recv() == Ok(Ok(()));
-        drop(door);
+        drop(handle);
         pair.still(0).await;
         pair.cable.cut();
         pair.kill(0).await;
         pair.cable.hold(false);
-        let door = pair.promote(1).await;
-        !answered || read(&door, 0, 4096).await.unwrap() == block(2)
+        let handle = pair.promote(1).await;
+        !answered || read(&handle, 0, 4096).await.unwrap() == block(2)
     });
 }
 
@@ -235,10 +236,10 @@ fn r33_a_write_is_acknowledged_when_both_replicas_have_it() {
 /// would wait for ever.
 #[test]
 fn r34_writes_waiting_for_a_peer_fail_when_the_volume_stands_down() {
-    told(Planted::R34Waits, |mut pair| async move {
-        let door = pair.promote(0).await;
+    assert_rule_needed(Planted::R34Waits, |mut pair| async move {
+        let handle = pair.promote(0).await;
         pair.cable.hold(true);
-        let mut waiting = begin_write(&door, 0, block(1)).await;
+        let mut waiting = begin_write(&handle, 0, block(1)).await;
         let own = pair.hosts[0].data.clone();
         until(|| holds(&own, 0, 1)).await;
         let volume = pair.up(0).volume.clone();
@@ -252,54 +253,55 @@ fn r34_writes_waiting_for_a_peer_fail_when_the_volume_stands_down() {
 
 #[test]
 fn r27_the_side_that_has_the_data_records_what_a_primary_without_a_disk_lacks() {
-    told(Planted::R27NoRecord, |mut pair| async move {
-        let door = pair.promote(0).await;
-        write(&door, 0, block(1)).await.unwrap();
-        flush(&door).await.unwrap();
+    assert_rule_needed(Planted::R27NoRecord, |mut pair| async move {
+        let handle = pair.promote(0).await;
+        write(&handle, 0, block(1)).await.unwrap();
+        flush(&handle).await.unwrap();
         let own = pair.hosts[0].data.clone();
         own.watch(|_| Err(io::Error::other("the disk is broken")));
-        write(&door, 2 * EXTENT, block(2)).await.unwrap();
+        write(&handle, 2 * EXTENT, block(2)).await.unwrap();
         assert_eq!(pair.facts.lock().unwrap().good, BTreeSet::from([1]), "committed before the answer");
         // In a region that is not in the primary's own activity log.
-        write(&door, 8 << 20, block(3)).await.unwrap();
-        assert!(read(&door, 2 * EXTENT, 4096).await.unwrap() == block(2));
-        flush(&door).await.unwrap();
-        drop(door);
+        write(&handle, 8 << 20, block(3)).await.unwrap();
+        assert!(read(&handle, 2 * EXTENT, 4096).await.unwrap() == block(2));
+        flush(&handle).await.unwrap();
+        drop(handle);
         pair.kill(0).await;
         own.unwatch();
-        let door = pair.promote(1).await;
-        assert!(read(&door, 8 << 20, 4096).await.unwrap() == block(3));
+        let handle = pair.promote(1).await;
+        assert!(read(&handle, 8 << 20, 4096).await.unwrap() == block(3));
         pair.boot(0);
         pair.both_good().await;
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         pair.equal()
     });
 }
 
 #[test]
 fn r26_a_peer_whose_stream_ended_after_the_resync_is_not_taken_for_good() {
-    told(Planted::R26Blind, |mut pair| async move {
-        let door = pair.promote(0).await;
+    assert_rule_needed(Planted::R26Blind, |mut pair| async move {
+        let handle = pair.promote(0).await;
         pair.cable.cut();
-        write(&door, 0, block(1)).await.unwrap();
+        write(&handle, 0, block(1)).await.unwrap();
         pair.still(0).await;
-        let mut said = pair.up(0).said.subscribe();
-        let before = said.borrow().len();
+        let mut events = pair.up(0).said.subscribe();
+        let before = events.borrow().len();
         pair.cable.mend();
-        let met = |said: &Vec<VolumeEvent>| {
-            said[before..].iter().any(|event| matches!(event, VolumeEvent::PeerMet { .. }))
+        let met = |events: &Vec<VolumeEvent>| {
+            events[before..].iter().any(|event| matches!(event, VolumeEvent::PeerMet { .. }))
         };
-        said.wait_for(met).await.unwrap();
+        events.wait_for(met).await.unwrap();
         let volume = pair.up(0).volume.clone();
         volume.set_peer(&name(1), PeerMode::Syncing).await;
         volume.start_resync(&name(1), false, false);
-        said.wait_for(|said| said.iter().any(|event| matches!(event, VolumeEvent::Synced { .. })))
+        events
+            .wait_for(|events| events.iter().any(|event| matches!(event, VolumeEvent::Synced { .. })))
             .await
             .unwrap();
         // After the resync ends, but before the peer is required again, it is lost and a write is
         // acknowledged without it.
         pair.cable.cut();
-        write(&door, EXTENT, block(2)).await.unwrap();
+        write(&handle, EXTENT, block(2)).await.unwrap();
         let in_step = volume.set_peer(&name(1), PeerMode::Required).await;
         !in_step || pair.equal()
     });

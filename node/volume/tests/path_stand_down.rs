@@ -37,11 +37,11 @@ fn let_go(gate: &(Mutex<bool>, Condvar)) {
 fn r34_a_write_that_waits_for_the_log_is_answered_when_the_io_fails_and_changes_nothing() {
     run(async {
         let mut pair = Pair::new(None);
-        let door = pair.promote(0).await;
-        write(&door, 0, block(1)).await.unwrap();
+        let handle = pair.promote(0).await;
+        write(&handle, 0, block(1)).await.unwrap();
         let (gate, waits) = stuck(&pair);
         // In a region that is not in the activity log yet.
-        let begun = begin_write(&door, 8 << 20, block(2)).await;
+        let begun = begin_write(&handle, 8 << 20, block(2)).await;
         until(|| waits.load(Ordering::SeqCst)).await;
         pair.up(0).volume.fail_io();
         pair.up(0).volume.answers().await.unwrap();

@@ -43,7 +43,7 @@ struct Server {
     name: ServerName,
     volume: Arc<Volume>,
     data: MemoryArea,
-    said: watch::Receiver<Vec<VolumeEvent>>,
+    events: watch::Receiver<Vec<VolumeEvent>>,
     _reception: Arc<StreamAcceptor>,
 }
 
@@ -79,9 +79,9 @@ impl Three {
 
     async fn meet(&self, number: usize, peer: usize, epoch: u64) {
         let (server, peer) = (&self.servers[number], &self.servers[peer].name);
-        let seen = server.said.borrow().len();
+        let seen = server.events.borrow().len();
         server.volume.connect(peer, &[], Epoch(epoch));
-        self.says(
+        self.wait_for_event(
             number,
             seen,
             |event| matches!(event, VolumeEvent::PeerMet { welcome, .. } if welcome.server == *peer),
@@ -90,13 +90,13 @@ impl Three {
     }
 
     fn seen(&self, number: usize) -> usize {
-        self.servers[number].said.borrow().len()
+        self.servers[number].events.borrow().len()
     }
 
     /// Waits for a matching event from a server's data path, after the first `seen` events.
-    async fn says(&self, number: usize, seen: usize, what: impl Fn(&VolumeEvent) -> bool) {
-        let mut said = self.servers[number].said.clone();
-        said.wait_for(|said| said[seen..].iter().any(&what)).await.unwrap();
+    async fn wait_for_event(&self, number: usize, seen: usize, what: impl Fn(&VolumeEvent) -> bool) {
+        let mut events = self.servers[number].events.clone();
+        events.wait_for(|events| events[seen..].iter().any(&what)).await.unwrap();
     }
 
     fn equal(&self, one: usize, other: usize) -> bool {
@@ -124,13 +124,13 @@ fn server(name: &ServerName, all: &[ServerName], cables: &Cables) -> Server {
     let reception = Arc::new(StreamAcceptor::default());
     reception.add(VolumeName::from("data"), &volume);
     cables.0[name].receptions.lock().unwrap().insert(name.clone(), reception.clone());
-    let (hear, said) = watch::channel(Vec::new());
+    let (hear, event_log) = watch::channel(Vec::new());
     tokio::spawn(async move {
         while let Some(event) = events.recv().await {
-            hear.send_modify(|said| said.push(event));
+            hear.send_modify(|event_log| event_log.push(event));
         }
     });
-    Server { name: name.clone(), volume, data, said, _reception: reception }
+    Server { name: name.clone(), volume, data, events: event_log, _reception: reception }
 }
 
 fn is_lost(event: &VolumeEvent, server: &ServerName) -> bool {
@@ -141,27 +141,27 @@ fn is_lost(event: &VolumeEvent, server: &ServerName) -> bool {
 fn one_of_two_peers_is_lost_and_only_what_it_missed_is_copied_to_it() {
     run(async {
         let three = Three::new().await;
-        let door = three.promote(0, 1, &[1, 2]).await;
-        write(&door, 0, block(1)).await.unwrap();
-        flush(&door).await.unwrap();
+        let handle = three.promote(0, 1, &[1, 2]).await;
+        write(&handle, 0, block(1)).await.unwrap();
+        flush(&handle).await.unwrap();
         let (volume, seen) = (&three.servers[0].volume, three.seen(0));
         three.cable(2).cut();
-        three.says(0, seen, |event| is_lost(event, three.name(2))).await;
-        let mut waits = begin_write(&door, EXTENT, block(2)).await;
+        three.wait_for_event(0, seen, |event| is_lost(event, three.name(2))).await;
+        let mut waits = begin_write(&handle, EXTENT, block(2)).await;
         volume.answers().await.unwrap();
         assert!(volume.view().frozen && waits.try_recv().is_err(), "it is not put out yet");
         volume.set_peer(three.name(2), PeerMode::Absent).await;
         waits.await.unwrap().unwrap();
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         assert!(three.equal(0, 1) && !three.equal(0, 2));
         assert_eq!(volume.lacks(three.name(2)), [(EXTENT, EXTENT)]);
         assert!(volume.lacks(three.name(1)).is_empty());
         let seen = three.seen(0);
         three.cable(2).mend();
-        three.says(0, seen, |event| matches!(event, VolumeEvent::PeerMet { .. })).await;
+        three.wait_for_event(0, seen, |event| matches!(event, VolumeEvent::PeerMet { .. })).await;
         volume.set_peer(three.name(2), PeerMode::Syncing).await;
         volume.start_resync(three.name(2), false, false);
-        three.says(0, seen, |event| matches!(event, VolumeEvent::Synced { .. })).await;
+        three.wait_for_event(0, seen, |event| matches!(event, VolumeEvent::Synced { .. })).await;
         assert!(volume.set_peer(three.name(2), PeerMode::Required).await);
         assert!(three.equal(0, 1) && three.equal(0, 2));
     });
@@ -171,36 +171,36 @@ fn one_of_two_peers_is_lost_and_only_what_it_missed_is_copied_to_it() {
 fn r27_without_its_own_disk_a_primary_goes_on_through_one_peer_and_then_the_other() {
     run(async {
         let three = Three::new().await;
-        let door = three.promote(0, 1, &[1, 2]).await;
-        write(&door, 0, block(1)).await.unwrap();
-        flush(&door).await.unwrap();
+        let handle = three.promote(0, 1, &[1, 2]).await;
+        write(&handle, 0, block(1)).await.unwrap();
+        flush(&handle).await.unwrap();
         let (volume, seen) = (&three.servers[0].volume, three.seen(0));
         three.servers[0].data.watch(|_| Err(io::Error::other("the disk is broken")));
-        let waits = begin_write(&door, 2 * EXTENT, block(2)).await;
-        three.says(0, seen, |event| matches!(event, VolumeEvent::DiskFailed { .. })).await;
+        let waits = begin_write(&handle, 2 * EXTENT, block(2)).await;
+        three.wait_for_event(0, seen, |event| matches!(event, VolumeEvent::DiskFailed { .. })).await;
         volume.go_diskless(three.name(1)).await.unwrap();
         waits.await.unwrap().unwrap();
-        assert!(read(&door, 2 * EXTENT, 4096).await.unwrap() == block(2));
-        flush(&door).await.unwrap();
+        assert!(read(&handle, 2 * EXTENT, 4096).await.unwrap() == block(2));
+        flush(&handle).await.unwrap();
         assert!(three.equal(1, 2), "both peers have it");
         assert!(!three.servers[1].volume.lacks(three.name(0)).is_empty(), "and one knows who lacks it");
         // That peer is lost too, with reads and writes waiting.
         let seen = three.seen(0);
         three.cable(1).cut();
-        three.says(0, seen, |event| is_lost(event, three.name(1))).await;
+        three.wait_for_event(0, seen, |event| is_lost(event, three.name(1))).await;
         volume.set_peer(three.name(1), PeerMode::Absent).await;
-        let waits = begin_write(&door, 3 * EXTENT, block(3)).await;
+        let waits = begin_write(&handle, 3 * EXTENT, block(3)).await;
         let reads = tokio::spawn({
-            let door = door.clone();
-            async move { read(&door, 2 * EXTENT, 4096).await }
+            let handle = handle.clone();
+            async move { read(&handle, 2 * EXTENT, 4096).await }
         });
         volume.answers().await.unwrap();
         assert!(volume.view().frozen);
         volume.go_diskless(three.name(2)).await.unwrap();
         waits.await.unwrap().unwrap();
         assert!(reads.await.unwrap().unwrap() == block(2));
-        assert!(read(&door, 3 * EXTENT, 4096).await.unwrap() == block(3));
-        flush(&door).await.unwrap();
+        assert!(read(&handle, 3 * EXTENT, 4096).await.unwrap() == block(3));
+        flush(&handle).await.unwrap();
         let lacked = three.servers[2].volume.lacks(three.name(0));
         assert!(lacked.iter().any(|(at, length)| (*at..at + length).contains(&(3 * EXTENT))), "{lacked:?}");
         assert_eq!(volume.lacks(three.name(1)), [(3 * EXTENT, EXTENT)]);
@@ -211,20 +211,20 @@ fn r27_without_its_own_disk_a_primary_goes_on_through_one_peer_and_then_the_othe
 fn r31_a_primary_that_one_of_two_peers_has_left_for_another_acknowledges_nothing() {
     run(async {
         let three = Three::new().await;
-        let door = three.promote(0, 1, &[1, 2]).await;
-        write(&door, 0, block(1)).await.unwrap();
-        flush(&door).await.unwrap();
+        let handle = three.promote(0, 1, &[1, 2]).await;
+        write(&handle, 0, block(1)).await.unwrap();
+        flush(&handle).await.unwrap();
         // One peer learns the new epoch before this server hears of the new primary.
         let seen = three.seen(0);
         three.servers[2].volume.store_epoch(Epoch(2)).await.unwrap();
-        three.says(0, seen, |event| is_lost(event, three.name(2))).await;
-        let mut waits = begin_write(&door, EXTENT, block(2)).await;
+        three.wait_for_event(0, seen, |event| is_lost(event, three.name(2))).await;
+        let mut waits = begin_write(&handle, EXTENT, block(2)).await;
         three.servers[0].volume.answers().await.unwrap();
         assert!(waits.try_recv().is_err());
         let other = three.promote(1, 2, &[2]).await;
         three.meet(1, 0, 2).await;
         assert_eq!(waits.await.unwrap(), Err(BlockError::Io));
-        assert_eq!(write(&door, EXTENT, block(3)).await, Err(BlockError::Io));
+        assert_eq!(write(&handle, EXTENT, block(3)).await, Err(BlockError::Io));
         assert!(read(&other, 0, 4096).await.unwrap() == block(1));
         assert!(read(&other, EXTENT, 4096).await.unwrap() != block(3));
     });

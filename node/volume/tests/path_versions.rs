@@ -31,21 +31,21 @@ async fn install(pair: &mut Pair, number: usize, wires: WireVersions) {
 
 /// The version that this primary's peer chose in each handshake.
 fn chosen(pair: &Pair, number: usize) -> Vec<u32> {
-    let said = pair.up(number).said.borrow();
+    let events = pair.up(number).said.borrow();
     let met = |event: &VolumeEvent| match event {
         VolumeEvent::PeerMet { welcome, .. } => Some(welcome.wire),
         _ => None,
     };
-    said.iter().filter_map(met).collect()
+    events.iter().filter_map(met).collect()
 }
 
 fn refusals(pair: &Pair, number: usize) -> Vec<HandshakeRefusal> {
-    let said = pair.up(number).said.borrow();
+    let events = pair.up(number).said.borrow();
     let refused = |event: &VolumeEvent| match event {
         VolumeEvent::PeerRefused { why, .. } => Some(why.clone()),
         _ => None,
     };
-    said.iter().filter_map(refused).collect()
+    events.iter().filter_map(refused).collect()
 }
 
 #[test]
@@ -60,14 +60,14 @@ fn a_rolling_upgrade_keeps_both_replicas() {
         {
             install(&mut pair, 0, kiki).await;
             install(&mut pair, 1, lala).await;
-            let door = pair.promote(0).await;
+            let handle = pair.promote(0).await;
             pair.both_good().await;
             let value = u8::try_from(step + 1).unwrap();
-            write(&door, value.into(), block(value)).await.unwrap();
-            flush(&door).await.unwrap();
+            write(&handle, value.into(), block(value)).await.unwrap();
+            flush(&handle).await.unwrap();
             assert!(pair.equal(), "{kiki} with {lala}");
             assert_eq!(chosen(&pair, 0).last(), Some(&common), "{kiki} with {lala}");
-            drop(door);
+            drop(handle);
             pair.demote(0).await;
         }
     });
@@ -78,17 +78,17 @@ fn without_a_common_version_the_primary_goes_on_alone_and_has_the_peer_back_afte
     run(async {
         let mut pair = Pair::new(None);
         install(&mut pair, 0, NEW).await;
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         assert_eq!(pair.facts.lock().unwrap().good.len(), 1, "it is put out before the first read (R28)");
-        write(&door, 5 * EXTENT, block(3)).await.unwrap();
-        flush(&door).await.unwrap();
-        assert_eq!(read(&door, 5 * EXTENT, 4096).await.unwrap(), block(3));
+        write(&handle, 5 * EXTENT, block(3)).await.unwrap();
+        flush(&handle).await.unwrap();
+        assert_eq!(read(&handle, 5 * EXTENT, 4096).await.unwrap(), block(3));
         let apart = HandshakeRefusal::OtherWire(VersionMismatch { own: OLD, theirs: NEW });
         assert!(refusals(&pair, 0).contains(&apart), "{:?}", refusals(&pair, 0));
         assert!(!pair.equal());
         install(&mut pair, 1, BOTH).await;
         pair.both_good().await;
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         assert!(pair.equal());
         assert_eq!(chosen(&pair, 0), [2]);
     });

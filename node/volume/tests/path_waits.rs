@@ -7,11 +7,11 @@ use tasuki_volume::path::VolumeEvent;
 use crate::path_common::{Pair, begin_write, block, flush, run, write};
 
 /// The number of events that report a wait for the peer, and of those that report its end.
-fn told(said: &[VolumeEvent]) -> (usize, usize) {
+fn count_waits(events: &[VolumeEvent]) -> (usize, usize) {
     let count = |wanted| {
         let is =
             |event: &&VolumeEvent| matches!(event, VolumeEvent::PeerAwaited { over, .. } if *over == wanted);
-        said.iter().filter(is).count()
+        events.iter().filter(is).count()
     };
     (count(false), count(true))
 }
@@ -23,31 +23,31 @@ fn writes_waiting_for_a_slow_peer_are_reported_and_no_peer_is_evicted() {
         pair.kill(0).await;
         pair.peer_timeout = Duration::ZERO;
         pair.boot(0);
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         pair.both_good().await;
-        let mut said = pair.up(0).said.subscribe();
-        write(&door, 0, block(1)).await.unwrap();
+        let mut events = pair.up(0).said.subscribe();
+        write(&handle, 0, block(1)).await.unwrap();
         pair.cable.hold(true);
-        let waiting = begin_write(&door, 0, block(2)).await;
-        said.wait_for(|said| told(said) == (1, 0)).await.unwrap();
+        let waiting = begin_write(&handle, 0, block(2)).await;
+        events.wait_for(|events| count_waits(events) == (1, 0)).await.unwrap();
         pair.facts_are(|facts| facts.good.len() == 2).await;
-        let slow = said.borrow().iter().any(|event| matches!(event, VolumeEvent::PeerSlow { .. }));
+        let slow = events.borrow().iter().any(|event| matches!(event, VolumeEvent::PeerSlow { .. }));
         assert!(!slow, "it would be put out");
         pair.cable.hold(false);
         waiting.await.unwrap().unwrap();
-        said.wait_for(|said| told(said) == (1, 1)).await.unwrap();
+        events.wait_for(|events| count_waits(events) == (1, 1)).await.unwrap();
         // The wait also ends if the peer is lost: then the cluster decides.
         pair.cable.hold(true);
-        let waiting = begin_write(&door, 0, block(3)).await;
-        said.wait_for(|said| told(said) == (2, 1)).await.unwrap();
+        let waiting = begin_write(&handle, 0, block(3)).await;
+        events.wait_for(|events| count_waits(events) == (2, 1)).await.unwrap();
         pair.cable.cut();
         waiting.await.unwrap().unwrap();
         pair.facts_are(|facts| facts.good.len() == 1).await;
-        said.wait_for(|said| told(said) == (2, 2)).await.unwrap();
+        events.wait_for(|events| count_waits(events) == (2, 2)).await.unwrap();
         pair.cable.hold(false);
         pair.cable.mend();
         pair.both_good().await;
-        flush(&door).await.unwrap();
+        flush(&handle).await.unwrap();
         assert!(pair.equal());
     });
 }

@@ -72,7 +72,7 @@ fn table(alerts: &[Alert], may_act: bool) -> Markup {
                 tbody { @for alert in alerts.iter().rev() {
                     tr {
                         td data-label="Time" { a href={ "/events?until=" (alert.at) } { (at(alert.at)) } }
-                        td data-label="Level" { (level(alert)) }
+                        td data-label="Level" { (severity_badge(alert)) }
                         td data-label="Server" { (alert.server) }
                         td data-label="Message" { (alert.text) }
                         td data-label="Code" { (alert.code) }
@@ -84,12 +84,12 @@ fn table(alerts: &[Alert], may_act: bool) -> Markup {
     }
 }
 
-fn level(alert: &Alert) -> Markup {
-    let look = match alert.severity {
+fn severity_badge(alert: &Alert) -> Markup {
+    let badge = match alert.severity {
         _ if alert.over => return Badge::Good.says("resolved"),
         Severity::Info => Badge::Off,
         Severity::Warning => Badge::Caution,
         Severity::Error => Badge::Bad,
     };
-    look.says(alert.severity)
+    badge.says(alert.severity)
 }

@@ -31,9 +31,9 @@ pub fn outcome(plan: &Plan) -> Markup {
                 tbody { @for one in &plan.interruptions {
                     tr {
                         th scope="row" { (group_link(&one.group)) }
-                        td data-label="From" { (place(one.from.as_ref())) }
-                        td data-label="To" { (place(one.to.as_ref())) }
-                        td data-label="Downtime" { (away(one)) }
+                        td data-label="From" { (server_or_nowhere(one.from.as_ref())) }
+                        td data-label="To" { (server_or_nowhere(one.to.as_ref())) }
+                        td data-label="Downtime" { (downtime_badge(one)) }
                     }
                 } }
             }
@@ -46,11 +46,11 @@ pub fn outcome(plan: &Plan) -> Markup {
     }
 }
 
-fn place(server: Option<&ServerName>) -> &str {
+fn server_or_nowhere(server: Option<&ServerName>) -> &str {
     server.map_or("nowhere", ServerName::as_str)
 }
 
-fn away(one: &Interruption) -> Markup {
+fn downtime_badge(one: &Interruption) -> Markup {
     let seconds = |ms: u64| format!("{}.{} s", ms / 1000, ms % 1000 / 100);
     match (one.interrupts(), one.total_ms()) {
         (_, None) => Badge::Off.says("until it is started again"),

@@ -27,8 +27,8 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     let why = seen.app.explain(seen.by, &name)?;
     let group = seen.app.group_status(seen.by, &name)?;
     let parts = vec![
-        Part { id: "how", content: how(seen, &group) },
-        Part { id: "because", content: because(seen, &why) },
+        Part { id: "how", content: state_summary(seen, &group) },
+        Part { id: "because", content: placement_reasons(seen, &why) },
         Part { id: "resources", content: resources(seen, &group) },
         Part {
             id: "lately",
@@ -38,7 +38,7 @@ pub fn page(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
     Ok(Page::new(format!("Group {name}"), parts))
 }
 
-fn how(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
+fn state_summary(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
     html! {
         p.big {
             (group_state(group.state))
@@ -49,7 +49,7 @@ fn how(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
     }
 }
 
-fn because(seen: &PageContext<'_>, why: &Explanation) -> Markup {
+fn placement_reasons(seen: &PageContext<'_>, why: &Explanation) -> Markup {
     html! {
         h2 { "Why here" }
         ul { @for sentence in &why.because { li { (stored_text::explained(sentence)) } } }
@@ -60,7 +60,7 @@ fn because(seen: &PageContext<'_>, why: &Explanation) -> Markup {
                     th scope="col" { "Server" } th scope="col" { "Eligible" } th scope="col" { "Reason" }
                     @if seen.may_act() { th scope="col" { "Actions" } }
                 } }
-                tbody { @for other in &why.not_there { (not_there(seen, &why.group, other)) } }
+                tbody { @for other in &why.not_there { (other_server_row(seen, &why.group, other)) } }
             }
         }
         @if !why.failures.is_empty() {
@@ -80,13 +80,13 @@ pub fn forget(seen: &PageContext<'_>, group: &GroupName) -> Markup {
     }
 }
 
-fn not_there(seen: &PageContext<'_>, group: &GroupStatus, other: &OtherServer) -> Markup {
-    let (look, word) = if other.available { (Badge::Good, "yes") } else { (Badge::Off, "no") };
+fn other_server_row(seen: &PageContext<'_>, group: &GroupStatus, other: &OtherServer) -> Markup {
+    let (badge, eligible) = if other.available { (Badge::Good, "yes") } else { (Badge::Off, "no") };
     let fields = [("do", "move"), ("group", group.name.as_str()), ("to", other.server.as_str())];
     html! {
         tr {
             th scope="row" { (server_link(&other.server)) }
-            td data-label="Eligible" { (look.says(word)) }
+            td data-label="Eligible" { (badge.says(eligible)) }
             td data-label="Reason" {
                 @for sentence in &other.because { div { (stored_text::explained(sentence)) } }
             }
@@ -113,7 +113,7 @@ fn resources(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
             thead { tr {
                 @for word in ["Resource", "Type", "State", "Starts after", "Detail"] { th scope="col" { (word) } }
             } }
-            tbody { @for resource in in_order(&group.resources, order.as_ref()) {
+            tbody { @for resource in in_start_order(&group.resources, order.as_ref()) {
                 tr {
                     th scope="row" { (resource_link(&resource.name)) }
                     td data-label="Type" { (resource.kind) }
@@ -133,7 +133,10 @@ fn resources(seen: &PageContext<'_>, group: &GroupStatus) -> Markup {
 }
 
 /// Sorts resources topologically.
-fn in_order<'a>(resources: &'a [ResourceStatus], order: Option<&GroupOrder>) -> Vec<&'a ResourceStatus> {
+fn in_start_order<'a>(
+    resources: &'a [ResourceStatus],
+    order: Option<&GroupOrder>,
+) -> Vec<&'a ResourceStatus> {
     let Some(order) = order else { return resources.iter().collect() };
     let mut left: Vec<&ResourceStatus> = resources.iter().collect();
     let (mut sorted, mut names) = (Vec::new(), BTreeSet::new());

@@ -82,26 +82,33 @@ pub struct Web(Arc<Parts>);
 
 struct Parts {
     app: App,
-    door: Arc<LoginLinks>,
+    login_links: Arc<LoginLinks>,
     sessions: Sessions,
-    tries: LoginAttempts,
+    login_attempts: LoginAttempts,
     me: ServerName,
     settings: WebSettings,
 }
 
 impl Web {
-    /// `door` must be the one that the service layer issues login links from.
+    /// `login_links` must be the one that the service layer issues login links from.
     ///
     /// # Errors
     /// If the server's identity files are invalid.
     pub fn new(
         app: App,
-        door: Arc<LoginLinks>,
+        login_links: Arc<LoginLinks>,
         identity: &Identity,
         settings: WebSettings,
     ) -> Result<Self, IdentityError> {
         let (sessions, me) = (Sessions::new(identity.voucher()?), identity.server().clone());
-        Ok(Self(Arc::new(Parts { app, door, sessions, tries: LoginAttempts::default(), me, settings })))
+        Ok(Self(Arc::new(Parts {
+            app,
+            login_links,
+            sessions,
+            login_attempts: LoginAttempts::default(),
+            me,
+            settings,
+        })))
     }
 
     fn app(&self) -> &App {
@@ -112,12 +119,12 @@ impl Web {
         &self.0.sessions
     }
 
-    fn tries(&self) -> &LoginAttempts {
-        &self.0.tries
+    fn login_attempts(&self) -> &LoginAttempts {
+        &self.0.login_attempts
     }
 
     /// The login page.
-    fn log_in(&self, why: Option<&str>, path: &str) -> Markup {
+    fn login_page(&self, why: Option<&str>, path: &str) -> Markup {
         login::without(why, path, self.app().applied().has_passwords())
     }
 
@@ -141,7 +148,7 @@ impl Web {
     }
 
     /// The URLs of the other servers, on the network that the request came by.
-    fn others(&self, host: &str) -> PeerUrls {
+    fn peer_urls(&self, host: &str) -> PeerUrls {
         let state = self.app().applied();
         let asked: Option<IpAddr> = requests::name_of(host).parse().ok();
         let own = state.servers.get(&self.0.me).map(|server| server.config.value.addresses.clone());
@@ -158,11 +165,11 @@ impl Web {
             .servers
             .iter()
             .filter(|(name, server)| **name != self.0.me && server.config.value.role.runs_groups());
-        let places = others.filter_map(|(_, server)| {
+        let urls = others.filter_map(|(_, server)| {
             let address = server.config.value.addresses.get(network?)?;
             Some(listen::base_url(*address, port))
         });
-        PeerUrls { places: places.collect(), floats: same.is_none() }
+        PeerUrls { places: urls.collect(), floats: same.is_none() }
     }
 
     /// Handles one HTTP request.
@@ -178,33 +185,33 @@ impl Web {
                 || self.app().applied().servers.keys().any(|server| server.as_str().to_lowercase() == name)
         };
         if let Err(refused) = requests::check_host(host.as_deref(), known) {
-            return plainly(refused);
+            return rejection_response(refused);
         }
         let host = host.unwrap_or_default();
         let response = match head.method {
-            Method::GET | Method::HEAD => self.show(&head, &host).await,
-            _ => self.handle_post(&head, Body::new(body), &host).await.unwrap_or_else(plainly),
+            Method::GET | Method::HEAD => self.handle_get(&head, &host).await,
+            _ => self.handle_post(&head, Body::new(body), &host).await.unwrap_or_else(rejection_response),
         };
-        secured(response, &self.others(&host).places.join(" "))
+        with_security_headers(response, &self.peer_urls(&host).places.join(" "))
     }
 
     /// Handles GET and HEAD.
-    async fn show(&self, head: &Head, host: &str) -> Response<Body> {
+    async fn handle_get(&self, head: &Head, host: &str) -> Response<Body> {
         let (path, query) = (head.uri.path(), head.uri.query().unwrap_or_default());
         let segments = segments(path);
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         match segments[..] {
-            ["live.js"] => return file("text/javascript; charset=utf-8", SCRIPT),
-            ["icon.svg"] => return file("image/svg+xml", ICON),
+            ["live.js"] => return static_file("text/javascript; charset=utf-8", SCRIPT),
+            ["icon.svg"] => return static_file("image/svg+xml", ICON),
             // A liveness probe, for pages that have lost their server.
-            ["alive"] => return answer(StatusCode::NO_CONTENT, "text/plain", Body::empty()),
+            ["alive"] => return build_response(StatusCode::NO_CONTENT, "text/plain", Body::empty()),
             [name @ ("build.css" | "build.js")] => return builder::asset(name),
-            ["login", word] => {
-                return match self.0.door.expects(word) {
-                    Some(guest) => page(StatusCode::OK, login::by_link(&guest)),
-                    None => page(
+            ["login", token] => {
+                return match self.0.login_links.expects(token) {
+                    Some(pending) => html_response(StatusCode::OK, login::by_link(&pending)),
+                    None => html_response(
                         StatusCode::FORBIDDEN,
-                        self.log_in(Some("this link has expired or was already used"), "/"),
+                        self.login_page(Some("this link has expired or was already used"), "/"),
                     ),
                 };
             }
@@ -221,32 +228,34 @@ impl Web {
                 // Any other status would stop the browser from reconnecting.
                 Err(_) => Body::from("event: over\ndata:\n\n"),
             };
-            return answer(StatusCode::OK, "text/event-stream", body);
+            return build_response(StatusCode::OK, "text/event-stream", body);
         }
         let session = match session {
             Ok(session) => session,
             Err(why) => {
-                return page(StatusCode::UNAUTHORIZED, self.log_in(why.as_deref(), path));
+                return html_response(StatusCode::UNAUTHORIZED, self.login_page(why.as_deref(), path));
             }
         };
         if segments == ["logs"] {
             return match logs::archive(self.app(), &session.caller()) {
                 Ok(response) => response,
-                Err(error) => self.failed(&session.caller(), &error, path, host).await,
+                Err(error) => self.error_page(&session.caller(), &error, path, host).await,
             };
         }
-        self.whole(&session.caller(), path, query, host).await
+        self.full_page(&session.caller(), path, query, host).await
     }
 
-    async fn whole(&self, by: &Caller, path: &str, query: &str, host: &str) -> Response<Body> {
-        match self.page(by, path, query, false).await {
-            Ok((seen, made)) => page(StatusCode::OK, document(&seen, &made, path, &self.others(host))),
-            Err(error) => self.failed(by, &error, path, host).await,
+    async fn full_page(&self, by: &Caller, path: &str, query: &str, host: &str) -> Response<Body> {
+        match self.render_page(by, path, query, false).await {
+            Ok((seen, made)) => {
+                html_response(StatusCode::OK, document(&seen, &made, path, &self.peer_urls(host)))
+            }
+            Err(error) => self.error_page(by, &error, path, host).await,
         }
     }
 
     /// Renders an error, with the navigation if possible.
-    async fn failed(&self, by: &Caller, error: &AppError, path: &str, host: &str) -> Response<Body> {
+    async fn error_page(&self, by: &Caller, error: &AppError, path: &str, host: &str) -> Response<Body> {
         let status = match error.exit() {
             Exit::Usage => StatusCode::BAD_REQUEST,
             Exit::NotFound => StatusCode::NOT_FOUND,
@@ -258,13 +267,13 @@ impl Web {
         let part = Part { id: "failure", content: failure(error) };
         let made = Page { is_live: false, ..Page::new("Request failed", vec![part]) };
         match PageContext::now(self.app(), by).await {
-            Ok(seen) => page(status, document(&seen, &made, path, &self.others(host))),
-            Err(_) => page(status, frame("Tasuki", html! { main { (failure(error)) } })),
+            Ok(seen) => html_response(status, document(&seen, &made, path, &self.peer_urls(host))),
+            Err(_) => html_response(status, frame("Tasuki", html! { main { (failure(error)) } })),
         }
     }
 
     /// Renders a page. `is_open` marks a live update, which leaves plans and forms as they were shown.
-    async fn page<'a>(
+    async fn render_page<'a>(
         &'a self,
         by: &'a Caller,
         path: &str,
@@ -332,33 +341,37 @@ impl Web {
             let pass = fields.get("pass").map_or("", String::as_str);
             return Ok(match self.sessions().passed(pass, &registry, wall_now()) {
                 Ok(session) => {
-                    let to = own_path(fields.get("page"));
-                    self.begin(&session, page(StatusCode::OK, login::goes_on(to)))
+                    let to = local_path_or_root(fields.get("page"));
+                    self.start_session(&session, html_response(StatusCode::OK, login::goes_on(to)))
                 }
-                Err(why) => page(StatusCode::FORBIDDEN, self.log_in(Some(&why), "/")),
+                Err(why) => html_response(StatusCode::FORBIDDEN, self.login_page(Some(&why), "/")),
             });
         }
         requests::check_origin(&head.headers, host)?;
         if segments == ["login"] {
-            return Ok(self.by_password(head, &requests::form(head, body).await?).await);
+            return Ok(self.handle_password_login(head, &requests::form(head, body).await?).await);
         }
-        if let ["login", word] = segments[..] {
-            let session = self.0.door.let_in(word).and_then(|guest| Session::of(guest, wall_now()));
+        if let ["login", token] = segments[..] {
+            let session =
+                self.0.login_links.let_in(token).and_then(|pending| Session::of(pending, wall_now()));
             return Ok(match session {
-                Some(session) => self.begin(&session, goes_to("/")),
-                None => page(
+                Some(session) => self.start_session(&session, redirect_to("/")),
+                None => html_response(
                     StatusCode::FORBIDDEN,
-                    self.log_in(Some("this link has expired or was already used"), "/"),
+                    self.login_page(Some("this link has expired or was already used"), "/"),
                 ),
             });
         }
         let session = match self.sessions().shown(&head.headers, &registry, wall_now()) {
             Ok(session) => session,
-            Err(why) => return Ok(page(StatusCode::UNAUTHORIZED, self.log_in(why.as_deref(), "/"))),
+            Err(why) => {
+                return Ok(html_response(StatusCode::UNAUTHORIZED, self.login_page(why.as_deref(), "/")));
+            }
         };
         match segments[..] {
             ["logout"] => {
-                let mut response = page(StatusCode::OK, self.log_in(Some("you have logged out"), "/"));
+                let mut response =
+                    html_response(StatusCode::OK, self.login_page(Some("you have logged out"), "/"));
                 set_cookie(&mut response, &sessions::forget());
                 Ok(response)
             }
@@ -367,17 +380,17 @@ impl Web {
                 let ids = fields.get("ids").map_or("", String::as_str).split(' ');
                 let ids = ids.filter_map(|id| id.parse().ok()).collect();
                 Ok(match self.app().alert_seen(&by, ids).await {
-                    Ok(_) => goes_to("/alerts"),
-                    Err(error) => self.failed(&by, &error, "/alerts", host).await,
+                    Ok(_) => redirect_to("/alerts"),
+                    Err(error) => self.error_page(&by, &error, "/alerts", host).await,
                 })
             }
             ["config", "build"] => {
                 let typed = requests::text(head, body, builder::LARGEST_FORM).await?;
-                Ok(self.build(&session.caller(), requests::pairs(&typed), host).await)
+                Ok(self.handle_builder_post(&session.caller(), requests::pairs(&typed), host).await)
             }
             ["do"] => {
                 let (by, fields) = (session.caller(), requests::form(head, body).await?);
-                Ok(self.perform(&by, &fields, host).await)
+                Ok(self.perform_action(&by, &fields, host).await)
             }
             _ => Err(HttpRejection(
                 StatusCode::NOT_FOUND,
@@ -386,22 +399,22 @@ impl Web {
         }
     }
 
-    async fn perform(&self, by: &Caller, fields: &requests::Fields, host: &str) -> Response<Body> {
+    async fn perform_action(&self, by: &Caller, fields: &requests::Fields, host: &str) -> Response<Body> {
         let acting = async {
             let seen = PageContext::now(self.app(), by).await?;
             let outcome = actions::perform(&seen, fields).await?;
             Ok::<_, AppError>((seen, outcome))
         };
         match acting.await {
-            Ok((_, Outcome::Done(to))) => goes_to(&to),
+            Ok((_, Outcome::Done(to))) => redirect_to(&to),
             Ok((seen, Outcome::Changed(made))) => {
-                page(StatusCode::CONFLICT, document(&seen, &made, "/do", &self.others(host)))
+                html_response(StatusCode::CONFLICT, document(&seen, &made, "/do", &self.peer_urls(host)))
             }
-            Err(error) => self.failed(by, &error, "/do", host).await,
+            Err(error) => self.error_page(by, &error, "/do", host).await,
         }
     }
 
-    fn begin(&self, session: &Session, mut response: Response<Body>) -> Response<Body> {
+    fn start_session(&self, session: &Session, mut response: Response<Body>) -> Response<Body> {
         match self.sessions().cookie(session) {
             Ok(cookie) => {
                 set_cookie(&mut response, &cookie);
@@ -410,13 +423,13 @@ impl Web {
                 }
                 response
             }
-            Err(error) => page(StatusCode::INTERNAL_SERVER_ERROR, frame("Tasuki", failure(&error))),
+            Err(error) => html_response(StatusCode::INTERNAL_SERVER_ERROR, frame("Tasuki", failure(&error))),
         }
     }
 }
 
 /// Adds the security headers: only our scripts run, and requests go only to the cluster's servers.
-fn secured(mut response: Response<Body>, others: &str) -> Response<Body> {
+fn with_security_headers(mut response: Response<Body>, others: &str) -> Response<Body> {
     let style = &*STYLE_DIGEST;
     let policy = format!(
         "default-src 'none'; style-src 'self' 'sha256-{style}'; script-src 'self'; img-src 'self'; connect-src 'self' {others}; \
@@ -436,30 +449,30 @@ fn secured(mut response: Response<Body>, others: &str) -> Response<Body> {
     response
 }
 
-fn answer(status: StatusCode, kind: &'static str, body: Body) -> Response<Body> {
+fn build_response(status: StatusCode, kind: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 
-fn page(status: StatusCode, markup: Markup) -> Response<Body> {
-    answer(status, "text/html; charset=utf-8", Body::from(markup.into_string()))
+fn html_response(status: StatusCode, markup: Markup) -> Response<Body> {
+    build_response(status, "text/html; charset=utf-8", Body::from(markup.into_string()))
 }
 
 /// A static file, which may be cached: it changes only with the program.
-fn file(kind: &'static str, text: &'static str) -> Response<Body> {
-    let mut response = answer(StatusCode::OK, kind, Body::from(text));
+fn static_file(kind: &'static str, text: &'static str) -> Response<Body> {
+    let mut response = build_response(StatusCode::OK, kind, Body::from(text));
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("max-age=300"));
     response
 }
 
-fn plainly(HttpRejection(status, why): HttpRejection) -> Response<Body> {
-    answer(status, "text/plain; charset=utf-8", Body::from(why + "\n"))
+fn rejection_response(HttpRejection(status, why): HttpRejection) -> Response<Body> {
+    build_response(status, "text/plain; charset=utf-8", Body::from(why + "\n"))
 }
 
-fn goes_to(path: &str) -> Response<Body> {
-    let mut response = answer(StatusCode::SEE_OTHER, "text/plain", Body::empty());
+fn redirect_to(path: &str) -> Response<Body> {
+    let mut response = build_response(StatusCode::SEE_OTHER, "text/plain", Body::empty());
     if let Ok(path) = HeaderValue::from_str(path) {
         response.headers_mut().insert(header::LOCATION, path);
     }
@@ -467,8 +480,8 @@ fn goes_to(path: &str) -> Response<Body> {
 }
 
 /// Restricts a redirect target to a local path.
-fn own_path(said: Option<&String>) -> &str {
-    let own = said.filter(|to| to.starts_with('/') && !to.starts_with("//") && !to.contains('\\'));
+fn local_path_or_root(target: Option<&String>) -> &str {
+    let own = target.filter(|to| to.starts_with('/') && !to.starts_with("//") && !to.contains('\\'));
     own.map_or("/", String::as_str)
 }
 

@@ -42,10 +42,10 @@ const AT_ONCE: u32 = 64;
 /// Listens on all of the web manager's addresses, including ones added later, until `shutdown` is cancelled.
 /// A port in use is only logged: no group depends on the web manager.
 pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken) {
-    let places = ConnectionSlots::new(ConnectionLimits::default());
+    let slots = ConnectionSlots::new(ConnectionLimits::default());
     let mut registry = web.app().watch();
     let mut open: BTreeMap<SocketAddr, CancellationToken> = BTreeMap::new();
-    let mut said: Vec<SocketAddr> = Vec::new();
+    let mut reported: Vec<SocketAddr> = Vec::new();
     loop {
         let port = web.settings().port;
         let wanted = web.addresses().into_iter().map(|address| SocketAddr::new(address, port));
@@ -67,14 +67,14 @@ pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken
                     tracing::info!("the web manager is at https://{socket}");
                     let ends = shutdown.child_token();
                     for listener in listeners {
-                        let at = accept(web.clone(), listener, places.clone(), tls.clone(), ends.clone());
-                        tokio::spawn(until(ends.clone(), at));
+                        let at = accept_loop(web.clone(), listener, slots.clone(), tls.clone(), ends.clone());
+                        tokio::spawn(run_until_cancelled(ends.clone(), at));
                     }
                     open.insert(socket, ends);
                 }
-                Err(error) if !said.contains(&socket) => {
+                Err(error) if !reported.contains(&socket) => {
                     tracing::error!("{error}; the web manager is unavailable at this address");
-                    said.push(socket);
+                    reported.push(socket);
                 }
                 Err(_) => {}
             }
@@ -88,14 +88,14 @@ pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken
     }
 }
 
-async fn until(ends: CancellationToken, does: impl Future<Output = ()>) {
+async fn run_until_cancelled(ends: CancellationToken, does: impl Future<Output = ()>) {
     let _ = ends.run_until_cancelled(does).await;
 }
 
-async fn accept(
+async fn accept_loop(
     web: Web,
     listener: TcpListener,
-    places: ConnectionSlots,
+    slots: ConnectionSlots,
     tls: Arc<ServerConfig>,
     ends: CancellationToken,
 ) {
@@ -106,26 +106,26 @@ async fn accept(
             let _ = stream.set_nodelay(true);
         })
     });
-    let mut guests = Box::pin(places.guests(incoming));
-    while let Some(guest) = guests.next().await {
-        let Ok(guest) = guest else { continue };
+    let mut connections = Box::pin(slots.guests(incoming));
+    while let Some(conn) = connections.next().await {
+        let Ok(conn) = conn else { continue };
         // A slow handshake must not block other clients.
-        let asks = connection(web.clone(), guest, places.clone(), TlsAcceptor::from(tls.clone()));
-        tokio::spawn(until(ends.clone(), asks));
+        let asks = serve_connection(web.clone(), conn, slots.clone(), TlsAcceptor::from(tls.clone()));
+        tokio::spawn(run_until_cancelled(ends.clone(), asks));
     }
 }
 
-async fn connection(web: Web, guest: LimitedConnection, places: ConnectionSlots, tls: TlsAcceptor) {
+async fn serve_connection(web: Web, conn: LimitedConnection, slots: ConnectionSlots, tls: TlsAcceptor) {
     let mut from = Extensions::new();
-    from.insert::<TcpConnectInfo>(tonic::transport::server::Connected::connect_info(&guest));
-    let place = from.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
-    let Ok(Ok(stream)) = timeout(CLIENT_TIMEOUT, tls.accept(guest)).await else { return };
-    let stays = places.stays();
+    from.insert::<TcpConnectInfo>(tonic::transport::server::Connected::connect_info(&conn));
+    let client_addr = from.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
+    let Ok(Ok(stream)) = timeout(CLIENT_TIMEOUT, tls.accept(conn)).await else { return };
+    let stays = slots.stays();
     let answering =
         hyper_util::service::TowerToHyperService::new(tower::service_fn(move |mut request: Request<_>| {
-            places.called(&from);
-            if let Some(place) = place {
-                request.extensions_mut().insert(ClientAddress(place.ip()));
+            slots.called(&from);
+            if let Some(client_addr) = client_addr {
+                request.extensions_mut().insert(ClientAddress(client_addr.ip()));
             }
             let web = web.clone();
             async move { Ok::<_, std::convert::Infallible>(web.answer(request).await) }

@@ -42,11 +42,11 @@ struct PageStream {
     path: String,
     query: String,
     registry: watch::Receiver<Arc<State>>,
-    sent: BTreeMap<&'static str, u64>,
-    ready: VecDeque<Bytes>,
-    passed: Option<Instant>,
-    begun: bool,
-    over: bool,
+    sent_versions: BTreeMap<&'static str, u64>,
+    pending: VecDeque<Bytes>,
+    pass_sent_at: Option<Instant>,
+    started: bool,
+    finished: bool,
 }
 
 /// A hash that tells the page whether it already has a part.
@@ -57,7 +57,7 @@ pub fn version(content: &str) -> u64 {
 }
 
 /// Formats one server-sent event.
-fn event(kind: &str, data: &str) -> Bytes {
+fn sse_event(kind: &str, data: &str) -> Bytes {
     let mut text = format!("event: {kind}\n");
     for line in data.split(['\n', '\r']) {
         text.push_str("data: ");
@@ -77,69 +77,69 @@ pub fn follow(web: Web, session: Session, page: &str) -> Body {
         query: query.to_owned(),
         web,
         session,
-        sent: BTreeMap::new(),
-        ready: VecDeque::new(),
-        passed: None,
-        begun: false,
-        over: false,
+        sent_versions: BTreeMap::new(),
+        pending: VecDeque::new(),
+        pass_sent_at: None,
+        started: false,
+        finished: false,
     };
     let over = CancellationToken::new();
     let ends = over.clone().drop_guard();
-    let looks = stream::unfold((follower, ends), |(mut follower, ends)| async move {
-        while follower.ready.is_empty() {
-            if follower.over {
+    let events = stream::unfold((follower, ends), |(mut follower, ends)| async move {
+        while follower.pending.is_empty() {
+            if follower.finished {
                 return None;
             }
             follower.wait_and_refresh().await;
         }
-        let next = follower.ready.pop_front()?;
+        let next = follower.pending.pop_front()?;
         Some((next, (follower, ends)))
     });
     let here = stream::unfold((), |()| async {
         sleep(KEEP_ALIVE_INTERVAL).await;
-        Some((event("here", ""), ()))
+        Some((sse_event("here", ""), ()))
     });
     let here = here.take_until(over.cancelled_owned());
-    Body::from_stream(stream::select(looks, here).map(Ok::<_, Infallible>))
+    Body::from_stream(stream::select(events, here).map(Ok::<_, Infallible>))
 }
 
 impl PageStream {
     async fn wait_and_refresh(&mut self) {
-        if self.begun {
+        if self.started {
             // The registry's channel closes only when the node stops.
             if let Ok(Ok(())) = timeout(REFRESH_INTERVAL, self.registry.changed()).await {
                 sleep(GATHER).await;
             }
         }
-        self.begun = true;
+        self.started = true;
         let registry = self.registry.borrow_and_update().clone();
         if self.web.sessions().lasts(&self.session, &registry).is_err() {
-            self.ready.push_back(event("over", ""));
-            self.over = true;
+            self.pending.push_back(sse_event("over", ""));
+            self.finished = true;
             return;
         }
         let by = self.session.caller();
-        let Ok((seen, page)) = self.web.page(&by, &self.path, &self.query, true).await else {
+        let Ok((seen, page)) = self.web.render_page(&by, &self.path, &self.query, true).await else {
             // The page's subject is gone; a reload shows the error.
-            self.ready.push_back(event("over", ""));
-            self.over = true;
+            self.pending.push_back(sse_event("over", ""));
+            self.finished = true;
             return;
         };
         let parts = page.parts.into_iter().chain([Part { id: "top", content: top(&seen) }]);
         for Part { id, content } in parts {
             let content = content.into_string();
             let version = version(&content);
-            if self.sent.insert(id, version) != Some(version) {
-                self.ready.push_back(event("part", &format!("{id} {version:x}\n{content}")));
+            if self.sent_versions.insert(id, version) != Some(version) {
+                self.pending.push_back(sse_event("part", &format!("{id} {version:x}\n{content}")));
             }
         }
-        if self.passed.is_none_or(|at| at.elapsed() >= PASS_EVERY)
+        if self.pass_sent_at.is_none_or(|at| at.elapsed() >= PASS_EVERY)
             && let Ok(pass) = self.web.sessions().pass(&self.session)
         {
-            self.ready.push_back(event("pass", &pass));
-            self.passed = Some(Instant::now());
+            self.pending.push_back(sse_event("pass", &pass));
+            self.pass_sent_at = Some(Instant::now());
         }
-        self.ready.push_back(event("beat", &seen.status.revision.to_string()));
+        self.pending.push_back(sse_event("beat", &seen.status.revision.to_string()));
     }
 }
 
@@ -149,8 +149,8 @@ mod tests {
 
     #[test]
     fn text_with_lines_stays_one_event() {
-        let said = event("part", "how 1f\n<p>a\r\n\nevent: over</p>");
+        let encoded = sse_event("part", "how 1f\n<p>a\r\n\nevent: over</p>");
         let wanted = "event: part\ndata: how 1f\ndata: <p>a\ndata: \ndata: \ndata: event: over</p>\n\n";
-        assert_eq!(said, wanted);
+        assert_eq!(encoded, wanted);
     }
 }

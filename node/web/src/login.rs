@@ -13,7 +13,7 @@ pub fn without(why: Option<&str>, path: &str, has_passwords: bool) -> Markup {
         html! {
             main.narrow {
                 h1 { "Log in" }
-                @if let Some(why) = why { p role="alert" { (capital(why)) "." } }
+                @if let Some(why) = why { p role="alert" { (capitalize(why)) "." } }
                 p { "Run this on a server of the cluster, or remotely with your certificate, and open the link that it prints:" }
                 p { code { "tasuki web login" } }
                 @if has_passwords {
@@ -35,13 +35,13 @@ pub fn without(why: Option<&str>, path: &str, has_passwords: bool) -> Markup {
 }
 
 /// The page of a valid login link. Its button consumes the link.
-pub fn by_link(guest: &PendingLogin) -> Markup {
+pub fn by_link(pending: &PendingLogin) -> Markup {
     frame(
         "Log in · Tasuki",
         html! {
             main.narrow {
                 h1 { "Log in" }
-                p { "As " strong { (guest.by.name) } ", " (guest.by.role.word()) "." }
+                p { "As " strong { (pending.by.name) } ", " (pending.by.role.word()) "." }
                 form method="post" { button.go autofocus { "Log in" } }
             }
         },
@@ -60,7 +60,7 @@ pub fn goes_on(to: &str) -> Markup {
 }
 
 /// Capitalises the first letter.
-fn capital(text: &str) -> String {
+fn capitalize(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }

@@ -21,22 +21,24 @@ use tasuki_app::{
 };
 use tasuki_core::time::WallTime;
 
-use super::answer;
+use super::build_response;
 
 /// The period that the archive covers, in milliseconds.
-const LATELY: u64 = 24 * 3600 * 1000;
+const ARCHIVE_PERIOD_MS: u64 = 24 * 3600 * 1000;
 
 /// The last day's logs of all servers.
 pub fn archive(app: &App, by: &Caller) -> Result<Response<Body>, AppError> {
     let now = wall_now();
-    let wanted =
-        CollectRequest { since: WallTime(now.0.saturating_sub(LATELY)), ..CollectRequest::default() };
+    let wanted = CollectRequest {
+        since: WallTime(now.0.saturating_sub(ARCHIVE_PERIOD_MS)),
+        ..CollectRequest::default()
+    };
     let pieces = app.log_collect(by, wanted)?;
     let cluster = app.applied().settings.as_ref().map_or_else(String::new, |known| known.value.name.clone());
-    let mut response = answer(
+    let mut response = build_response(
         StatusCode::OK,
         "application/gzip",
-        Body::from_stream(packed(pieces, Archive::new(Vec::new(), now))),
+        Body::from_stream(archive_stream(pieces, Archive::new(Vec::new(), now))),
     );
     if let Ok(name) = HeaderValue::from_str(&format!("attachment; filename=\"{}\"", name_of(&cluster, now))) {
         response.headers_mut().insert(header::CONTENT_DISPOSITION, name);
@@ -44,7 +46,7 @@ pub fn archive(app: &App, by: &Caller) -> Result<Response<Body>, AppError> {
     Ok(response)
 }
 
-fn packed(
+fn archive_stream(
     pieces: BoxStream<'static, BundleChunk>,
     archive: Archive<Vec<u8>>,
 ) -> impl futures::Stream<Item = io::Result<Bytes>> {

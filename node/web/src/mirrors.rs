@@ -35,7 +35,7 @@ pub async fn all(seen: &PageContext<'_>) -> Result<Page, AppError> {
                         td data-label="Group" { (group_link(&volume.group)) }
                         td data-label="Primary" { (owner(volume)) }
                         td data-label="Replicas" { @for copy in &volume.copies {
-                            div { (server_link(&copy.server)) " " (state(copy)) }
+                            div { (server_link(&copy.server)) " " (state_badge(copy)) }
                         } }
                     }
                 } }
@@ -63,8 +63,8 @@ pub async fn one(seen: &PageContext<'_>, name: &str) -> Result<Page, AppError> {
                 dd { (at(forced.at)) ", from the replica on " (forced.server) }
             }
         }
-        div.sides { @for copy in &volume.copies { (side(seen, volume, copy, open.as_ref())) } }
-        @if seen.may_act() { (whole(seen, volume, open.as_ref())) }
+        div.sides { @for copy in &volume.copies { (replica_card(seen, volume, copy, open.as_ref())) } }
+        @if seen.may_act() { (disk_actions(seen, volume, open.as_ref())) }
     } };
     Ok(Page::new(format!("Mirrored disk {name}"), vec![Part { id: "sides", content }]))
 }
@@ -73,20 +73,20 @@ fn owner(volume: &VolumeStatus) -> Markup {
     html! { @if let Some(owner) = &volume.owner { (server_link(owner)) } @else { "no server" } }
 }
 
-fn state(copy: &CopyStatus) -> Markup {
-    let look = match copy.colour {
+fn state_badge(copy: &CopyStatus) -> Markup {
+    let badge = match copy.colour {
         Colour::Green => Badge::Good,
         Colour::Yellow => Badge::Going,
         Colour::Red => Badge::Bad,
         Colour::Grey => Badge::Unknown,
     };
     match &copy.here {
-        Some(here) => look.says(here.disk),
-        None => look.says("unknown"),
+        Some(here) => badge.says(here.disk),
+        None => badge.says("unknown"),
     }
 }
 
-fn side(
+fn replica_card(
     seen: &PageContext<'_>,
     volume: &VolumeStatus,
     copy: &CopyStatus,
@@ -95,7 +95,7 @@ fn side(
     html! {
         article {
             h2 { (server_link(&copy.server)) }
-            p.big { (state(copy)) }
+            p.big { (state_badge(copy)) }
             dl {
                 @if let Some(here) = &copy.here {
                     dt { "Role" } dd { (here.role) }
@@ -112,12 +112,12 @@ fn side(
                     dt { "Last verification" } dd { (verdict(verified)) }
                 }
             }
-            @if let Some(progress) = &copy.progress { (bar(progress, copy)) }
+            @if let Some(progress) = &copy.progress { (progress_bar(progress, copy)) }
             @if seen.may_act() {
                 @match open {
                     Some(open) if *open == copy.server || copy.here.is_none() => {},
-                    Some(_) => p.acts { (copying(volume, copy)) },
-                    None => (last_way_out(seen, volume, copy)),
+                    Some(_) => p.acts { (resync_actions(volume, copy)) },
+                    None => (force_action(seen, volume, copy)),
                 }
             }
             (details(copy))
@@ -126,58 +126,64 @@ fn side(
 }
 
 /// A link to the confirmation page of an action on a replica.
-fn asks(word: &str, volume: &VolumeStatus, copy: &CopyStatus, does: &str, more: Option<&str>) -> Markup {
+fn replica_action_link(
+    label: &str,
+    volume: &VolumeStatus,
+    copy: &CopyStatus,
+    does: &str,
+    more: Option<&str>,
+) -> Markup {
     let (disk, server) = (volume.name.as_str(), copy.server.as_str());
     let fields = [("do", does), ("disk", disk), ("server", server)];
     let fields: Vec<_> = fields.into_iter().chain(more.map(|more| (more, "yes"))).collect();
-    action_link(word, &format!("{disk} on {server}"), &fields)
+    action_link(label, &format!("{disk} on {server}"), &fields)
 }
 
 /// The actions that the primary can run on another replica in its current state.
-fn copying(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
+fn resync_actions(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
     let is_good = volume.good.contains(&copy.server);
     html! {
         @match copy.link {
             LinkState::Diverged => {
                 a.act href={ "/mirror/" (quoted(volume.name.as_str())) "/differences" } { "Differences" } " "
-                (asks("Discard changes", volume, copy, "mirror-rebuild", Some("discard")))
+                (replica_action_link("Discard changes", volume, copy, "mirror-rebuild", Some("discard")))
             },
             LinkState::Paused => {
-                (asks("Resume resync", volume, copy, "mirror-resume", None)) " "
-                (asks("Stop resync", volume, copy, "mirror-stop", None))
+                (replica_action_link("Resume resync", volume, copy, "mirror-resume", None)) " "
+                (replica_action_link("Stop resync", volume, copy, "mirror-stop", None))
             },
-            _ if copy.progress.is_some() && is_good => (asks("Stop verification", volume, copy, "mirror-stop", None)),
+            _ if copy.progress.is_some() && is_good => (replica_action_link("Stop verification", volume, copy, "mirror-stop", None)),
             LinkState::SyncTarget => {
-                (asks("Pause resync", volume, copy, "mirror-pause", None)) " "
-                (asks("Stop resync", volume, copy, "mirror-stop", None))
+                (replica_action_link("Pause resync", volume, copy, "mirror-pause", None)) " "
+                (replica_action_link("Stop resync", volume, copy, "mirror-stop", None))
             },
             _ if is_good => {
-                (asks("Verify", volume, copy, "mirror-verify", None)) " "
-                (asks("Verify and repair", volume, copy, "mirror-verify", Some("repair"))) " "
-                (asks("Full resync", volume, copy, "mirror-rebuild", Some("full")))
+                (replica_action_link("Verify", volume, copy, "mirror-verify", None)) " "
+                (replica_action_link("Verify and repair", volume, copy, "mirror-verify", Some("repair"))) " "
+                (replica_action_link("Full resync", volume, copy, "mirror-rebuild", Some("full")))
             },
             _ => {
-                (asks("Resync", volume, copy, "mirror-rebuild", None)) " "
-                (asks("Full resync", volume, copy, "mirror-rebuild", Some("full")))
+                (replica_action_link("Resync", volume, copy, "mirror-rebuild", None)) " "
+                (replica_action_link("Full resync", volume, copy, "mirror-rebuild", Some("full")))
             },
         }
     }
 }
 
 /// Offers to force this replica if no up-to-date one is reachable. That may lose data.
-fn last_way_out(seen: &PageContext<'_>, volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
+fn force_action(seen: &PageContext<'_>, volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
     let answers =
         |server: &ServerName| volume.copies.iter().any(|copy| copy.server == *server && copy.here.is_some());
     let is_last = copy.here.is_some() && !volume.good.is_empty() && !volume.good.iter().any(answers);
     html! {
         @if is_last && seen.by.role >= Role::Admin {
-            p.acts { (asks("Force this replica", volume, copy, "mirror-force", None)) }
+            p.acts { (replica_action_link("Force this replica", volume, copy, "mirror-force", None)) }
         }
     }
 }
 
 /// The actions on the whole disk.
-fn whole(seen: &PageContext<'_>, volume: &VolumeStatus, open: Option<&ServerName>) -> Markup {
+fn disk_actions(seen: &PageContext<'_>, volume: &VolumeStatus, open: Option<&ServerName>) -> Markup {
     let name = volume.name.as_str();
     html! {
         @if open.is_some() {
@@ -199,13 +205,13 @@ fn details(copy: &CopyStatus) -> Markup {
             dl {
                 dt { "Data area" } dd { (copy.data.display()) }
                 dt { "Management area" } dd { (copy.metadata.display()) }
-                @if let Some(here) = &copy.here { (more(here)) }
+                @if let Some(here) = &copy.here { (local_details(here)) }
             }
         }
     }
 }
 
-fn more(here: &LocalReplica) -> Markup {
+fn local_details(here: &LocalReplica) -> Markup {
     let counters = &here.counters;
     html! {
         dt { "Epoch" } dd { (here.epoch.0) ", generation " (here.generation.0)  }
@@ -220,7 +226,7 @@ fn more(here: &LocalReplica) -> Markup {
     }
 }
 
-fn bar(progress: &ProgressView, copy: &CopyStatus) -> Markup {
+fn progress_bar(progress: &ProgressView, copy: &CopyStatus) -> Markup {
     html! {
         progress max=(progress.total.max(1)) value=(progress.done) aria-label={ "Progress on " (copy.server) } {}
         p {

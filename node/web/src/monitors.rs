@@ -21,7 +21,7 @@ pub fn page(seen: &PageContext<'_>) -> Result<Page, AppError> {
                 tbody { @for monitor in &monitors {
                     tr {
                         th scope="row" { (monitor.name) }
-                        td data-label="State" { (state(monitor)) }
+                        td data-label="State" { (state_badge(monitor)) }
                         td data-label="Type" { (monitor.kind) }
                         td data-label="Target" {
                             @if let Some(watches) = &monitor.watches { (resource_link(watches)) }
@@ -60,7 +60,7 @@ pub fn of(seen: &PageContext<'_>, resource: &ResourceName) -> Result<Markup, App
                 tbody { @for monitor in &monitors {
                     tr {
                         th scope="row" { (monitor.name) }
-                        td data-label="State" { (state(monitor)) }
+                        td data-label="State" { (state_badge(monitor)) }
                         td data-label="Result" { @for on in monitor.servers.iter().filter(|on| !on.detail.is_empty()) {
                             div { (on.server) ": " (on.detail) }
                         } }
@@ -72,7 +72,7 @@ pub fn of(seen: &PageContext<'_>, resource: &ResourceName) -> Result<Markup, App
     })
 }
 
-fn state(monitor: &MonitorStatus) -> Markup {
+fn state_badge(monitor: &MonitorStatus) -> Markup {
     html! {
         (monitor_state(monitor.state, monitor.suspended))
         @if let Some(aside) = monitor.aside() { " " (Badge::Aside.says(aside)) }

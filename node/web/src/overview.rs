@@ -15,20 +15,20 @@ use super::{
 };
 
 /// The number of recent events shown.
-const LATELY: usize = 10;
+const RECENT_EVENTS: usize = 10;
 /// The number of groups that fill a screen.
 const IN_SIGHT: usize = 10;
 
 pub fn page(seen: &PageContext<'_>) -> Result<Page, AppError> {
-    let lately = events::changes(seen, "", LATELY)?;
+    let recent = events::changes(seen, "", RECENT_EVENTS)?;
     let parts = vec![
         Part { id: "wrong", content: wrong(seen) },
-        Part { id: "where", content: places(seen) },
+        Part { id: "where", content: placement_view(seen) },
         Part {
             id: "lately",
             content: html! {
                 h2 { "Recent events" }
-                (events::table(&lately))
+                (events::table(&recent))
                 p {
                     a href="/events" { "All events" }
                     @if seen.may_act() { " · " a href="/logs" download { "Logs of all servers" } }
@@ -39,7 +39,7 @@ pub fn page(seen: &PageContext<'_>) -> Result<Page, AppError> {
     Ok(Page::new("Overview", parts))
 }
 
-fn places(seen: &PageContext<'_>) -> Markup {
+fn placement_view(seen: &PageContext<'_>) -> Markup {
     let state = seen.app.applied();
     let may = |group: &GroupStatus, server: &ServerStatus| {
         let config = state.groups.get(&group.name).and_then(|entry| entry.config.as_ref());

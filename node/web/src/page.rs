@@ -31,7 +31,7 @@ pub enum Badge {
 }
 
 impl Badge {
-    fn shape(self) -> (&'static str, &'static str) {
+    fn class_and_symbol(self) -> (&'static str, &'static str) {
         match self {
             Self::Good => ("good", "●"),
             Self::Going => ("going", "◐"),
@@ -44,26 +44,26 @@ impl Badge {
     }
 
     /// Renders a badge with this label.
-    pub fn says(self, word: impl std::fmt::Display) -> Markup {
-        let (class, shape) = self.shape();
+    pub fn says(self, label: impl std::fmt::Display) -> Markup {
+        let (class, shape) = self.class_and_symbol();
         // The no-break space keeps the shape beside the first word.
-        html! { span class={ "state " (class) } { i aria-hidden="true" { (shape) } "\u{a0}" (word) } }
+        html! { span class={ "state " (class) } { i aria-hidden="true" { (shape) } "\u{a0}" (label) } }
     }
 }
 
 pub fn group_state(state: GroupState) -> Markup {
-    let look = match state {
+    let badge = match state {
         GroupState::Online => Badge::Good,
         GroupState::Offline => Badge::Off,
         GroupState::OnlinePending | GroupState::OfflinePending => Badge::Going,
         GroupState::Error => Badge::Bad,
         GroupState::Unknown => Badge::Unknown,
     };
-    look.says(state)
+    badge.says(state)
 }
 
 pub fn resource_state(state: ResourceState) -> Markup {
-    let look = match state {
+    let badge = match state {
         ResourceState::Online => Badge::Good,
         ResourceState::Offline => Badge::Off,
         ResourceState::OnlinePending | ResourceState::OfflinePending => Badge::Going,
@@ -71,23 +71,23 @@ pub fn resource_state(state: ResourceState) -> Markup {
         ResourceState::OnlineFailure | ResourceState::OfflineFailure => Badge::Bad,
         ResourceState::Unknown => Badge::Unknown,
     };
-    look.says(state)
+    badge.says(state)
 }
 
 pub fn monitor_state(state: MonitorState, suspended: bool) -> Markup {
-    let look = match state {
+    let badge = match state {
         MonitorState::Normal => Badge::Good,
         MonitorState::Caution => Badge::Caution,
         MonitorState::Error => Badge::Bad,
         MonitorState::Unused => Badge::Off,
         MonitorState::Unknown => Badge::Unknown,
     };
-    look.says(tasuki_render::monitor_word(state, suspended))
+    badge.says(tasuki_render::monitor_word(state, suspended))
 }
 
 /// A server's state, worded as on the command line.
 pub fn server_state(server: &ServerStatus) -> Markup {
-    let look = match server.state {
+    let badge = match server.state {
         ServerState::Up if server.silent => Badge::Bad,
         ServerState::Up if server.caution => Badge::Caution,
         ServerState::Up if server.standby => Badge::Aside,
@@ -96,7 +96,7 @@ pub fn server_state(server: &ServerStatus) -> Markup {
         ServerState::Down | ServerState::NotHeard => Badge::Bad,
         ServerState::NotJoined => Badge::Off,
     };
-    look.says(tasuki_render::server_state(server).0)
+    badge.says(tasuki_render::server_state(server).0)
 }
 
 /// The context for rendering a page: the current cluster status and the caller.
@@ -157,7 +157,7 @@ impl Page {
 pub fn top(seen: &PageContext<'_>) -> Markup {
     let status = &seen.status;
     let health = health::health(status);
-    let look = match health.level {
+    let badge = match health.level {
         HealthLevel::Ok => Badge::Good,
         HealthLevel::Warning => Badge::Caution,
         HealthLevel::Critical => Badge::Bad,
@@ -170,7 +170,7 @@ pub fn top(seen: &PageContext<'_>) -> Markup {
     let confirmed = if status.confirmed { "confirmed by a quorum" } else { "no quorum" };
     html! {
         p.health {
-            (look.says(sentence))
+            (badge.says(sentence))
             " " @if health.level != HealthLevel::Ok { (health.because.first().map_or("", String::as_str)) }
         }
         @let unseen = seen.app.applied().alerts.unseen();
@@ -218,10 +218,10 @@ pub fn server_link(name: &ServerName) -> Markup {
 }
 
 /// A link to an action's confirmation page, styled as a button.
-pub fn action_link(word: &str, about: &str, fields: &[(&str, &str)]) -> Markup {
+pub fn action_link(caption: &str, about: &str, fields: &[(&str, &str)]) -> Markup {
     let fields: Vec<String> =
         fields.iter().map(|(name, value)| format!("{name}={}", quoted(value))).collect();
-    html! { a.act href={ "/plan?" (fields.join("&")) } aria-label={ (word) " " (about) } { (word) "…" } }
+    html! { a.act href={ "/plan?" (fields.join("&")) } aria-label={ (caption) " " (about) } { (caption) "…" } }
 }
 
 /// The actions on a group.
@@ -263,7 +263,7 @@ const PAGES: [(&str, &str, &str); 7] = [
 ];
 
 /// The dialog that lists the keyboard shortcuts.
-fn keys() -> Markup {
+fn shortcuts_dialog() -> Markup {
     let others = [("/", "search"), ("j, k", "next or previous table row"), ("?", "this list")];
     html! {
         footer {
@@ -313,7 +313,7 @@ pub fn document(seen: &PageContext<'_>, page: &Page, path: &str, others: &PeerUr
                     }
                 }
             }
-            (keys())
+            (shortcuts_dialog())
         },
     )
 }
@@ -358,7 +358,7 @@ mod tests {
     fn states_are_distinguishable_without_colours() {
         let all =
             [Badge::Good, Badge::Going, Badge::Caution, Badge::Bad, Badge::Off, Badge::Aside, Badge::Unknown];
-        let shapes: BTreeSet<&str> = all.iter().map(|look| look.shape().1).collect();
+        let shapes: BTreeSet<&str> = all.iter().map(|badge| badge.class_and_symbol().1).collect();
         assert_eq!(shapes.len(), all.len());
         assert!(Badge::Bad.says("<b>").into_string().contains("✖</i>\u{a0}&lt;b&gt;"));
     }

@@ -26,7 +26,7 @@ pub fn quoted(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
-fn unquoted(text: &str) -> String {
+fn percent_decoded(text: &str) -> String {
     percent_decode(text.as_bytes()).decode_utf8_lossy().into_owned()
 }
 
@@ -43,7 +43,7 @@ pub fn pairs(text: &str) -> Vec<(String, String)> {
     pairs
         .map(|pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (unquoted(&name.replace('+', " ")), unquoted(&value.replace('+', " ")))
+            (percent_decoded(&name.replace('+', " ")), percent_decoded(&value.replace('+', " ")))
         })
         .collect()
 }
@@ -51,16 +51,16 @@ pub fn pairs(text: &str) -> Vec<(String, String)> {
 /// The decoded segments of a path.
 #[must_use]
 pub fn segments(path: &str) -> Vec<String> {
-    path.split('/').filter(|part| !part.is_empty()).map(unquoted).collect()
+    path.split('/').filter(|part| !part.is_empty()).map(percent_decoded).collect()
 }
 
 /// The requested host and port, in lower case.
 #[must_use]
 pub fn host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
-    let said = headers.get(header::HOST).and_then(|value| value.to_str().ok());
+    let host_header = headers.get(header::HOST).and_then(|value| value.to_str().ok());
     uri.authority()
         .map(ToString::to_string)
-        .or_else(|| said.map(str::to_owned))
+        .or_else(|| host_header.map(str::to_owned))
         .map(|host| host.to_lowercase())
 }
 
@@ -93,15 +93,15 @@ pub fn check_host(host: Option<&str>, known: impl Fn(&str) -> bool) -> Result<()
 /// # Errors
 /// If the origin is another site, or the browser does not send it.
 pub fn check_origin(headers: &HeaderMap, host: &str) -> Result<(), HttpRejection> {
-    let said = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let own = match said("origin") {
+    let header_value = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let own = match header_value("origin") {
         Some(origin) => origin.to_lowercase() == format!("https://{host}"),
-        None => said("sec-fetch-site") == Some("same-origin"),
+        None => header_value("sec-fetch-site") == Some("same-origin"),
     };
     if own {
         return Ok(());
     }
-    let from = said("origin").unwrap_or("an unknown origin");
+    let from = header_value("origin").unwrap_or("an unknown origin");
     let text = format!("The request came from {from}, not from https://{host}: nothing was done.");
     Err(HttpRejection(StatusCode::FORBIDDEN, text))
 }

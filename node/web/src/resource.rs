@@ -38,10 +38,10 @@ pub async fn page(seen: &PageContext<'_>, name: &str, is_open: bool) -> Result<P
     let views = seen.app.resource_status(seen.by, Some(&name))?;
     let Some(view) = views.first() else { return Ok(Page::new("", Vec::new())) };
     let mut parts = vec![
-        Part { id: "how", content: how(seen, view) },
-        Part { id: "because", content: because(seen, view)? },
+        Part { id: "how", content: summary(seen, view) },
+        Part { id: "because", content: state_reasons(seen, view)? },
         Part { id: "monitors", content: monitors::of(seen, &name)? },
-        Part { id: "keys", content: keys(seen, &name) },
+        Part { id: "keys", content: configured_keys(seen, &name) },
     ];
     // This queries every server, so it runs only on an explicit page load.
     if !is_open {
@@ -58,7 +58,7 @@ pub async fn page(seen: &PageContext<'_>, name: &str, is_open: bool) -> Result<P
     Ok(Page::new(format!("Resource {name}"), parts))
 }
 
-fn how(seen: &PageContext<'_>, view: &ResourceView) -> Markup {
+fn summary(seen: &PageContext<'_>, view: &ResourceView) -> Markup {
     html! {
         dl {
             dt { "Type" } dd { (view.type_name) }
@@ -71,8 +71,8 @@ fn how(seen: &PageContext<'_>, view: &ResourceView) -> Markup {
                 @if seen.may_act() && view.group.is_none() { th scope="col" { "Actions" } }
             } }
             tbody {
-                @for instance in &view.instances { (row(seen, view, instance)) }
-                @for server in elsewhere(seen, view) {
+                @for instance in &view.instances { (instance_row(seen, view, instance)) }
+                @for server in other_servers(seen, view) {
                     tr {
                         th scope="row" { (server_link(&server)) }
                         td data-label="State" { (Badge::Off.says("not here")) }
@@ -86,7 +86,7 @@ fn how(seen: &PageContext<'_>, view: &ResourceView) -> Markup {
 }
 
 /// The other servers of its group.
-fn elsewhere(seen: &PageContext<'_>, view: &ResourceView) -> Vec<ServerName> {
+fn other_servers(seen: &PageContext<'_>, view: &ResourceView) -> Vec<ServerName> {
     let state = seen.app.applied();
     let config = view.group.as_ref().and_then(|group| state.groups.get(group)?.config.as_ref());
     let mut servers = config.map(|config| config.value.servers.clone()).unwrap_or_default();
@@ -95,15 +95,15 @@ fn elsewhere(seen: &PageContext<'_>, view: &ResourceView) -> Vec<ServerName> {
 }
 
 /// An instance's status as its owner reports it.
-fn said(seen: &PageContext<'_>, unit: &GroupName, name: &ResourceName) -> Option<ResourceStatus> {
+fn reported_status(seen: &PageContext<'_>, unit: &GroupName, name: &ResourceName) -> Option<ResourceStatus> {
     let group = seen.status.groups.iter().find(|group| group.name == *unit)?;
     group.resources.iter().find(|resource| resource.name == *name).cloned()
 }
 
-fn row(seen: &PageContext<'_>, view: &ResourceView, instance: &InstanceView) -> Markup {
-    let said = said(seen, &instance.unit, &view.name);
+fn instance_row(seen: &PageContext<'_>, view: &ResourceView, instance: &InstanceView) -> Markup {
+    let reported = reported_status(seen, &instance.unit, &view.name);
     // The four instance states do not distinguish failures, so prefer the owner's report.
-    let state = match (instance.state, said.map(|said| said.state)) {
+    let state = match (instance.state, reported.map(|reported| reported.state)) {
         (_, Some(state)) => state,
         (InstanceState::Online, None) => ResourceState::Online,
         (InstanceState::Offline, None) => ResourceState::Offline,
@@ -172,7 +172,7 @@ fn resource_actions(seen: &PageContext<'_>, view: &ResourceView) -> Markup {
 }
 
 /// The reasons for the resource's state, and its dependencies.
-fn because(seen: &PageContext<'_>, view: &ResourceView) -> Result<Markup, AppError> {
+fn state_reasons(seen: &PageContext<'_>, view: &ResourceView) -> Result<Markup, AppError> {
     let state = seen.app.applied();
     let mut needs: Vec<ResourceName> = Vec::new();
     let mut sentences = Vec::new();
@@ -200,7 +200,7 @@ fn because(seen: &PageContext<'_>, view: &ResourceView) -> Result<Markup, AppErr
             ul { @for need in &needs {
                 li {
                     (resource_link(need)) " "
-                    (resource_state(said(seen, unit, need).map_or(ResourceState::Offline, |said| said.state)))
+                    (resource_state(reported_status(seen, unit, need).map_or(ResourceState::Offline, |said| said.state)))
                 }
             } }
         }
@@ -208,7 +208,7 @@ fn because(seen: &PageContext<'_>, view: &ResourceView) -> Result<Markup, AppErr
 }
 
 /// The resource's configuration, without default values.
-fn keys(seen: &PageContext<'_>, name: &ResourceName) -> Markup {
+fn configured_keys(seen: &PageContext<'_>, name: &ResourceName) -> Markup {
     let config = seen.app.applied().config().map(|config| secrets::shown_to(seen.by, &config));
     let keys = config.and_then(|config| tasuki_config::resource_keys(&config, name)).unwrap_or_default();
     html! {

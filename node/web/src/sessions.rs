@@ -62,28 +62,34 @@ struct KnownBrowser {
 /// Issues and verifies sessions.
 #[derive(Debug)]
 pub struct Sessions {
-    voucher: TokenSigner,
+    signer: TokenSigner,
     /// The tokens already used on this server, kept until they expire.
-    used: Mutex<BTreeMap<u64, WallTime>>,
+    used_tokens: Mutex<BTreeMap<u64, WallTime>>,
 }
 
-fn after(now: WallTime, span: Duration) -> WallTime {
+fn expiry_after(now: WallTime, span: Duration) -> WallTime {
     WallTime(now.0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
 }
 
 impl Session {
     /// A session from a login link; `None` if the caller has no role.
     #[must_use]
-    pub fn of(guest: PendingLogin, now: WallTime) -> Option<Self> {
-        let role = tasuki_identity::Role::parse(guest.by.role.word())?;
-        Some(Self { name: guest.by.name, role, key: guest.key, password: None, until: after(now, LASTS) })
+    pub fn of(pending: PendingLogin, now: WallTime) -> Option<Self> {
+        let role = tasuki_identity::Role::parse(pending.by.role.word())?;
+        Some(Self {
+            name: pending.by.name,
+            role,
+            key: pending.key,
+            password: None,
+            until: expiry_after(now, LASTS),
+        })
     }
 
     /// A session from a verified password.
     #[must_use]
     pub fn by_password(name: &str, known: &Password, now: WallTime) -> Self {
         let (role, password) = (known.role, Some(known.since));
-        Self { name: name.to_owned(), role, key: None, password, until: after(now, LASTS) }
+        Self { name: name.to_owned(), role, key: None, password, until: expiry_after(now, LASTS) }
     }
 
     #[must_use]
@@ -110,7 +116,7 @@ impl Session {
 impl Sessions {
     #[must_use]
     pub fn new(voucher: TokenSigner) -> Self {
-        Self { voucher, used: Mutex::default() }
+        Self { signer: voucher, used_tokens: Mutex::default() }
     }
 
     fn verify_token<T: DeserializeOwned>(
@@ -119,13 +125,13 @@ impl Sessions {
         text: &str,
         registry: &State,
     ) -> Result<T, String> {
-        let content = self.voucher.vouched(purpose, text, registry)?;
+        let content = self.signer.vouched(purpose, text, registry)?;
         serde_json::from_slice(&content).map_err(|error| error.to_string())
     }
 
     fn sign_token(&self, purpose: &str, content: &impl Serialize) -> Result<String, AppError> {
         let content = serde_json::to_vec(content).map_err(|error| AppError::Failed(error.to_string()))?;
-        Ok(self.voucher.vouch(purpose, &content)?)
+        Ok(self.signer.vouch(purpose, &content)?)
     }
 
     /// The `Set-Cookie` value that starts a session.
@@ -134,20 +140,21 @@ impl Sessions {
     /// If signing fails.
     pub fn cookie(&self, session: &Session) -> Result<String, AppError> {
         let seconds = session.until.0.saturating_sub(wall_now().0) / 1000;
-        Ok(set(COOKIE_NAME, &self.sign_token(SESSION, session)?, seconds))
+        Ok(set_cookie_value(COOKIE_NAME, &self.sign_token(SESSION, session)?, seconds))
     }
 
     /// The `Set-Cookie` value that marks a browser as known; only for users with a password.
     pub fn known_cookie(&self, session: &Session, registry: &State) -> Option<String> {
         registry.password(&session.name)?;
-        let until = after(wall_now(), KNOWN_LASTS);
+        let until = expiry_after(wall_now(), KNOWN_LASTS);
         let known = KnownBrowser { name: session.name.clone(), until, id: rand::random() };
-        Some(set(KNOWN_NAME, &self.sign_token(KNOWN, &known).ok()?, KNOWN_LASTS.as_secs()))
+        Some(set_cookie_value(KNOWN_NAME, &self.sign_token(KNOWN, &known).ok()?, KNOWN_LASTS.as_secs()))
     }
 
     /// The browser's id, if this user has logged in with it before.
     pub fn knows(&self, headers: &HeaderMap, name: &str, registry: &State) -> Option<u64> {
-        let known: KnownBrowser = self.verify_token(KNOWN, cookie(headers, KNOWN_NAME)?, registry).ok()?;
+        let known: KnownBrowser =
+            self.verify_token(KNOWN, find_cookie(headers, KNOWN_NAME)?, registry).ok()?;
         (known.name == name && known.until > wall_now()).then_some(known.id)
     }
 
@@ -161,7 +168,7 @@ impl Sessions {
         registry: &State,
         now: WallTime,
     ) -> Result<Session, Option<String>> {
-        let text = cookie(headers, COOKIE_NAME).ok_or(None)?;
+        let text = find_cookie(headers, COOKIE_NAME).ok_or(None)?;
         let session: Session = self
             .verify_token(SESSION, text, registry)
             .map_err(|why| Some(format!("your session is invalid: {why}")))?;
@@ -184,7 +191,7 @@ impl Sessions {
     /// # Errors
     /// If signing fails.
     pub fn pass(&self, session: &Session) -> Result<String, AppError> {
-        let until = after(wall_now(), PASS_LASTS);
+        let until = expiry_after(wall_now(), PASS_LASTS);
         self.sign_token(PASS, &HandoverToken { session: session.clone(), until, id: rand::random() })
     }
 
@@ -197,7 +204,7 @@ impl Sessions {
         if pass.until <= now {
             return Err("the page was disconnected for too long".to_owned());
         }
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = self.used_tokens.lock().unwrap_or_else(PoisonError::into_inner);
         used.retain(|_, until| *until > now);
         if used.insert(pass.id, pass.until).is_some() {
             return Err("the token that moves your session was already used".to_owned());
@@ -212,15 +219,15 @@ impl Sessions {
 /// The `Set-Cookie` value that ends a session.
 #[must_use]
 pub fn forget() -> String {
-    set(COOKIE_NAME, "", 0)
+    set_cookie_value(COOKIE_NAME, "", 0)
 }
 
-fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+fn find_cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut all = cookies.flat_map(|value| value.split(';')).filter_map(|one| one.trim().split_once('='));
     all.find(|(found, _)| *found == name).map(|(_, value)| value)
 }
 
-fn set(name: &str, value: &str, seconds: u64) -> String {
+fn set_cookie_value(name: &str, value: &str, seconds: u64) -> String {
     format!("{name}={value}; Path=/; Max-Age={seconds}; Secure; HttpOnly; SameSite=Strict")
 }

@@ -73,25 +73,25 @@ impl WebSettings {
                 settings.addresses.push(address);
             } else if part.bytes().all(|byte| byte.is_ascii_digit()) {
                 settings.port =
-                    part.parse().ok().filter(|port| *port > 0).ok_or_else(|| meaningless(part))?;
-            } else if is_name(part) && part != "off" {
+                    part.parse().ok().filter(|port| *port > 0).ok_or_else(|| invalid_part_message(part))?;
+            } else if is_host_name(part) && part != "off" {
                 settings.names.push(part.to_lowercase());
             } else {
-                return Err(meaningless(part));
+                return Err(invalid_part_message(part));
             }
         }
         Ok(Some(settings))
     }
 }
 
-fn is_name(part: &str) -> bool {
+fn is_host_name(part: &str) -> bool {
     let label = |label: &str| {
         !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
     part.len() < 254 && part.split('.').all(label)
 }
 
-fn meaningless(part: &str) -> String {
+fn invalid_part_message(part: &str) -> String {
     format!(
         "{VARIABLE}: {part:?} is invalid; use on, off, or a port, addresses and names: \
          `29003 192.0.2.10 cluster.example.com`"

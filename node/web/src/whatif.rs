@@ -37,7 +37,7 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
         }
     };
     let content = if off.is_empty() {
-        each_loss(&seen.app.plan_matrix(seen.by).await?)
+        single_failures_table(&seen.app.plan_matrix(seen.by).await?)
     } else {
         let names = off.iter().map(ServerName::as_str).collect::<Vec<_>>().join(", ");
         let plan = seen
@@ -50,7 +50,7 @@ pub async fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppEr
     Ok(Page::new("What if", parts))
 }
 
-fn each_loss(rows: &[MatrixRow]) -> Markup {
+fn single_failures_table(rows: &[MatrixRow]) -> Markup {
     html! {
         h2 { "Single failures" }
         table.cards {

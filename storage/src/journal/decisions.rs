@@ -76,11 +76,11 @@ struct Id {
 pub struct Decisions {
     dir: PathBuf,
     keep: usize,
-    bytes: u64,
+    max_bytes: u64,
     current: File,
-    in_current: usize,
-    size: u64,
-    next: u64,
+    current_lines: usize,
+    current_size: u64,
+    next_id: u64,
 }
 
 impl Decisions {
@@ -91,10 +91,10 @@ impl Decisions {
     pub fn open(dir: &Path, keep: usize) -> Result<Self, StoreError> {
         fs::create_dir_all(dir).map_err(|e| StoreError::io("create", dir, e))?;
         let path = dir.join(CURRENT);
-        let (records, lines) = read::<Id>(&path)?;
+        let (records, lines) = read_records::<Id>(&path)?;
         let last = match records.last() {
             Some(last) => Some(last.id),
-            None => read::<Id>(&dir.join(BEFORE))?.0.last().map(|last| last.id),
+            None => read_records::<Id>(&dir.join(BEFORE))?.0.last().map(|last| last.id),
         };
         let mut current = open_for_append(&path)?;
         let size = current.metadata().map_err(|e| StoreError::io("read", &path, e))?.len();
@@ -105,18 +105,18 @@ impl Decisions {
         Ok(Self {
             dir: dir.to_owned(),
             keep: keep.max(1),
-            bytes: u64::MAX,
+            max_bytes: u64::MAX,
             current,
-            in_current: lines,
-            size,
-            next: last.map_or(1, |last| last + 1),
+            current_lines: lines,
+            current_size: size,
+            next_id: last.map_or(1, |last| last + 1),
         })
     }
 
     /// Limits the size of each file, even if fewer records are then kept.
     #[must_use]
     pub fn at_most(self, bytes: u64) -> Self {
-        Self { bytes, ..self }
+        Self { max_bytes: bytes, ..self }
     }
 
     /// Adds a record and returns the id that it got.
@@ -126,21 +126,23 @@ impl Decisions {
     pub fn append(&mut self, mut decision: Decision) -> Result<u64, StoreError> {
         let path = self.dir.join(CURRENT);
         let failed = |e: io::Error| StoreError::io("write", &path, e);
-        decision.id = self.next;
-        let mut line = line_of(&decision).map_err(failed)?;
-        if length(&line) > self.bytes {
+        decision.id = self.next_id;
+        let mut line = encode_line(&decision).map_err(failed)?;
+        if line_len(&line) > self.max_bytes {
             decision.input = serde_json::Value::Null;
-            line = line_of(&decision).map_err(failed)?;
+            line = encode_line(&decision).map_err(failed)?;
         }
-        if self.in_current >= self.keep || self.size.saturating_add(length(&line)) > self.bytes {
+        if self.current_lines >= self.keep
+            || self.current_size.saturating_add(line_len(&line)) > self.max_bytes
+        {
             fs::rename(&path, self.dir.join(BEFORE)).map_err(failed)?;
             self.current = open_for_append(&path)?;
-            (self.in_current, self.size) = (0, 0);
+            (self.current_lines, self.current_size) = (0, 0);
         }
         self.current.write_all(line.as_bytes()).map_err(failed)?;
-        self.in_current += 1;
-        self.size += length(&line);
-        self.next += 1;
+        self.current_lines += 1;
+        self.current_size += line_len(&line);
+        self.next_id += 1;
         Ok(decision.id)
     }
 
@@ -149,8 +151,8 @@ impl Decisions {
     /// # Errors
     /// When the files cannot be read.
     pub fn list(&self, limit: usize) -> Result<Vec<Decision>, StoreError> {
-        let mut all: VecDeque<Decision> = read(&self.dir.join(BEFORE))?.0.into();
-        all.extend(read(&self.dir.join(CURRENT))?.0);
+        let mut all: VecDeque<Decision> = read_records(&self.dir.join(BEFORE))?.0.into();
+        all.extend(read_records(&self.dir.join(CURRENT))?.0);
         all.drain(..all.len().saturating_sub(limit.min(self.keep)));
         Ok(all.into())
     }
@@ -171,8 +173,8 @@ impl Decisions {
 /// When the files cannot be read.
 pub fn summaries(dir: &Path, limit: usize) -> Result<Vec<Summary>, StoreError> {
     // The newer file first: a rotation in between then duplicates records instead of losing them.
-    let newer = read::<SummaryRecord>(&dir.join(CURRENT))?.0;
-    let older = read::<SummaryRecord>(&dir.join(BEFORE))?.0;
+    let newer = read_records::<SummaryRecord>(&dir.join(CURRENT))?.0;
+    let older = read_records::<SummaryRecord>(&dir.join(BEFORE))?.0;
     let mut all: BTreeMap<u64, SummaryRecord> = older.into_iter().map(|short| (short.id, short)).collect();
     all.extend(newer.into_iter().map(|short| (short.id, short)));
     let left_out = all.len().saturating_sub(limit);
@@ -197,22 +199,22 @@ pub fn find(dir: &Path, id: u64) -> Result<Option<Decision>, StoreError> {
     for name in [CURRENT, BEFORE] {
         // Parse the ids first: inputs are large, and only one is needed.
         let path = dir.join(name);
-        for line in lines(&contents(&path)?) {
-            if record::<Id>(line).is_some_and(|short| short.id == id) {
-                return Ok(record(line));
+        for line in lines(&read_or_empty(&path)?) {
+            if parse_record::<Id>(line).is_some_and(|short| short.id == id) {
+                return Ok(parse_record(line));
             }
         }
     }
     Ok(None)
 }
 
-fn line_of(decision: &Decision) -> io::Result<String> {
+fn encode_line(decision: &Decision) -> io::Result<String> {
     let json = serde_json::to_string(&Marked::new(decision))?;
     // Starts with a newline, so that a record is never appended to a torn one.
     Ok(format!("\n{:08x} {json}\n", crc32fast::hash(json.as_bytes())))
 }
 
-fn length(line: &str) -> u64 {
+fn line_len(line: &str) -> u64 {
     u64::try_from(line.len()).unwrap_or(u64::MAX)
 }
 
@@ -221,12 +223,12 @@ fn open_for_append(path: &Path) -> Result<File, StoreError> {
 }
 
 /// The intact records of a file, and its number of non-empty lines.
-fn read<T: DeserializeOwned>(path: &Path) -> Result<(Vec<T>, usize), StoreError> {
-    let bytes = contents(path)?;
-    Ok((lines(&bytes).filter_map(record).collect(), lines(&bytes).count()))
+fn read_records<T: DeserializeOwned>(path: &Path) -> Result<(Vec<T>, usize), StoreError> {
+    let bytes = read_or_empty(path)?;
+    Ok((lines(&bytes).filter_map(parse_record).collect(), lines(&bytes).count()))
 }
 
-fn contents(path: &Path) -> Result<Vec<u8>, StoreError> {
+fn read_or_empty(path: &Path) -> Result<Vec<u8>, StoreError> {
     match fs::read(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         other => other.map_err(|e| StoreError::io("read", path, e)),
@@ -237,7 +239,7 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes.split(|byte| *byte == b'\n').filter(|line| !line.is_empty())
 }
 
-fn record<T: DeserializeOwned>(line: &[u8]) -> Option<T> {
+fn parse_record<T: DeserializeOwned>(line: &[u8]) -> Option<T> {
     let (crc, json) = (line.get(..8)?, line.get(9..)?);
     let crc = u32::from_str_radix(std::str::from_utf8(crc).ok()?, 16).ok()?;
     (crc32fast::hash(json) == crc).then(|| serde_json::from_slice(json).ok())?

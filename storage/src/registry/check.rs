@@ -15,14 +15,17 @@ use crate::{
 };
 
 /// Checks the log, and that the snapshot covers everything that was purged. Returns the last purged id.
-pub(crate) fn log(engine: &Engine, snapshot: Option<&StoredSnapshot>) -> Result<Option<LogId>, StoreError> {
+pub(crate) fn verify_log(
+    engine: &Engine,
+    snapshot: Option<&StoredSnapshot>,
+) -> Result<Option<LogId>, StoreError> {
     let damaged = |what: String| StoreError::damaged(engine.dir(), what);
     let purged = engine.read::<Option<LogId>>(keys::PURGED_KEY);
     let purged = purged.map_err(|e| damaged(format!("the purge record: {e}")))?.flatten();
     let covered = snapshot.and_then(|snapshot| snapshot.meta.last_log_id);
     let base = match purged {
         Some(purged) if covered.is_none_or(|covered| covered.index < purged.index) => {
-            fall_back(engine, purged, covered)?
+            verify_snapshot_fallback(engine, purged, covered)?
         }
         other => other,
     };
@@ -46,7 +49,11 @@ pub(crate) fn log(engine: &Engine, snapshot: Option<&StoredSnapshot>) -> Result<
 
 /// The newest snapshot is unreadable, and an older one is used. That is sound only if the log still has every
 /// entry from there to the purge point (see `LogStore::purge`).
-fn fall_back(engine: &Engine, purged: LogId, covered: Option<LogId>) -> Result<Option<LogId>, StoreError> {
+fn verify_snapshot_fallback(
+    engine: &Engine,
+    purged: LogId,
+    covered: Option<LogId>,
+) -> Result<Option<LogId>, StoreError> {
     let lost = |what: String| StoreError::damaged(engine.dir(), what);
     let from = covered.map_or(0, |covered| covered.index + 1);
     let mut last: Option<LogId> = None;

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::{OpenOptions, keys};
 use crate::{
     StoreError,
-    error::{from_sled, is_full},
+    error::{from_sled, is_disk_full},
 };
 
 /// The polling interval for a lock that another opener holds.
@@ -33,21 +33,22 @@ pub(crate) struct Engine {
     dir: PathBuf,
     reserve: u64,
     _lock: File,
-    held: watch::Sender<()>,
+    drop_tx: watch::Sender<()>,
 }
 
 impl Engine {
     pub(crate) fn open(dir: &Path, options: &OpenOptions) -> Result<Self, StoreError> {
         fs::create_dir_all(dir).map_err(|e| StoreError::io("create", dir, e))?;
         let until = Instant::now() + options.patience;
-        let lock = lock(dir, until)?;
-        let folder = dir.join("registry.sled");
+        let lock = lock_directory(dir, until)?;
+        let directory = dir.join("registry.sled");
         check_space(dir, options.reserve / 2).map_err(|e| StoreError::io("open", dir, e))?;
-        remove_unfinished(&folder).map_err(|e| StoreError::io("clean", &folder, e))?;
-        let db = open_sled(dir, &folder, options.cache, until)?;
-        let tree = |name: &str| db.open_tree(name).map_err(|e| StoreError::io("open", &folder, from_sled(e)));
+        remove_unfinished(&directory).map_err(|e| StoreError::io("clean", &directory, e))?;
+        let db = open_sled(dir, &directory, options.cache, until)?;
+        let tree =
+            |name: &str| db.open_tree(name).map_err(|e| StoreError::io("open", &directory, from_sled(e)));
         let (log, meta) = (tree(keys::LOG_TREE)?, tree(keys::META_TREE)?);
-        let data = folder.join("db");
+        let data = directory.join("db");
         let file = File::options()
             .read(true)
             .write(true)
@@ -55,11 +56,20 @@ impl Engine {
             .map_err(|e| StoreError::io("open", &data, e))?;
         // sled syncs neither the files that it creates once nor its directory entries, and its start-up
         // snapshot has a new name at every opening.
-        for path in [&folder.join("conf"), &folder.join("blobs"), &folder, dir, parent(dir)] {
+        for path in [&directory.join("conf"), &directory.join("blobs"), &directory, dir, parent(dir)] {
             sync_path(path).map_err(|e| StoreError::io("sync", path, e))?;
         }
         let (held, _) = watch::channel(());
-        Ok(Self { log, meta, db, file, dir: dir.to_owned(), reserve: options.reserve, _lock: lock, held })
+        Ok(Self {
+            log,
+            meta,
+            db,
+            file,
+            dir: dir.to_owned(),
+            reserve: options.reserve,
+            _lock: lock,
+            drop_tx: held,
+        })
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -68,7 +78,7 @@ impl Engine {
 
     /// A channel that closes when the engine is dropped.
     pub(crate) fn drop_signal(&self) -> watch::Receiver<()> {
-        self.held.subscribe()
+        self.drop_tx.subscribe()
     }
 
     /// Everything written so far is on the disk when this returns.
@@ -78,7 +88,7 @@ impl Engine {
     }
 
     /// Wraps a sled error with the directory and an error code.
-    pub(crate) fn failed(&self, what: &'static str, error: sled::Error) -> StoreError {
+    pub(crate) fn sled_error(&self, what: &'static str, error: sled::Error) -> StoreError {
         StoreError::io(what, &self.dir, from_sled(error))
     }
 
@@ -89,20 +99,20 @@ impl Engine {
     }
 
     pub(crate) fn read<T: DeserializeOwned>(&self, key: &str) -> io::Result<Option<T>> {
-        let Some(json) = self.meta.get(key).map_err(|e| self.failed("read", e))? else { return Ok(None) };
+        let Some(json) = self.meta.get(key).map_err(|e| self.sled_error("read", e))? else { return Ok(None) };
         Ok(Some(serde_json::from_slice(&json)?))
     }
 
     /// Not on the disk before the next [`Engine::sync`].
     pub(crate) fn write<T: Serialize>(&self, key: &str, value: &T) -> io::Result<()> {
-        self.meta.insert(key, serde_json::to_vec(value)?).map_err(|e| self.failed("write", e))?;
+        self.meta.insert(key, serde_json::to_vec(value)?).map_err(|e| self.sled_error("write", e))?;
         Ok(())
     }
 }
 
 /// Waits briefly for an opener that is closing: its flusher and sled's background tasks end shortly after its
 /// last user.
-fn lock(dir: &Path, until: Instant) -> Result<File, StoreError> {
+fn lock_directory(dir: &Path, until: Instant) -> Result<File, StoreError> {
     let path = dir.join("lock");
     let file = File::options()
         .create(true)
@@ -131,11 +141,11 @@ fn check_space(dir: &Path, reserve: u64) -> io::Result<()> {
 /// sled writes a start-up snapshot when it is opened. If a kill, a power loss or a full disk leaves that
 /// half-written, sled takes it for the newest and reports the store as permanently corrupt. It is only a
 /// cache of sled's log, so it can be removed.
-fn remove_unfinished(folder: &Path) -> io::Result<()> {
-    if !folder.exists() {
+fn remove_unfinished(dir: &Path) -> io::Result<()> {
+    if !dir.exists() {
         return Ok(());
     }
-    for file in fs::read_dir(folder)? {
+    for file in fs::read_dir(dir)? {
         let path = file?.path();
         if path.extension().is_some_and(|ending| ending == "generating") {
             tracing::warn!(path = %path.display(), "removing a start-up snapshot that was not finished");
@@ -145,9 +155,9 @@ fn remove_unfinished(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn open_sled(dir: &Path, folder: &Path, cache: u64, until: Instant) -> Result<sled::Db, StoreError> {
+fn open_sled(dir: &Path, directory: &Path, cache: u64, until: Instant) -> Result<sled::Db, StoreError> {
     let config = sled::Config::new()
-        .path(folder)
+        .path(directory)
         .flush_every_ms(None)
         .cache_capacity(cache)
         .mode(sled::Mode::HighThroughput);
@@ -158,9 +168,9 @@ fn open_sled(dir: &Path, folder: &Path, cache: u64, until: Instant) -> Result<sl
             Err(e) => return Err(StoreError::damaged(dir, e)),
         };
         if !error.to_string().contains("could not acquire lock") {
-            return Err(match is_full(&error) {
+            return Err(match is_disk_full(&error) {
                 true => StoreError::DiskFull { dir: dir.to_owned() },
-                false => StoreError::io("open", folder, error),
+                false => StoreError::io("open", directory, error),
             });
         }
         if Instant::now() >= until {

@@ -14,7 +14,7 @@ use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 
 use super::{Flush, engine::Engine};
-use crate::{StoreError, error::copy_of, raft_types::Registry};
+use crate::{StoreError, error::clone_io_error, raft_types::Registry};
 
 /// The flusher's nice value: every acknowledgement and vote waits for this thread.
 const NICE: i32 = -15;
@@ -62,19 +62,19 @@ impl Flusher {
 
     /// Completes `flushed` once everything written so far is on the disk.
     pub(crate) fn complete(&self, flushed: IOFlushed<Registry>) -> io::Result<()> {
-        self.hand_over(Waiter::Append(flushed))
+        self.submit(Waiter::Append(flushed))
     }
 
     /// Returns once everything written so far is on the disk.
     pub(crate) async fn barrier(&self) -> io::Result<()> {
         let (done, waiting) = oneshot::channel();
-        self.hand_over(Waiter::Barrier(done))?;
-        waiting.await.map_err(|_| gone())?
+        self.submit(Waiter::Barrier(done))?;
+        waiting.await.map_err(|_| flusher_ended())?
     }
 
-    fn hand_over(&self, waiter: Waiter) -> io::Result<()> {
+    fn submit(&self, waiter: Waiter) -> io::Result<()> {
         match self {
-            Self::Grouped(queue) => queue.send(waiter).map_err(|_| gone()),
+            Self::Grouped(queue) => queue.send(waiter).map_err(|_| flusher_ended()),
             Self::Inline(engine) => {
                 waiter.complete(engine.sync().map_err(io::Error::from));
                 Ok(())
@@ -83,7 +83,7 @@ impl Flusher {
     }
 }
 
-fn gone() -> io::Error {
+fn flusher_ended() -> io::Error {
     io::Error::other("the registry's flusher has ended")
 }
 
@@ -100,7 +100,7 @@ fn flush_groups(engine: &Engine, waiting: &mpsc::Receiver<Waiter>) {
             failed = Some(error.into());
         }
         for waiter in group {
-            waiter.complete(failed.as_ref().map_or(Ok(()), |error| Err(copy_of(error))));
+            waiter.complete(failed.as_ref().map_or(Ok(()), |error| Err(clone_io_error(error))));
         }
     }
 }

@@ -42,7 +42,7 @@ pub fn left_over(dir: &Path, options: &OpenOptions) -> Result<SurvivingRegistry,
     migrate::to_current_format(&engine)?;
     identity::check(&engine, options)?;
     let snapshot = SnapshotStore::on_disk(&dir.join("snapshots"))?.newest()?;
-    check::log(&engine, snapshot.as_ref())?;
+    check::verify_log(&engine, snapshot.as_ref())?;
     let damaged = |what: String| StoreError::damaged(dir, what);
     let mut found = SurvivingRegistry::default();
     let mut next = 0;

@@ -36,7 +36,7 @@ pub struct ExpectedIdentity {
 }
 
 impl ExpectedIdentity {
-    fn agrees_with(&self, found: &Identity) -> bool {
+    fn matches(&self, found: &Identity) -> bool {
         self.server == found.server
             && self.lineage.as_ref().is_none_or(|lineage| *lineage == found.lineage)
             && self.raft_id.is_none_or(|id| id == found.raft_id)
@@ -68,7 +68,7 @@ pub(crate) fn check(engine: &Engine, options: &OpenOptions) -> Result<(), StoreE
         return Err(StoreError::Lost { dir, server });
     }
     match (found, &options.expected) {
-        (Some(found), Some(expected)) if !expected.agrees_with(&found) => {
+        (Some(found), Some(expected)) if !expected.matches(&found) => {
             Err(StoreError::OtherServer { dir, found, expected: expected.to_string() })
         }
         _ => Ok(()),

@@ -51,7 +51,7 @@ pub(crate) fn part_key(index: u64, part: u16) -> PartKey {
 }
 
 /// Index and part of a key; `None` when it is not one of ours.
-pub(crate) fn read_key(key: &[u8]) -> Option<(u64, u16)> {
+pub(crate) fn parse_key(key: &[u8]) -> Option<(u64, u16)> {
     let index = key.get(..8)?.try_into().ok()?;
     let part = key.get(8..)?.try_into().ok()?;
     Some((u64::from_be_bytes(index), u16::from_be_bytes(part)))
@@ -104,7 +104,7 @@ mod tests {
             let parts = split(7, &json).unwrap();
             assert!(parts.iter().all(|(_, bytes)| bytes.len() <= PART_MAX));
             assert_eq!(parts.len(), (size + HEADER).div_ceil(PART_MAX));
-            assert_eq!(read_key(&parts[0].0), Some((7, 0)));
+            assert_eq!(parse_key(&parts[0].0), Some((7, 0)));
             assert_eq!(join(&joined(&parts)), Ok(&json[..]));
         }
     }

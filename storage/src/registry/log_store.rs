@@ -30,7 +30,7 @@ use crate::{
 pub struct LogStore {
     engine: Arc<Engine>,
     flusher: Flusher,
-    shelf: SnapshotStore,
+    snapshots: SnapshotStore,
     /// The purge point that Raft sees; earlier entries may remain for an older snapshot.
     purged: Arc<Mutex<Option<LogId>>>,
 }
@@ -39,10 +39,10 @@ impl LogStore {
     pub(crate) fn new(
         engine: Arc<Engine>,
         flusher: Flusher,
-        shelf: SnapshotStore,
+        snapshots: SnapshotStore,
         purged: Option<LogId>,
     ) -> Self {
-        Self { engine, flusher, shelf, purged: Arc::new(Mutex::new(purged)) }
+        Self { engine, flusher, snapshots, purged: Arc::new(Mutex::new(purged)) }
     }
 
     fn purged(&self) -> MutexGuard<'_, Option<LogId>> {
@@ -57,9 +57,9 @@ impl LogStore {
     fn remove(&self, indexes: Range<u64>) -> io::Result<()> {
         let mut batch = sled::Batch::default();
         for key in self.engine.log.range(keys::key_range(indexes)).keys() {
-            batch.remove(key.map_err(|e| self.engine.failed("read", e))?);
+            batch.remove(key.map_err(|e| self.engine.sled_error("read", e))?);
         }
-        Ok(self.engine.log.apply_batch(batch).map_err(|e| self.engine.failed("write", e))?)
+        Ok(self.engine.log.apply_batch(batch).map_err(|e| self.engine.sled_error("write", e))?)
     }
 }
 
@@ -68,7 +68,7 @@ impl RaftLogReader<Registry> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        let wanted = indexes(&range);
+        let wanted = index_range(&range);
         let first = self.purged().map_or(0, |purged| purged.index + 1);
         let wanted = wanted.start.max(first)..wanted.end;
         if wanted.is_empty() {
@@ -87,8 +87,8 @@ impl RaftLogStorage<Registry> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<Registry>, io::Error> {
         let purged = *self.purged();
-        let last = self.engine.log.last().map_err(|e| self.engine.failed("read", e))?;
-        let last = last.and_then(|(key, _)| keys::read_key(&key)).map(|(index, _)| index);
+        let last = self.engine.log.last().map_err(|e| self.engine.sled_error("read", e))?;
+        let last = last.and_then(|(key, _)| keys::parse_key(&key)).map(|(index, _)| index);
         let last = last.filter(|last| purged.is_none_or(|purged| *last > purged.index));
         let last = match last {
             Some(index) => self.log_id_at(index)?,
@@ -132,7 +132,7 @@ impl RaftLogStorage<Registry> for LogStore {
                 batch.insert(&key, bytes);
             }
         }
-        self.engine.log.apply_batch(batch).map_err(|e| self.engine.failed("write", e))?;
+        self.engine.log.apply_batch(batch).map_err(|e| self.engine.sled_error("write", e))?;
         self.flusher.complete(flushed)
     }
 
@@ -149,7 +149,7 @@ impl RaftLogStorage<Registry> for LogStore {
         self.engine.write(keys::PURGED_KEY, &Some(upto))?;
         *self.purged() = Some(upto);
         let removable = match own {
-            true => self.shelf.older_covers()?.min(upto.index + 1),
+            true => self.snapshots.older_covered_entries()?.min(upto.index + 1),
             false => upto.index + 1,
         };
         self.remove(0..removable)
@@ -157,7 +157,7 @@ impl RaftLogStorage<Registry> for LogStore {
 }
 
 /// The indexes that a range names.
-pub(crate) fn indexes(range: &impl RangeBounds<u64>) -> Range<u64> {
+pub(crate) fn index_range(range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
         Bound::Excluded(start) => start.saturating_add(1),
@@ -179,7 +179,7 @@ pub(crate) struct EntryBytes {
 
 impl EntryBytes {
     fn decode(&self) -> io::Result<Entry> {
-        serde_json::from_slice(&self.json).map_err(|e| invalid(self.index, &e.to_string()))
+        serde_json::from_slice(&self.json).map_err(|e| invalid_entry(self.index, &e.to_string()))
     }
 }
 
@@ -200,26 +200,26 @@ impl Iterator for Entries {
             Ok(part) => part,
             Err(e) => return Some(Err(from_sled(e))),
         };
-        let Some((index, part)) = keys::read_key(&key) else {
-            return Some(Err(invalid(0, "a key of the log cannot be read")));
+        let Some((index, part)) = keys::parse_key(&key) else {
+            return Some(Err(invalid_entry(0, "a key of the log cannot be read")));
         };
         if part != 0 {
-            return Some(Err(invalid(index, "its first part is missing")));
+            return Some(Err(invalid_entry(index, "its first part is missing")));
         }
         let mut whole = first.to_vec();
         while let Some(Ok((_, bytes))) = self.parts.next_if(|part| match part {
-            Ok((key, _)) => keys::read_key(key).is_some_and(|(other, _)| other == index),
+            Ok((key, _)) => keys::parse_key(key).is_some_and(|(other, _)| other == index),
             Err(_) => false,
         }) {
             whole.extend_from_slice(&bytes);
         }
         Some(match keys::join(&whole) {
             Ok(json) => Ok(EntryBytes { index, json: json.to_vec() }),
-            Err(why) => Err(invalid(index, why)),
+            Err(why) => Err(invalid_entry(index, why)),
         })
     }
 }
 
-fn invalid(index: u64, why: &str) -> io::Error {
+fn invalid_entry(index: u64, why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("log entry {index}: {why}"))
 }

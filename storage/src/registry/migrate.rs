@@ -6,9 +6,9 @@ use crate::StoreError;
 /// Upgrades step by step. A crash in the middle leaves the old format in force; the next opening
 /// starts over.
 pub(crate) fn to_current_format(engine: &Engine) -> Result<(), StoreError> {
-    match found(engine)? {
+    match stored_format(engine)? {
         StoredFormat::Nothing => set_format(engine),
-        StoredFormat::Format(0) => from_v0(engine),
+        StoredFormat::Format(0) => upgrade_from_v0(engine),
         StoredFormat::Format(keys::FORMAT) => drop_v0(engine),
         StoredFormat::Format(found) => {
             Err(StoreError::NewerFormat { dir: engine.dir().to_owned(), found, known: keys::FORMAT })
@@ -21,8 +21,8 @@ enum StoredFormat {
     Format(u32),
 }
 
-fn found(engine: &Engine) -> Result<StoredFormat, StoreError> {
-    let format = engine.meta.get(keys::FORMAT_KEY).map_err(|e| fail(engine, e))?;
+fn stored_format(engine: &Engine) -> Result<StoredFormat, StoreError> {
+    let format = engine.meta.get(keys::FORMAT_KEY).map_err(|e| upgrade_error(engine, e))?;
     match format {
         Some(bytes) => {
             let bytes = bytes.as_ref().try_into();
@@ -38,20 +38,23 @@ fn found(engine: &Engine) -> Result<StoredFormat, StoreError> {
 }
 
 fn set_format(engine: &Engine) -> Result<(), StoreError> {
-    engine.meta.insert(keys::FORMAT_KEY, &keys::FORMAT.to_be_bytes()).map_err(|e| fail(engine, e))?;
+    engine
+        .meta
+        .insert(keys::FORMAT_KEY, &keys::FORMAT.to_be_bytes())
+        .map_err(|e| upgrade_error(engine, e))?;
     engine.sync()
 }
 
 /// Format 0 kept each entry whole; format 1 keeps it in parts with a checksum.
-fn from_v0(engine: &Engine) -> Result<(), StoreError> {
-    let open = |name: &str| engine.db.open_tree(name).map_err(|e| fail(engine, e));
+fn upgrade_from_v0(engine: &Engine) -> Result<(), StoreError> {
+    let open = |name: &str| engine.db.open_tree(name).map_err(|e| upgrade_error(engine, e));
     let (old_log, old_meta) = (open(keys::V0_LOG_TREE)?, open(keys::V0_META_TREE)?);
     tracing::info!(entries = old_log.len(), dir = %engine.dir().display(), "upgrading the registry's format 0 to 1");
     // Clear what an unfinished upgrade left behind.
-    engine.log.clear().map_err(|e| fail(engine, e))?;
+    engine.log.clear().map_err(|e| upgrade_error(engine, e))?;
 
     for entry in old_log.iter() {
-        let (key, json) = entry.map_err(|e| fail(engine, e))?;
+        let (key, json) = entry.map_err(|e| upgrade_error(engine, e))?;
         let index = key.as_ref().try_into().map(u64::from_be_bytes);
         let index = index.map_err(|_| StoreError::damaged(engine.dir(), "an entry without an index"))?;
         let parts = keys::split(index, &json)
@@ -60,11 +63,11 @@ fn from_v0(engine: &Engine) -> Result<(), StoreError> {
         for (key, bytes) in parts {
             batch.insert(&key, bytes);
         }
-        engine.log.apply_batch(batch).map_err(|e| fail(engine, e))?;
+        engine.log.apply_batch(batch).map_err(|e| upgrade_error(engine, e))?;
     }
     for key in [keys::VOTE_KEY, keys::COMMITTED_KEY, keys::PURGED_KEY] {
-        if let Some(json) = old_meta.get(key).map_err(|e| fail(engine, e))? {
-            engine.meta.insert(key, json).map_err(|e| fail(engine, e))?;
+        if let Some(json) = old_meta.get(key).map_err(|e| upgrade_error(engine, e))? {
+            engine.meta.insert(key, json).map_err(|e| upgrade_error(engine, e))?;
         }
     }
     // Order: sync the new data, then switch the format, then delete the old data.
@@ -78,7 +81,7 @@ fn from_v0(engine: &Engine) -> Result<(), StoreError> {
 fn drop_v0(engine: &Engine) -> Result<(), StoreError> {
     for name in [keys::V0_LOG_TREE, keys::V0_META_TREE] {
         if has_tree(engine, name) {
-            engine.db.drop_tree(name).map_err(|e| fail(engine, e))?;
+            engine.db.drop_tree(name).map_err(|e| upgrade_error(engine, e))?;
         }
     }
     Ok(())
@@ -88,6 +91,6 @@ fn has_tree(engine: &Engine, name: &str) -> bool {
     engine.db.tree_names().iter().any(|found| found.as_ref() == name.as_bytes())
 }
 
-fn fail(engine: &Engine, error: sled::Error) -> StoreError {
-    engine.failed("read or upgrade", error)
+fn upgrade_error(engine: &Engine, error: sled::Error) -> StoreError {
+    engine.sled_error("read or upgrade", error)
 }

@@ -34,7 +34,7 @@ pub use self::{
     log_store::LogStore,
     state_machine::{SnapshotBuilder, StateMachine},
 };
-pub(crate) use self::{log_store::indexes, snapshot::SnapshotStore};
+pub(crate) use self::{log_store::index_range, snapshot::SnapshotStore};
 use crate::StoreError;
 
 /// How writes are synced.
@@ -111,14 +111,14 @@ pub fn open(dir: &Path, options: &OpenOptions) -> Result<RegistryStore, StoreErr
     let engine = Arc::new(Engine::open(dir, options)?);
     migrate::to_current_format(&engine)?;
     identity::check(&engine, options)?;
-    let shelf = SnapshotStore::on_disk(&dir.join("snapshots"))?;
-    let snapshot = shelf.newest()?;
-    let purged = check::log(&engine, snapshot.as_ref())?;
+    let snapshots = SnapshotStore::on_disk(&dir.join("snapshots"))?;
+    let snapshot = snapshots.newest()?;
+    let purged = check::verify_log(&engine, snapshot.as_ref())?;
     engine.sync()?;
 
     let flusher = Flusher::start(&engine, options.flush)?;
-    let log = LogStore::new(Arc::clone(&engine), flusher, shelf.clone(), purged);
-    let machine = StateMachine::new(shelf, snapshot, Some(Arc::clone(&engine)), options.flush)?;
+    let log = LogStore::new(Arc::clone(&engine), flusher, snapshots.clone(), purged);
+    let machine = StateMachine::new(snapshots, snapshot, Some(Arc::clone(&engine)), options.flush)?;
     Ok(RegistryStore { log, state: machine.watch(), applied: machine.applied(), machine, engine })
 }
 

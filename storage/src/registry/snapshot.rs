@@ -34,7 +34,7 @@ pub(crate) struct StoredSnapshot {
 
 impl StoredSnapshot {
     /// The number of log entries that it covers.
-    fn covers(&self) -> u64 {
+    fn covered_entries(&self) -> u64 {
         self.meta.last_log_id.map_or(0, |last| last.index + 1)
     }
 }
@@ -49,7 +49,7 @@ pub(crate) enum SnapshotStore {
 impl SnapshotStore {
     pub(crate) fn on_disk(dir: &Path) -> Result<Self, StoreError> {
         fs::create_dir_all(dir).map_err(|e| StoreError::io("create", dir, e))?;
-        for (path, ending) in list(dir)? {
+        for (path, ending) in list_files(dir)? {
             // An unfinished write from before a crash.
             if ending == "new" {
                 fs::remove_file(&path).map_err(|e| StoreError::io("remove", &path, e))?;
@@ -63,7 +63,7 @@ impl SnapshotStore {
     }
 
     /// An independent copy if it is in memory; otherwise the same directory.
-    pub(crate) fn copied(&self) -> Self {
+    pub(crate) fn deep_clone(&self) -> Self {
         match self {
             Self::Disk(dir) => Self::Disk(dir.clone()),
             Self::Memory(kept) => {
@@ -82,7 +82,7 @@ impl SnapshotStore {
             }
             Self::Disk(dir) => {
                 write(dir, snapshot)?;
-                let kept = snapshots(dir)?;
+                let kept = list_snapshots(dir)?;
                 for (_, path) in kept.iter().rev().skip(KEPT) {
                     fs::remove_file(path).map_err(|e| StoreError::io("remove", path, e))?;
                 }
@@ -97,7 +97,7 @@ impl SnapshotStore {
             Self::Memory(kept) => return Ok(kept.lock().unwrap_or_else(PoisonError::into_inner).clone()),
             Self::Disk(dir) => dir,
         };
-        for (_, path) in snapshots(dir)?.into_iter().rev() {
+        for (_, path) in list_snapshots(dir)?.into_iter().rev() {
             let bytes = fs::read(&path).map_err(|e| StoreError::io("read", &path, e))?;
             match decode(&bytes) {
                 Ok(snapshot) => return Ok(Some(snapshot)),
@@ -106,8 +106,8 @@ impl SnapshotStore {
                 }
                 Err(Unreadable::Damaged(why)) => {
                     tracing::error!(path = %path.display(), why, "TSK-1204: a registry snapshot is damaged");
-                    let aside = path.with_extension("damaged");
-                    fs::rename(&path, &aside).map_err(|e| StoreError::io("rename", &path, e))?;
+                    let damaged_path = path.with_extension("damaged");
+                    fs::rename(&path, &damaged_path).map_err(|e| StoreError::io("rename", &path, e))?;
                 }
             }
         }
@@ -116,11 +116,11 @@ impl SnapshotStore {
 
     /// The number of log entries that the second newest snapshot covers; later entries must be kept. Zero if
     /// there is none.
-    pub(crate) fn older_covers(&self) -> Result<u64, StoreError> {
+    pub(crate) fn older_covered_entries(&self) -> Result<u64, StoreError> {
         match self {
             Self::Memory(_) => Ok(u64::MAX),
             Self::Disk(dir) => {
-                Ok(snapshots(dir)?.iter().rev().nth(KEPT - 1).map_or(0, |(covers, _)| *covers))
+                Ok(list_snapshots(dir)?.iter().rev().nth(KEPT - 1).map_or(0, |(covers, _)| *covers))
             }
         }
     }
@@ -128,7 +128,7 @@ impl SnapshotStore {
 
 fn write(dir: &Path, snapshot: &StoredSnapshot) -> Result<(), StoreError> {
     // Twenty digits hold any u64, so names sort as numbers do.
-    let path = dir.join(format!("{:020}.{ENDING}", snapshot.covers()));
+    let path = dir.join(format!("{:020}.{ENDING}", snapshot.covered_entries()));
     let unfinished = path.with_extension("new");
     let written = encode(snapshot).and_then(|bytes| {
         let mut file = File::create(&unfinished)?;
@@ -192,15 +192,15 @@ fn decode(bytes: &[u8]) -> Result<StoredSnapshot, Unreadable> {
 }
 
 /// The snapshots in a directory with the number of entries that each covers, oldest first.
-fn snapshots(dir: &Path) -> Result<Vec<(u64, PathBuf)>, StoreError> {
+fn list_snapshots(dir: &Path) -> Result<Vec<(u64, PathBuf)>, StoreError> {
     let covers = |path: &Path| path.file_stem()?.to_str()?.parse().ok();
-    let found = list(dir)?.into_iter().filter(|(_, ending)| ending == ENDING);
+    let found = list_files(dir)?.into_iter().filter(|(_, ending)| ending == ENDING);
     let mut found: Vec<_> = found.filter_map(|(path, _)| Some((covers(&path)?, path))).collect();
     found.sort_unstable();
     Ok(found)
 }
 
-fn list(dir: &Path) -> Result<Vec<(PathBuf, String)>, StoreError> {
+fn list_files(dir: &Path) -> Result<Vec<(PathBuf, String)>, StoreError> {
     let read = || -> io::Result<Vec<(PathBuf, String)>> {
         let ending = |path: &Path| path.extension().unwrap_or_default().to_string_lossy().into_owned();
         fs::read_dir(dir)?.map(|entry| entry.map(|e| (e.path(), ending(&e.path())))).collect()

@@ -33,10 +33,10 @@ pub struct StateMachine {
 }
 
 struct Shared {
-    held: Mutex<AppliedState>,
+    current: Mutex<AppliedState>,
     state: watch::Sender<Arc<State>>,
     applied: watch::Sender<u64>,
-    shelf: SnapshotStore,
+    snapshots: SnapshotStore,
     flush: Flush,
     /// Keeps the store's lock while snapshots may still be written.
     _engine: Option<Arc<Engine>>,
@@ -51,7 +51,7 @@ struct AppliedState {
 
 impl StateMachine {
     pub(crate) fn new(
-        shelf: SnapshotStore,
+        snapshots: SnapshotStore,
         snapshot: Option<StoredSnapshot>,
         engine: Option<Arc<Engine>>,
         flush: Flush,
@@ -64,9 +64,11 @@ impl StateMachine {
             })?,
         };
         let (state, _) = watch::channel(Arc::clone(&held.state));
-        let (applied, _) = watch::channel(index(held.applied));
+        let (applied, _) = watch::channel(index_or_zero(held.applied));
         let held = Mutex::new(held);
-        Ok(Self { shared: Arc::new(Shared { held, state, applied, shelf, flush, _engine: engine }) })
+        Ok(Self {
+            shared: Arc::new(Shared { current: held, state, applied, snapshots, flush, _engine: engine }),
+        })
     }
 
     /// Subscribes to the state, which changes once per applied batch.
@@ -81,14 +83,14 @@ impl StateMachine {
         self.shared.applied.subscribe()
     }
 
-    fn lock_held(&self) -> MutexGuard<'_, AppliedState> {
-        self.shared.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_current(&self) -> MutexGuard<'_, AppliedState> {
+        self.shared.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// With `quiet`, subscribers of the state are not woken.
     fn publish(&self, held: AppliedState, quiet: bool) {
-        let (state, applied) = (Arc::clone(&held.state), index(held.applied));
-        *self.lock_held() = held;
+        let (state, applied) = (Arc::clone(&held.state), index_or_zero(held.applied));
+        *self.lock_current() = held;
         self.shared.state.send_if_modified(|shown| {
             let changed = !Arc::ptr_eq(shown, &state);
             *shown = state;
@@ -103,7 +105,7 @@ impl RaftStateMachine<Registry> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        let held = self.lock_held();
+        let held = self.lock_current();
         Ok((held.applied, held.membership.clone()))
     }
 
@@ -123,8 +125,8 @@ impl RaftStateMachine<Registry> for StateMachine {
             }
         }
         // Parts of an incomplete command change nothing visible.
-        let quiet = batch.iter().all(|(entry, _)| is_part(entry));
-        let held = self.lock_held().clone();
+        let quiet = batch.iter().all(|(entry, _)| is_command_part(entry));
+        let held = self.lock_current().clone();
         let (held, replies) = self.shared.flush.offload(move || apply_all(held, batch)).await?;
         // Publish before replying, so that a caller reads its own write. Reply even if reading the log
         // failed, or the callers would wait for ever.
@@ -136,21 +138,21 @@ impl RaftStateMachine<Registry> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        let AppliedState { state, applied, membership } = self.lock_held().clone();
+        let AppliedState { state, applied, membership } = self.lock_current().clone();
         let meta = SnapshotMeta { last_log_id: applied, last_membership: membership };
-        SnapshotBuilder { state, meta, shelf: self.shared.shelf.clone(), flush: self.shared.flush }
+        SnapshotBuilder { state, meta, snapshots: self.shared.snapshots.clone(), flush: self.shared.flush }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> Result<(), io::Error> {
         let held = restore(meta, &data)?;
         let snapshot = StoredSnapshot { meta: meta.clone(), data };
-        put(&self.shared.shelf, self.shared.flush, snapshot).await?;
+        store_snapshot(&self.shared.snapshots, self.shared.flush, snapshot).await?;
         self.publish(held, false);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        let newest = self.shared.shelf.newest()?;
+        let newest = self.shared.snapshots.newest()?;
         Ok(newest.map(|StoredSnapshot { meta, data }| Snapshot { meta, snapshot: data }))
     }
 }
@@ -159,7 +161,7 @@ impl RaftStateMachine<Registry> for StateMachine {
 pub struct SnapshotBuilder {
     state: Arc<State>,
     meta: SnapshotMeta,
-    shelf: SnapshotStore,
+    snapshots: SnapshotStore,
     flush: Flush,
 }
 
@@ -170,22 +172,22 @@ impl RaftSnapshotBuilder<Registry> for SnapshotBuilder {
         let state = self.state.clone();
         let data = self.flush.offload(move || serde_json::to_vec(&*state)).await??;
         let snapshot = StoredSnapshot { meta: self.meta.clone(), data };
-        put(&self.shelf, self.flush, snapshot.clone()).await?;
+        store_snapshot(&self.snapshots, self.flush, snapshot.clone()).await?;
         Ok(Snapshot { meta: snapshot.meta, snapshot: snapshot.data })
     }
 }
 
 /// A sync can block for long, so it runs off the async runtime's threads.
-async fn put(shelf: &SnapshotStore, flush: Flush, snapshot: StoredSnapshot) -> io::Result<()> {
-    let shelf = shelf.clone();
-    flush.offload(move || shelf.store(&snapshot)).await??;
+async fn store_snapshot(snapshots: &SnapshotStore, flush: Flush, snapshot: StoredSnapshot) -> io::Result<()> {
+    let snapshots = snapshots.clone();
+    flush.offload(move || snapshots.store(&snapshot)).await??;
     Ok(())
 }
 
 /// A reply and its recipient.
 type PendingReply = (ApplyResponder<Registry>, Reply);
 
-fn is_part(entry: &Entry) -> bool {
+fn is_command_part(entry: &Entry) -> bool {
     matches!(&entry.payload, EntryPayload::Normal(Proposal { command: Command::Part { .. }, .. }))
 }
 
@@ -198,10 +200,10 @@ fn apply_all(
         let reply = match &entry.payload {
             // Copy-on-write: the first change of a batch clones the published state.
             EntryPayload::Normal(proposal) => apply(Arc::make_mut(&mut held.state), proposal),
-            EntryPayload::Blank => nothing_changed(&held.state),
+            EntryPayload::Blank => unchanged_reply(&held.state),
             EntryPayload::Membership(membership) => {
                 held.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-                nothing_changed(&held.state)
+                unchanged_reply(&held.state)
             }
         };
         held.applied = Some(entry.log_id);
@@ -230,12 +232,12 @@ fn restore(meta: &SnapshotMeta, data: &[u8]) -> io::Result<AppliedState> {
 
 /// The state in a snapshot.
 pub(super) fn read_state(data: &[u8]) -> io::Result<State> {
-    known(serde_json::from_slice(data)?)
+    check_feature_level(serde_json::from_slice(data)?)
 }
 
 /// Refuses a state at an unsupported feature level. It might parse if unknown fields are ignored, but this
 /// server would then diverge from the others.
-fn known(state: State) -> io::Result<State> {
+fn check_feature_level(state: State) -> io::Result<State> {
     let level = state.level();
     if level <= KNOWN {
         return Ok(state);
@@ -245,10 +247,10 @@ fn known(state: State) -> io::Result<State> {
 }
 
 /// The reply to Raft's own entries: the current revision.
-fn nothing_changed(state: &State) -> Reply {
+fn unchanged_reply(state: &State) -> Reply {
     Reply::Applied { revision: state.revision, raft_id: None }
 }
 
-fn index(log_id: Option<LogId>) -> u64 {
+fn index_or_zero(log_id: Option<LogId>) -> u64 {
     log_id.map_or(0, |id| id.index)
 }

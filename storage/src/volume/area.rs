@@ -103,6 +103,6 @@ pub enum Fault {
 impl Fault {
     #[must_use]
     pub fn of(error: &io::Error) -> Self {
-        if crate::error::is_full(error) { Self::NoSpace } else { Self::Disk }
+        if crate::error::is_disk_full(error) { Self::NoSpace } else { Self::Disk }
     }
 }

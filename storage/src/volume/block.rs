@@ -140,8 +140,8 @@ fn checksum(block: &[u8]) -> u32 {
 }
 
 fn put(block: &mut [u8], at: usize, bytes: &[u8]) {
-    if let Some(place) = block.get_mut(at..at + bytes.len()) {
-        place.copy_from_slice(bytes);
+    if let Some(dest) = block.get_mut(at..at + bytes.len()) {
+        dest.copy_from_slice(bytes);
     }
 }
 

@@ -51,20 +51,20 @@ impl Content {
     /// # Errors
     /// When reading fails.
     pub fn of(area: &dyn Area) -> io::Result<Option<Self>> {
-        if holds(area, EXT_MAGIC, b"\x53\xef")? {
-            return Ok(Some(Self::FileSystem(ext(area)?)));
+        if has_signature(area, EXT_MAGIC, b"\x53\xef")? {
+            return Ok(Some(Self::FileSystem(ext_version(area)?)));
         }
         for (at, mark, content) in &MARKS {
-            if holds(area, *at, mark)? {
+            if has_signature(area, *at, mark)? {
                 return Ok(Some(content.clone()));
             }
         }
         for at in FAT {
-            if holds(area, at, b"FAT")? {
+            if has_signature(area, at, b"FAT")? {
                 return Ok(Some(Self::FileSystem("vfat")));
             }
         }
-        Ok(holds(area, 510, b"\x55\xaa")?.then_some(Self::Other("a partition table")))
+        Ok(has_signature(area, 510, b"\x55\xaa")?.then_some(Self::Other("a partition table")))
     }
 
     /// The file system's type, if it is one.
@@ -77,7 +77,7 @@ impl Content {
     }
 }
 
-fn holds(area: &dyn Area, at: u64, mark: &[u8]) -> io::Result<bool> {
+fn has_signature(area: &dyn Area, at: u64, mark: &[u8]) -> io::Result<bool> {
     if area.size() < at + mark.len() as u64 {
         return Ok(false);
     }
@@ -87,7 +87,7 @@ fn holds(area: &dyn Area, at: u64, mark: &[u8]) -> io::Result<bool> {
 }
 
 /// A journal means at least ext3; extents or 64-bit block numbers mean ext4.
-fn ext(area: &dyn Area) -> io::Result<&'static str> {
+fn ext_version(area: &dyn Area) -> io::Result<&'static str> {
     let mut features = [0; 8];
     area.read_at(&mut features, EXT_FEATURES)?;
     let [journal, _, _, _, newer, ..] = features;

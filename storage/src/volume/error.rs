@@ -87,6 +87,6 @@ impl AreaError {
 
     pub(super) fn io(what: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
         let path = path.into();
-        if crate::error::is_full(&source) { Self::Full(path) } else { Self::Io { what, path, source } }
+        if crate::error::is_disk_full(&source) { Self::Full(path) } else { Self::Io { what, path, source } }
     }
 }

@@ -23,7 +23,7 @@ use super::{
     error::AreaError,
     layout::{MANAGEMENT_FILE, MANAGEMENT_LEAST},
     occupant::occupants,
-    start_writing::start_writing,
+    start_writing::start_writeback,
 };
 
 /// The alignment that `fallocate` needs for zeroing.
@@ -49,7 +49,7 @@ impl FileArea {
     /// When it is in use, has another size, is not allowed, cannot be opened, or there is no space.
     pub fn data(path: &Path, size: Option<u64>) -> Result<Self, AreaError> {
         if let Some(size) = size {
-            make_missing(path, size, |file| space(file, 0, size))?;
+            create_if_missing(path, size, |file| preallocate(file, 0, size))?;
         }
         let area = Self::open(path)?;
         let found = area.size();
@@ -71,7 +71,7 @@ impl FileArea {
     /// # Errors
     /// When it is in use, too small, not allowed, cannot be opened, or there is no space.
     pub fn management(path: &Path) -> Result<Self, AreaError> {
-        make_missing(path, MANAGEMENT_FILE, |file| space(file, 0, MANAGEMENT_FILE))?;
+        create_if_missing(path, MANAGEMENT_FILE, |file| preallocate(file, 0, MANAGEMENT_FILE))?;
         let area = Self::open(path)?;
         if area.size() < MANAGEMENT_LEAST {
             let expected = format!("a management area needs at least {MANAGEMENT_LEAST}");
@@ -119,7 +119,7 @@ impl FileArea {
     pub fn grow(&self, size: u64) -> Result<u64, AreaError> {
         let now = self.measure().map_err(|error| AreaError::io("measure", &self.path, error))?;
         if !self.is_device() && size > now {
-            space(&self.file, now, size - now)
+            preallocate(&self.file, now, size - now)
                 .and_then(|()| self.file.sync_all())
                 .map_err(|error| AreaError::io("extend", &self.path, error))?;
         }
@@ -133,7 +133,7 @@ impl FileArea {
     }
 
     /// Zeroes the aligned middle with `fallocate` and these flags, and the edges by writing.
-    fn zeroes(&self, offset: u64, length: u64, flags: &[FallocateFlags]) -> io::Result<()> {
+    fn zero_range(&self, offset: u64, length: u64, flags: &[FallocateFlags]) -> io::Result<()> {
         let end = offset.saturating_add(length);
         if end > self.size() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "beyond the end of the area"));
@@ -184,17 +184,17 @@ impl Area for FileArea {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.inside(bytes.len(), offset)?;
+        self.check_bounds(bytes.len(), offset)?;
         let pieces = bytes.chunks(PIECE).zip((offset..).step_by(PIECE));
         pieces.into_iter().try_for_each(|(piece, at)| self.file.write_all_at(piece, at))
     }
 
     fn start_writing(&self, offset: u64, length: u64) {
-        start_writing(&self.file, offset, length);
+        start_writeback(&self.file, offset, length);
     }
 
     fn write_durable(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.inside(bytes.len(), offset)?;
+        self.check_bounds(bytes.len(), offset)?;
         let mut done = 0;
         while let Some(rest) = bytes.get(done..).filter(|rest| !rest.is_empty()) {
             let at = offset + done as u64;
@@ -222,17 +222,17 @@ impl Area for FileArea {
     }
 
     fn trim(&self, offset: u64, length: u64) -> io::Result<()> {
-        self.zeroes(offset, length, &[FallocateFlags::PUNCH_HOLE, FallocateFlags::ZERO_RANGE])
+        self.zero_range(offset, length, &[FallocateFlags::PUNCH_HOLE, FallocateFlags::ZERO_RANGE])
     }
 
     fn zero(&self, offset: u64, length: u64) -> io::Result<()> {
-        self.zeroes(offset, length, &[FallocateFlags::ZERO_RANGE])
+        self.zero_range(offset, length, &[FallocateFlags::ZERO_RANGE])
     }
 }
 
 impl FileArea {
     /// Rejects a write beyond the end, which would extend a file.
-    fn inside(&self, length: usize, offset: u64) -> io::Result<()> {
+    fn check_bounds(&self, length: usize, offset: u64) -> io::Result<()> {
         if offset.saturating_add(length as u64) <= self.size() {
             return Ok(());
         }
@@ -241,12 +241,16 @@ impl FileArea {
 }
 
 /// Preallocates a range of a file.
-fn space(file: &File, from: u64, length: u64) -> io::Result<()> {
+fn preallocate(file: &File, from: u64, length: u64) -> io::Result<()> {
     fallocate(file, FallocateFlags::empty(), from, length).map_err(io::Error::from)
 }
 
 /// Creates a file if the path does not exist. It gets its name only once it is complete.
-fn make_missing(path: &Path, size: u64, fill: impl FnOnce(&File) -> io::Result<()>) -> Result<(), AreaError> {
+fn create_if_missing(
+    path: &Path,
+    size: u64,
+    fill: impl FnOnce(&File) -> io::Result<()>,
+) -> Result<(), AreaError> {
     let error = |error| AreaError::io("create", path, error);
     match fs::metadata(path) {
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
@@ -265,8 +269,8 @@ fn make_missing(path: &Path, size: u64, fill: impl FnOnce(&File) -> io::Result<(
         file.set_len(size)?;
         file.sync_all()?;
         fs::rename(&half, path)?;
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+        File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
     })();
     made.map_err(|failure| {
         let _it_may_be_gone = fs::remove_file(&half);

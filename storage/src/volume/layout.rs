@@ -47,8 +47,8 @@ pub fn log_place(sequence: u64) -> u64 {
 }
 
 /// The offset of a ring slot.
-pub fn log(place: u64) -> u64 {
-    (FIRST_LOG + place) * BLOCK as u64
+pub fn log(slot: u64) -> u64 {
+    (FIRST_LOG + slot) * BLOCK as u64
 }
 
 /// The offset of a dirty map page with this sequence number; two copies alternate.
@@ -64,17 +64,17 @@ mod tests {
 
     #[test]
     fn nothing_overlaps_and_all_fits_in_ten_megabytes_for_volumes_from_a_gigabyte_to_sixteen_terabytes() {
-        let mut places = vec![superblock(0), superblock(1)];
-        places.extend((0..LOG_BLOCKS).map(log));
+        let mut offsets = vec![superblock(0), superblock(1)];
+        offsets.extend((0..LOG_BLOCKS).map(log));
         for peer in 0..PEERS {
             for page in 0..u32::try_from(MAP_PAGES).unwrap_or(u32::MAX) {
-                places.extend([map(peer, page, 0), map(peer, page, 1)]);
+                offsets.extend([map(peer, page, 0), map(peer, page, 1)]);
             }
         }
-        let count = places.len() as u64;
-        places.sort_unstable();
-        places.dedup();
-        assert_eq!(places.len() as u64, count, "no two at one place");
+        let count = offsets.len() as u64;
+        offsets.sort_unstable();
+        offsets.dedup();
+        assert_eq!(offsets.len() as u64, count, "no two at one place");
         assert_eq!(count * BLOCK as u64, USED, "and no holes");
         const { assert!(USED <= MANAGEMENT_LEAST) };
         for shift in 30..=44 {

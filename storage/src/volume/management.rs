@@ -36,10 +36,10 @@ pub struct Management {
     id: AreaId,
     head: Mutex<Numbered>,
     /// The sequence number of the newest log block.
-    log: Mutex<u64>,
+    log_sequence: Mutex<u64>,
     maps: Mutex<[maps::Pages; PEERS]>,
-    found: ActiveRegions,
-    failed: OnceLock<String>,
+    active_at_open: ActiveRegions,
+    write_error: OnceLock<String>,
 }
 
 #[derive(Debug)]
@@ -88,30 +88,30 @@ impl Management {
     /// The error of the first failed write, after which nothing is written.
     #[must_use]
     pub fn failure(&self) -> Option<&str> {
-        self.failed.get().map(String::as_str)
+        self.write_error.get().map(String::as_str)
     }
 
     fn write_superblock(&self, sequence: u64, superblock: &Superblock) -> Result<(), AreaError> {
         let payload = serde_json::to_vec(superblock).map_err(|error| self.error("write", error.into()))?;
-        let head = self.head_of(Kind::Superblock, sequence, sequence);
+        let head = self.block_head(Kind::Superblock, sequence, sequence);
         let Some(block) = seal(&head, &payload) else {
             let why = format!("{} bytes do not fit in a superblock", payload.len());
             return Err(self.error("write", io::Error::new(io::ErrorKind::InvalidInput, why)));
         };
-        self.writing(|area| area.write_durable(&block, layout::superblock(sequence)))
+        self.write_unless_failed(|area| area.write_durable(&block, layout::superblock(sequence)))
     }
 
-    fn head_of(&self, kind: Kind, sequence: u64, superblock: u64) -> Head {
+    fn block_head(&self, kind: Kind, sequence: u64, superblock: u64) -> Head {
         Head { kind, area: self.id, place: 0, number: 0, tenure: 0, sequence, superblock }
     }
 
     /// Writes, unless a write has failed before.
-    fn writing(&self, write: impl FnOnce(&dyn Area) -> io::Result<()>) -> Result<(), AreaError> {
-        if let Some(why) = self.failed.get() {
+    fn write_unless_failed(&self, write: impl FnOnce(&dyn Area) -> io::Result<()>) -> Result<(), AreaError> {
+        if let Some(why) = self.write_error.get() {
             return Err(self.error("write", io::Error::other(format!("an earlier write failed: {why}"))));
         }
         write(&*self.area).map_err(|error| {
-            let _the_first_counts = self.failed.set(error.to_string());
+            let _the_first_counts = self.write_error.set(error.to_string());
             self.error("write", error)
         })
     }
@@ -121,7 +121,7 @@ impl Management {
     }
 }
 
-fn read(area: &dyn Area, offset: u64) -> Result<Vec<u8>, AreaError> {
+fn read_block(area: &dyn Area, offset: u64) -> Result<Vec<u8>, AreaError> {
     let mut block = vec![0; BLOCK];
     area.read_at(&mut block, offset).map_err(|error| AreaError::io("read", area.place(), error))?;
     Ok(block)

@@ -42,12 +42,12 @@ type Watcher = Arc<dyn Fn(Operation) -> io::Result<()> + Send + Sync>;
 /// An area in memory. Clones share it.
 #[derive(Clone)]
 pub struct MemoryArea {
-    kept: Arc<Mutex<MemoryAreaState>>,
+    state: Arc<Mutex<MemoryAreaState>>,
 }
 
 struct MemoryAreaState {
     size: u64,
-    seen: Bytes,
+    visible: Bytes,
     durable: Bytes,
     /// Oldest first.
     unsynced: VecDeque<WriteRecord>,
@@ -67,28 +67,28 @@ impl MemoryArea {
     pub fn new(size: u64) -> Self {
         let kept = MemoryAreaState {
             size,
-            seen: Bytes::default(),
+            visible: Bytes::default(),
             durable: Bytes::default(),
             unsynced: VecDeque::new(),
             writes: 0,
             watcher: None,
         };
-        Self { kept: Arc::new(Mutex::new(kept)) }
+        Self { state: Arc::new(Mutex::new(kept)) }
     }
 
     /// Calls `watcher` before each operation, without a lock. It may block, and an error fails the operation.
     pub fn watch(&self, watcher: impl Fn(Operation) -> io::Result<()> + Send + Sync + 'static) {
-        self.kept().watcher = Some(Arc::new(watcher));
+        self.lock_state().watcher = Some(Arc::new(watcher));
     }
 
     /// Removes the watcher.
     pub fn unwatch(&self) {
-        self.kept().watcher = None;
+        self.lock_state().watcher = None;
     }
 
     /// Simulates a power loss. `survives` is asked, in write order, for each sector that is not durable.
     pub fn power_loss(&self, mut survives: impl FnMut(Unsynced) -> bool) {
-        let mut kept = self.kept();
+        let mut kept = self.lock_state();
         let mut left = std::mem::take(&mut kept.durable);
         let mut write = 0;
         for written in std::mem::take(&mut kept.unsynced) {
@@ -103,39 +103,39 @@ impl MemoryArea {
             }
             write += 1;
         }
-        kept.seen = left.clone();
+        kept.visible = left.clone();
         kept.durable = left;
     }
 
     /// How many writes are not durable.
     #[must_use]
     pub fn unsynced(&self) -> usize {
-        self.kept().unsynced.iter().filter(|written| !written.durable).count()
+        self.lock_state().unsynced.iter().filter(|written| !written.durable).count()
     }
 
     /// An independent copy, without the watcher.
     #[must_use]
     pub fn snapshot(&self) -> Self {
-        let kept = self.kept();
+        let kept = self.lock_state();
         let copy = MemoryAreaState {
             size: kept.size,
-            seen: kept.seen.clone(),
+            visible: kept.visible.clone(),
             durable: kept.durable.clone(),
             unsynced: kept.unsynced.clone(),
             writes: kept.writes,
             watcher: None,
         };
-        Self { kept: Arc::new(Mutex::new(copy)) }
+        Self { state: Arc::new(Mutex::new(copy)) }
     }
 
     pub fn resize(&self, size: u64) {
-        self.kept().size = size;
+        self.lock_state().size = size;
     }
 
     /// The offset of the first difference; `None` if both hold the same bytes.
     #[must_use]
     pub fn differs(&self, other: &Self) -> Option<u64> {
-        let (own, theirs) = (self.kept().seen.clone(), other.kept().seen.clone());
+        let (own, theirs) = (self.lock_state().visible.clone(), other.lock_state().visible.clone());
         let mut pages: Vec<u64> = own.0.keys().chain(theirs.0.keys()).copied().collect();
         pages.sort_unstable();
         pages.dedup();
@@ -146,24 +146,24 @@ impl MemoryArea {
         })
     }
 
-    fn kept(&self) -> MutexGuard<'_, MemoryAreaState> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, MemoryAreaState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn ask(&self, operation: Operation) -> io::Result<()> {
-        let watcher = self.kept().watcher.clone();
+    fn notify_watcher(&self, operation: Operation) -> io::Result<()> {
+        let watcher = self.lock_state().watcher.clone();
         watcher.map_or(Ok(()), |watcher| watcher(operation))
     }
 
     /// Returns the write's number.
     fn write(&self, offset: u64, what: WriteContent) -> io::Result<u64> {
-        let mut kept = self.kept();
+        let mut kept = self.lock_state();
         kept.writes += 1;
         let written = WriteRecord { number: kept.writes, offset, what, durable: false };
         if offset.saturating_add(written.length()) > kept.size {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "beyond the end of the area"));
         }
-        kept.seen.apply(&written);
+        kept.visible.apply(&written);
         kept.unsynced.push_back(written);
         Ok(kept.writes)
     }
@@ -172,7 +172,7 @@ impl MemoryArea {
 impl MemoryAreaState {
     /// Marks these writes as durable. They are applied in order, so that an earlier unsynced write cannot
     /// overwrite them.
-    fn synced(&mut self, which: impl Fn(u64) -> bool) {
+    fn mark_synced(&mut self, which: impl Fn(u64) -> bool) {
         for written in self.unsynced.iter_mut().filter(|written| which(written.number)) {
             written.durable = true;
         }
@@ -190,7 +190,7 @@ impl Area for MemoryArea {
     }
 
     fn size(&self) -> u64 {
-        self.kept().size
+        self.lock_state().size
     }
 
     fn measure(&self) -> io::Result<u64> {
@@ -198,12 +198,12 @@ impl Area for MemoryArea {
     }
 
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        self.ask(Operation::Read(offset, bytes.len() as u64))?;
-        let kept = self.kept();
+        self.notify_watcher(Operation::Read(offset, bytes.len() as u64))?;
+        let kept = self.lock_state();
         if offset.saturating_add(bytes.len() as u64) > kept.size {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        kept.seen.read(bytes, offset);
+        kept.visible.read(bytes, offset);
         Ok(())
     }
 
@@ -212,23 +212,23 @@ impl Area for MemoryArea {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.ask(Operation::Write(offset, bytes.len() as u64))?;
+        self.notify_watcher(Operation::Write(offset, bytes.len() as u64))?;
         self.write(offset, WriteContent::Bytes(bytes.to_vec())).map(|_| ())
     }
 
     fn write_durable(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.ask(Operation::Write(offset, bytes.len() as u64))?;
+        self.notify_watcher(Operation::Write(offset, bytes.len() as u64))?;
         // A power loss can tear it until the flush completes.
         let number = self.write(offset, WriteContent::Bytes(bytes.to_vec()))?;
-        self.ask(Operation::Flush)?;
-        self.kept().synced(|written| written == number);
+        self.notify_watcher(Operation::Flush)?;
+        self.lock_state().mark_synced(|written| written == number);
         Ok(())
     }
 
     fn flush(&self) -> io::Result<()> {
-        let before = self.kept().writes;
-        self.ask(Operation::Flush)?;
-        self.kept().synced(|written| written <= before);
+        let before = self.lock_state().writes;
+        self.notify_watcher(Operation::Flush)?;
+        self.lock_state().mark_synced(|written| written <= before);
         Ok(())
     }
 
@@ -237,7 +237,7 @@ impl Area for MemoryArea {
     }
 
     fn zero(&self, offset: u64, length: u64) -> io::Result<()> {
-        self.ask(Operation::Zero(offset, length))?;
+        self.notify_watcher(Operation::Zero(offset, length))?;
         self.write(offset, WriteContent::Zeroes(length)).map(|_| ())
     }
 

@@ -51,25 +51,27 @@ impl Occupant {
 #[must_use]
 pub fn occupants(path: &Path) -> Vec<Occupant> {
     let Ok(found) = fs::metadata(path) else { return Vec::new() };
-    let (mounts, swaps) = (read("/proc/self/mountinfo"), read("/proc/swaps"));
-    let fstab = read("/etc/fstab");
+    let (mounts, swaps) = (read_or_empty("/proc/self/mountinfo"), read_or_empty("/proc/swaps"));
+    let fstab = read_or_empty("/etc/fstab");
     if !found.file_type().is_block_device() {
         let file = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
         let mut occupants = Vec::new();
-        occupants.extend(loop_over(&file).map(Occupant::Loop));
+        occupants.extend(loop_device_of(&file).map(Occupant::Loop));
         occupants.extend(in_fstab(&fstab, |device| Path::new(device) == file));
         occupants.extend(in_swaps(&swaps, |device| Path::new(device) == file));
         return occupants;
     }
     let device = Device(found.rdev());
     let mut occupants: Vec<Occupant> =
-        mounted(&mounts, |mounted| mounted == device).map(Occupant::Mounted).collect();
+        mount_points(&mounts, |mounted| mounted == device).map(Occupant::Mounted).collect();
     occupants.extend(device.holders().into_iter().map(Occupant::Holder));
-    occupants.extend(in_swaps(&swaps, |name| Device::at(Path::new(name)) == Some(device)));
-    occupants.extend(in_fstab(&fstab, |name| named(name).and_then(|path| Device::at(&path)) == Some(device)));
+    occupants.extend(in_swaps(&swaps, |name| Device::from_path(Path::new(name)) == Some(device)));
+    occupants.extend(in_fstab(&fstab, |name| {
+        resolve_fstab_device(name).and_then(|path| Device::from_path(&path)) == Some(device)
+    }));
     if occupants.iter().all(|occupant| !matches!(occupant, Occupant::Mounted(_))) {
         let disks = device.disks();
-        let system = mounted(&mounts, |mounted| mounted.disks().iter().any(|disk| disks.contains(disk)))
+        let system = mount_points(&mounts, |mounted| mounted.disks().iter().any(|disk| disks.contains(disk)))
             .find(|at| ["/", "/boot", "/boot/efi", "/usr"].iter().any(|system| Path::new(system) == at));
         occupants.extend(system.map(Occupant::SystemDisk));
     }
@@ -81,12 +83,12 @@ pub fn occupants(path: &Path) -> Vec<Occupant> {
 struct Device(u64);
 
 impl Device {
-    fn at(path: &Path) -> Option<Self> {
+    fn from_path(path: &Path) -> Option<Self> {
         let found = fs::metadata(path).ok()?;
         found.file_type().is_block_device().then(|| Self(found.rdev()))
     }
 
-    fn numbered(text: &str) -> Option<Self> {
+    fn from_major_minor(text: &str) -> Option<Self> {
         let (major, minor) = text.split_once(':')?;
         Some(Self(rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?)))
     }
@@ -98,7 +100,7 @@ impl Device {
     }
 
     fn holders(self) -> Vec<String> {
-        let holders = self.sysfs_directory().and_then(|place| fs::read_dir(place.join("holders")).ok());
+        let holders = self.sysfs_directory().and_then(|dir| fs::read_dir(dir.join("holders")).ok());
         holders
             .into_iter()
             .flatten()
@@ -109,35 +111,37 @@ impl Device {
 
     /// The whole disks that it lies on.
     fn disks(self) -> Vec<PathBuf> {
-        self.sysfs_directory().map(|place| disks_below(&place, 8)).unwrap_or_default()
+        self.sysfs_directory().map(|dir| disks_below(&dir, 8)).unwrap_or_default()
     }
 }
 
-fn disks_below(place: &Path, depth: u8) -> Vec<PathBuf> {
-    if place.join("partition").exists() {
-        return place.parent().map(|disk| disks_below(disk, depth)).unwrap_or_default();
+fn disks_below(dir: &Path, depth: u8) -> Vec<PathBuf> {
+    if dir.join("partition").exists() {
+        return dir.parent().map(|disk| disks_below(disk, depth)).unwrap_or_default();
     }
-    let slaves: Vec<PathBuf> = fs::read_dir(place.join("slaves"))
+    let slaves: Vec<PathBuf> = fs::read_dir(dir.join("slaves"))
         .into_iter()
         .flatten()
         .flatten()
         .filter_map(|slave| fs::canonicalize(slave.path()).ok())
         .collect();
     if slaves.is_empty() || depth == 0 {
-        return vec![place.to_owned()];
+        return vec![dir.to_owned()];
     }
     slaves.iter().flat_map(|slave| disks_below(slave, depth - 1)).collect()
 }
 
 /// The mount points of matching devices. btrfs and others use their own device numbers, so the source path is
 /// checked too.
-fn mounted(mounts: &str, which: impl Fn(Device) -> bool) -> impl Iterator<Item = PathBuf> {
+fn mount_points(mounts: &str, which: impl Fn(Device) -> bool) -> impl Iterator<Item = PathBuf> {
     let lines = mounts.lines().filter_map(move |line| {
         let mut fields = line.split(' ');
         let (number, at) = (fields.nth(2)?, fields.nth(1)?);
         let source = line.split(" - ").nth(1).and_then(|rest| rest.split(' ').nth(1));
-        let devices =
-            [Device::numbered(number), source.and_then(|source| Device::at(Path::new(&unescaped(source))))];
+        let devices = [
+            Device::from_major_minor(number),
+            source.and_then(|source| Device::from_path(Path::new(&unescaped(source)))),
+        ];
         devices.into_iter().flatten().any(&which).then(|| PathBuf::from(unescaped(at)))
     });
     lines.collect::<Vec<_>>().into_iter()
@@ -157,8 +161,8 @@ fn in_fstab(fstab: &str, which: impl Fn(&str) -> bool) -> Option<Occupant> {
 }
 
 /// The device that a name in `/etc/fstab` means.
-fn named(name: &str) -> Option<PathBuf> {
-    let folder = |kind: &str| match kind {
+fn resolve_fstab_device(name: &str) -> Option<PathBuf> {
+    let dir = |kind: &str| match kind {
         "UUID" => Some("by-uuid"),
         "LABEL" => Some("by-label"),
         "PARTUUID" => Some("by-partuuid"),
@@ -166,12 +170,12 @@ fn named(name: &str) -> Option<PathBuf> {
         _ => None,
     };
     match name.split_once('=') {
-        Some((kind, value)) => Some(Path::new("/dev/disk").join(folder(kind)?).join(value.trim_matches('"'))),
+        Some((kind, value)) => Some(Path::new("/dev/disk").join(dir(kind)?).join(value.trim_matches('"'))),
         None => Some(PathBuf::from(name)),
     }
 }
 
-fn loop_over(file: &Path) -> Option<PathBuf> {
+fn loop_device_of(file: &Path) -> Option<PathBuf> {
     fs::read_dir("/sys/block").ok()?.flatten().find_map(|device| {
         let backing = fs::read_to_string(device.path().join("loop/backing_file")).ok()?;
         (Path::new(backing.trim_end()) == file).then(|| Path::new("/dev").join(device.file_name()))
@@ -198,7 +202,7 @@ fn unescaped(text: &str) -> String {
     out
 }
 
-fn read(path: &str) -> String {
+fn read_or_empty(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
@@ -211,8 +215,11 @@ mod tests {
     fn a_mount_is_found_by_its_number_and_names_with_spaces_are_read() {
         let mounts = "36 35 98:3 /mnt1 /mnt\\0402 rw,noatime master:1 - ext3 /dev/root rw\n\
                       37 35 0:31 / / rw - tmpfs tmpfs rw\n";
-        let wanted = Device::numbered("98:3").unwrap();
-        assert_eq!(mounted(mounts, |device| device == wanted).collect::<Vec<_>>(), [Path::new("/mnt 2")]);
+        let wanted = Device::from_major_minor("98:3").unwrap();
+        assert_eq!(
+            mount_points(mounts, |device| device == wanted).collect::<Vec<_>>(),
+            [Path::new("/mnt 2")]
+        );
     }
 
     #[test]
@@ -220,9 +227,9 @@ mod tests {
         let fstab = "# /dev/sdb2 /old ext4\n\n/dev/sdb2\t/oracle ext4 defaults 0 0\n";
         assert_eq!(in_fstab(fstab, |device| device == "/dev/sdb2"), Some(Occupant::Fstab("/oracle".into())));
         assert_eq!(in_fstab(fstab, |device| device == "/dev/sdb1"), None);
-        assert_eq!(named("UUID=ab-cd").unwrap(), Path::new("/dev/disk/by-uuid/ab-cd"));
-        assert_eq!(named("/dev/sdb2").unwrap(), Path::new("/dev/sdb2"));
-        assert_eq!(named("NFS=x"), None);
+        assert_eq!(resolve_fstab_device("UUID=ab-cd").unwrap(), Path::new("/dev/disk/by-uuid/ab-cd"));
+        assert_eq!(resolve_fstab_device("/dev/sdb2").unwrap(), Path::new("/dev/sdb2"));
+        assert_eq!(resolve_fstab_device("NFS=x"), None);
     }
 
     #[test]

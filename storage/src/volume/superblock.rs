@@ -106,10 +106,10 @@ impl Superblock {
         }
     }
 
-    pub(super) fn place_of(&self, server: &ServerName) -> Option<(usize, u32)> {
-        self.peers.iter().enumerate().find_map(|(place, peer)| {
+    pub(super) fn slot_of(&self, server: &ServerName) -> Option<(usize, u32)> {
+        self.peers.iter().enumerate().find_map(|(slot, peer)| {
             let peer = peer.as_ref().filter(|peer| peer.server == *server)?;
-            Some((place, peer.tenure))
+            Some((slot, peer.tenure))
         })
     }
 }

@@ -68,8 +68,8 @@ pub fn seal(kind: Kind, file: FileId, slot: u32, seq: u64, payload: &[u8]) -> Re
     let mut block = [0; BLOCK];
     let too_long = || VoteError::TooLong { length: payload.len(), most: PAYLOAD };
     let length = u32::try_from(payload.len()).map_err(|_| too_long())?;
-    let place = block.get_mut(HEAD..HEAD + payload.len()).ok_or_else(too_long)?;
-    place.copy_from_slice(payload);
+    let dest = block.get_mut(HEAD..HEAD + payload.len()).ok_or_else(too_long)?;
+    dest.copy_from_slice(payload);
     put(&mut block, 0, MAGIC);
     put(&mut block, 8, &FORMAT.to_le_bytes());
     put(&mut block, 10, &kind.number().to_le_bytes());
@@ -116,8 +116,8 @@ fn checksum(block: &[u8]) -> u32 {
 }
 
 fn put(block: &mut [u8], at: usize, bytes: &[u8]) {
-    if let Some(place) = block.get_mut(at..at + bytes.len()) {
-        place.copy_from_slice(bytes);
+    if let Some(dest) = block.get_mut(at..at + bytes.len()) {
+        dest.copy_from_slice(bytes);
     }
 }
 

@@ -124,20 +124,20 @@ pub fn mirrored(direct: &Direct) -> Option<String> {
 }
 
 fn mirrored_below(block: &Path, depth: u8) -> Option<String> {
-    let place = std::fs::canonicalize(block).ok()?;
-    let name = place.file_name()?.to_string_lossy().into_owned();
+    let dir = std::fs::canonicalize(block).ok()?;
+    let name = dir.file_name()?.to_string_lossy().into_owned();
     if name.starts_with("drbd") {
         return Some(format!("{name}, DRBD"));
     }
-    let level = std::fs::read_to_string(place.join("md/level")).unwrap_or_default();
+    let level = std::fs::read_to_string(dir.join("md/level")).unwrap_or_default();
     if matches!(level.trim(), "raid1" | "raid10") {
         return Some(format!("{name}, {}", level.trim()));
     }
     if depth == 0 {
         return None;
     }
-    let slaves = std::fs::read_dir(place.join("slaves")).into_iter().flatten().flatten();
+    let slaves = std::fs::read_dir(dir.join("slaves")).into_iter().flatten().flatten();
     let below = slaves.map(|slave| slave.path()).find_map(|slave| mirrored_below(&slave, depth - 1));
-    let partition = || place.join("partition").exists().then(|| place.parent()).flatten();
+    let partition = || dir.join("partition").exists().then(|| dir.parent()).flatten();
     below.or_else(|| mirrored_below(partition()?, depth - 1))
 }

@@ -58,16 +58,16 @@ pub struct Owner {
 pub fn examine(path: &Path) -> Result<FileInspection, VoteError> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let folder = path.parent().unwrap_or_else(|| Path::new("/"));
-            fs::read_dir(folder).map_err(|source| io_error("open the directory of", path, source))?;
+            let dir = path.parent().unwrap_or_else(|| Path::new("/"));
+            fs::read_dir(dir).map_err(|source| io_error("open the directory of", path, source))?;
             return Ok(FileInspection::Absent);
         }
         Err(source) => return Err(io_error("stat", path, source)),
         Ok(_) => {}
     }
-    let disk = sized(path)?;
-    let all = read(&disk, path, 0, usize::try_from(BLOCKS).unwrap_or_default())?;
-    match header(path, &all) {
+    let disk = open_and_check_size(path)?;
+    let all = read_blocks(&disk, path, 0, usize::try_from(BLOCKS).unwrap_or_default())?;
+    match decode_header(path, &all) {
         Ok(header) => Ok(FileInspection::Voting(header)),
         Err(VoteError::Blank(_)) if all.iter().all(|byte| *byte == 0) => Ok(FileInspection::Blank),
         Err(VoteError::Blank(_) | VoteError::Unknown(_)) => Ok(FileInspection::Unknown),
@@ -87,8 +87,8 @@ pub fn create(path: &Path, owner: &Owner, now: WallTime, overwrite: Overwrite) -
             let zeros = vec![0; usize::try_from(LEAST).unwrap_or_default()];
             let wrote = std::io::Write::write_all(&mut &file, &zeros).and_then(|()| file.sync_all());
             wrote.map_err(|source| io_error("fill", path, source))?;
-            let folder = fs::File::open(path.parent().unwrap_or_else(|| Path::new("/")));
-            let synced = folder.and_then(|folder| folder.sync_all());
+            let dir = fs::File::open(path.parent().unwrap_or_else(|| Path::new("/")));
+            let synced = dir.and_then(|dir| dir.sync_all());
             synced.map_err(|source| io_error("sync the directory of", path, source))?;
         }
         Ok(FileInspection::Blank) => {}
@@ -98,11 +98,11 @@ pub fn create(path: &Path, owner: &Owner, now: WallTime, overwrite: Overwrite) -
                 return Err(VoteError::Replaced(path.to_owned()));
             }
         }
-        Ok(FileInspection::Voting(header)) => return Err(foreign(path, &header)),
+        Ok(FileInspection::Voting(header)) => return Err(foreign_cluster_error(path, &header)),
         Ok(FileInspection::Unknown) => return Err(VoteError::Unknown(path.to_owned())),
         Err(error) => return Err(error),
     }
-    let disk = sized(path)?;
+    let disk = open_and_check_size(path)?;
     if let Some(what) = mirrored(&disk) {
         return Err(VoteError::Mirrored { path: path.to_owned(), what });
     }
@@ -117,7 +117,7 @@ pub fn create(path: &Path, owner: &Owner, now: WallTime, overwrite: Overwrite) -
     // Write the header last, so that a half-initialised file is not valid.
     let blank = vec![0; usize::try_from(BLOCKS).unwrap_or_default() * BLOCK];
     disk.write(0, &blank).map_err(|source| io_error("write", path, source))?;
-    put_header(&disk, path, &header)?;
+    write_header(&disk, path, &header)?;
     Ok(header)
 }
 
@@ -126,13 +126,13 @@ pub fn create(path: &Path, owner: &Owner, now: WallTime, overwrite: Overwrite) -
 /// # Errors
 /// When it has another cluster ID, or cannot be written.
 pub fn retire(path: &Path, lineage: &Lineage) -> Result<(), VoteError> {
-    let disk = sized(path)?;
-    let mut found = header(path, &read(&disk, path, 0, 1)?)?;
+    let disk = open_and_check_size(path)?;
+    let mut found = decode_header(path, &read_blocks(&disk, path, 0, 1)?)?;
     if found.lineage != *lineage {
-        return Err(foreign(path, &found));
+        return Err(foreign_cluster_error(path, &found));
     }
     found.retired = true;
-    put_header(&disk, path, &found)
+    write_header(&disk, path, &found)
 }
 
 /// One voting file, opened by the server of one slot.
@@ -142,12 +142,12 @@ pub struct VotingFile {
     path: PathBuf,
     header: Header,
     slot: u32,
-    beats: BTreeMap<u32, u64>,
-    parts: BTreeMap<u32, u64>,
-    beat_seq: u64,
-    part_seq: u64,
+    seen_heartbeat_seqs: BTreeMap<u32, u64>,
+    seen_register_seqs: BTreeMap<u32, u64>,
+    heartbeat_seq: u64,
+    register_seq: u64,
     /// The highest slot with a heartbeat; higher slots are read only occasionally.
-    reach: u32,
+    highest_slot: u32,
 }
 
 /// Slots that are always read: those of a cluster's first stores.
@@ -161,29 +161,29 @@ impl VotingFile {
     /// # Errors
     /// When it is not a voting file of this registry.
     pub fn open(path: &Path, lineage: &Lineage, slot: u32) -> Result<Self, VoteError> {
-        let disk = sized(path)?;
+        let disk = open_and_check_size(path)?;
         if let Some(what) = mirrored(&disk) {
             return Err(VoteError::Mirrored { path: path.to_owned(), what });
         }
-        let header = header(path, &read(&disk, path, 0, 1)?)?;
+        let header = decode_header(path, &read_blocks(&disk, path, 0, 1)?)?;
         let mut file = Self {
             disk,
             path: path.to_owned(),
             header,
             slot,
-            beats: BTreeMap::new(),
-            parts: BTreeMap::new(),
-            beat_seq: 0,
-            part_seq: 0,
-            reach: SLOTS,
+            seen_heartbeat_seqs: BTreeMap::new(),
+            seen_register_seqs: BTreeMap::new(),
+            heartbeat_seq: 0,
+            register_seq: 0,
+            highest_slot: SLOTS,
         };
         file.check_header(lineage)?;
-        let own = read(&file.disk, path, beat(slot), 1)?;
-        if let DecodedVoteBlock::Whole { seq, .. } = file.opened(Kind::Beat, slot, &own)? {
-            file.beat_seq = seq;
+        let own = read_blocks(&file.disk, path, beat(slot), 1)?;
+        if let DecodedVoteBlock::Whole { seq, .. } = file.decode_block(Kind::Beat, slot, &own)? {
+            file.heartbeat_seq = seq;
         }
-        file.read_parts::<serde_json::Value>()?;
-        file.part_seq = file.parts.get(&slot).copied().unwrap_or(0);
+        file.read_register_blocks::<serde_json::Value>()?;
+        file.register_seq = file.seen_register_seqs.get(&slot).copied().unwrap_or(0);
         Ok(file)
     }
 
@@ -200,22 +200,23 @@ impl VotingFile {
     pub fn exchange<B: Serialize + DeserializeOwned>(&mut self, own: &B) -> Result<Vec<(u32, B)>, VoteError> {
         self.is_current()?;
         let payload = serde_json::to_vec(own).unwrap_or_default();
-        self.beat_seq += 1;
-        let block = seal(Kind::Beat, self.header.id, self.slot, self.beat_seq, &payload)?;
+        self.heartbeat_seq += 1;
+        let block = seal(Kind::Beat, self.header.id, self.slot, self.heartbeat_seq, &payload)?;
         self.write(beat(self.slot), &block)?;
-        let all = self.beat_seq.is_multiple_of(ALL_SLOTS) || self.reach == SLOTS;
-        let slots = if all { SLOTS } else { self.reach };
-        let blocks = read(&self.disk, &self.path, beat(1), usize::try_from(slots).unwrap_or_default())?;
+        let all = self.heartbeat_seq.is_multiple_of(ALL_SLOTS) || self.highest_slot == SLOTS;
+        let slots = if all { SLOTS } else { self.highest_slot };
+        let blocks =
+            read_blocks(&self.disk, &self.path, beat(1), usize::try_from(slots).unwrap_or_default())?;
         if all {
-            self.reach = self.slot.max(FIRST_SLOTS);
+            self.highest_slot = self.slot.max(FIRST_SLOTS);
         }
         let mut others = Vec::new();
         for (slot, block) in (1..=slots).zip(blocks.chunks(BLOCK)) {
             let DecodedVoteBlock::Whole { file, seq, payload } = open(Kind::Beat, slot, block) else {
                 continue;
             };
-            self.reach = self.reach.max(slot);
-            let newest = self.beats.entry(slot).or_default();
+            self.highest_slot = self.highest_slot.max(slot);
+            let newest = self.seen_heartbeat_seqs.entry(slot).or_default();
             if slot == self.slot || file != self.header.id || seq < *newest {
                 continue;
             }
@@ -233,10 +234,11 @@ impl VotingFile {
     /// When the disk fails, or the file has been replaced.
     pub fn peek<B: DeserializeOwned>(&self) -> Result<(Header, Vec<(u32, B)>), VoteError> {
         self.is_current()?;
-        let blocks = read(&self.disk, &self.path, beat(1), usize::try_from(SLOTS).unwrap_or_default())?;
+        let blocks =
+            read_blocks(&self.disk, &self.path, beat(1), usize::try_from(SLOTS).unwrap_or_default())?;
         let mut beats = Vec::new();
         for (slot, block) in (1..=SLOTS).zip(blocks.chunks(BLOCK)) {
-            if let DecodedVoteBlock::Whole { payload, .. } = self.opened(Kind::Beat, slot, block)?
+            if let DecodedVoteBlock::Whole { payload, .. } = self.decode_block(Kind::Beat, slot, block)?
                 && let Ok(beat) = serde_json::from_slice(&payload)
             {
                 beats.push((slot, beat));
@@ -257,23 +259,23 @@ impl VotingFile {
         self.is_current()?;
         if let Some(own) = own {
             let payload = serde_json::to_vec(own).unwrap_or_default();
-            let seq = self.part_seq + 1;
+            let seq = self.register_seq + 1;
             let block = seal(Kind::Register, self.header.id, self.slot, seq, &payload)?;
             self.write(register(self.slot, seq), &block)?;
-            self.part_seq = seq;
+            self.register_seq = seq;
         }
-        self.read_parts()
+        self.read_register_blocks()
     }
 
-    fn read_parts<V: DeserializeOwned>(&mut self) -> Result<Blocks<V>, VoteError> {
+    fn read_register_blocks<V: DeserializeOwned>(&mut self) -> Result<Blocks<V>, VoteError> {
         let count = usize::try_from(2 * SLOTS).unwrap_or_default();
-        let blocks = read(&self.disk, &self.path, register(1, 0), count)?;
+        let blocks = read_blocks(&self.disk, &self.path, register(1, 0), count)?;
         let mut parts = Blocks::new();
         for (slot, pair) in (1..=SLOTS).zip(blocks.chunks(2 * BLOCK)) {
             let mut newest: Option<(u64, Vec<u8>)> = None;
             let (mut blank, mut torn) = (0, 0);
             for block in pair.chunks(BLOCK) {
-                match self.opened(Kind::Register, slot, block)? {
+                match self.decode_block(Kind::Register, slot, block)? {
                     DecodedVoteBlock::Whole { seq, payload, .. } => {
                         newest = newest.filter(|(other, _)| *other > seq).or(Some((seq, payload)));
                     }
@@ -281,7 +283,7 @@ impl VotingFile {
                     _ => torn += 1,
                 }
             }
-            let known = self.parts.get(&slot).copied().unwrap_or(0);
+            let known = self.seen_register_seqs.get(&slot).copied().unwrap_or(0);
             let seq = newest.as_ref().map_or(0, |(seq, _)| *seq);
             // A torn block is an unacknowledged write, provided that the previous block is intact or it was
             // the first write.
@@ -292,7 +294,7 @@ impl VotingFile {
                 let what = format!("slot {slot} has sequence {seq}, and had {known}");
                 return Err(VoteError::WentBack { path: self.path.clone(), what });
             }
-            self.parts.insert(slot, seq);
+            self.seen_register_seqs.insert(slot, seq);
             if let Some((_, payload)) = newest {
                 let part = serde_json::from_slice(&payload);
                 parts.insert(slot, part.map_err(|error| self.damaged(format!("slot {slot}: {error}")))?);
@@ -302,10 +304,10 @@ impl VotingFile {
     }
 
     /// Decodes a block; one from an earlier initialisation of the file counts as blank.
-    fn opened(&self, kind: Kind, slot: u32, block: &[u8]) -> Result<DecodedVoteBlock, VoteError> {
+    fn decode_block(&self, kind: Kind, slot: u32, block: &[u8]) -> Result<DecodedVoteBlock, VoteError> {
         match open(kind, slot, block) {
             DecodedVoteBlock::Whole { file, .. } if file != self.header.id => Ok(DecodedVoteBlock::Blank),
-            DecodedVoteBlock::Newer(found) => Err(newer(&self.path, found)),
+            DecodedVoteBlock::Newer(found) => Err(newer_format_error(&self.path, found)),
             DecodedVoteBlock::Strange => Ok(DecodedVoteBlock::Torn),
             other => Ok(other),
         }
@@ -319,7 +321,7 @@ impl VotingFile {
         if !self.disk.is_at(&self.path).map_err(|source| io_error("find", &self.path, source))? {
             return Err(VoteError::Replaced(self.path.clone()));
         }
-        let now = header(&self.path, &read(&self.disk, &self.path, 0, 1)?)?;
+        let now = decode_header(&self.path, &read_blocks(&self.disk, &self.path, 0, 1)?)?;
         if now.retired {
             return Err(VoteError::Retired(self.path.clone()));
         }
@@ -328,7 +330,7 @@ impl VotingFile {
 
     fn check_header(&self, lineage: &Lineage) -> Result<(), VoteError> {
         if self.header.lineage != *lineage {
-            return Err(foreign(&self.path, &self.header));
+            return Err(foreign_cluster_error(&self.path, &self.header));
         }
         if self.header.retired {
             return Err(VoteError::Retired(self.path.clone()));
@@ -345,7 +347,7 @@ impl VotingFile {
     }
 }
 
-fn sized(path: &Path) -> Result<Direct, VoteError> {
+fn open_and_check_size(path: &Path) -> Result<Direct, VoteError> {
     let disk = Direct::open(path)?;
     let size = disk.size().map_err(|source| io_error("measure", path, source))?;
     if size < LEAST {
@@ -354,14 +356,14 @@ fn sized(path: &Path) -> Result<Direct, VoteError> {
     Ok(disk)
 }
 
-fn read(disk: &Direct, path: &Path, from: u64, blocks: usize) -> Result<Vec<u8>, VoteError> {
+fn read_blocks(disk: &Direct, path: &Path, from: u64, blocks: usize) -> Result<Vec<u8>, VoteError> {
     disk.read(from, blocks).map_err(|source| io_error("read", path, source))
 }
 
-fn header(path: &Path, blocks: &[u8]) -> Result<Header, VoteError> {
+fn decode_header(path: &Path, blocks: &[u8]) -> Result<Header, VoteError> {
     match open(Kind::Header, 0, blocks.get(..BLOCK).unwrap_or_default()) {
         DecodedVoteBlock::Blank => Err(VoteError::Blank(path.to_owned())),
-        DecodedVoteBlock::Newer(found) => Err(newer(path, found)),
+        DecodedVoteBlock::Newer(found) => Err(newer_format_error(path, found)),
         DecodedVoteBlock::Strange => Err(VoteError::Unknown(path.to_owned())),
         DecodedVoteBlock::Torn => {
             Err(VoteError::Damaged { path: path.to_owned(), what: "its header is unreadable".into() })
@@ -371,7 +373,7 @@ fn header(path: &Path, blocks: &[u8]) -> Result<Header, VoteError> {
     }
 }
 
-fn put_header(disk: &Direct, path: &Path, header: &Header) -> Result<(), VoteError> {
+fn write_header(disk: &Direct, path: &Path, header: &Header) -> Result<(), VoteError> {
     let payload = serde_json::to_vec(header).unwrap_or_default();
     let block = seal(Kind::Header, header.id, 0, 1, &payload)?;
     disk.write(0, &block).map_err(|source| io_error("write", path, source))
@@ -388,11 +390,11 @@ fn io_error(what: &'static str, path: &Path, source: std::io::Error) -> VoteErro
     VoteError::Io { what, path: path.to_owned(), source }
 }
 
-fn newer(path: &Path, found: u16) -> VoteError {
+fn newer_format_error(path: &Path, found: u16) -> VoteError {
     VoteError::NewerFormat { path: path.to_owned(), found, known: FORMAT }
 }
 
-fn foreign(path: &Path, header: &Header) -> VoteError {
+fn foreign_cluster_error(path: &Path, header: &Header) -> VoteError {
     let (cluster, lineage) = (header.cluster.clone(), header.lineage.to_string());
     VoteError::Foreign { path: path.to_owned(), cluster, lineage }
 }

@@ -101,10 +101,10 @@ mod tests {
 
     #[test]
     fn r18_no_two_blocks_share_a_place() {
-        let mut places = BTreeSet::from([0]);
+        let mut blocks = BTreeSet::from([0]);
         for slot in 1..=SLOTS {
-            for place in [beat(slot), register(slot, 0), register(slot, 1)] {
-                assert!(places.insert(place) && place < BLOCKS, "slot {slot}, block {place}");
+            for block in [beat(slot), register(slot, 0), register(slot, 1)] {
+                assert!(blocks.insert(block) && block < BLOCKS, "slot {slot}, block {block}");
             }
         }
         assert!(BLOCKS * BLOCK as u64 <= LEAST);

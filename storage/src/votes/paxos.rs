@@ -68,7 +68,7 @@ impl<V> Block<V> {
         self.decided.as_ref().map_or(0, |decided| decided.version) + 1
     }
 
-    fn age(&self) -> (u64, u64, u64) {
+    fn recency(&self) -> (u64, u64, u64) {
         (self.version(), self.ballot, self.accepted)
     }
 }
@@ -146,17 +146,17 @@ enum Phase {
 #[derive(Clone, Debug)]
 pub struct Round<V> {
     slot: u32,
-    files: usize,
-    need: usize,
+    file_count: usize,
+    quorum: usize,
     task: Task<V>,
     own: Block<V>,
     phase: Phase,
     step: u64,
     attempt: u32,
-    highest: u64,
+    highest_ballot: u64,
     /// The version for which this server's value was proposed, until its outcome is known.
-    hopes: Option<u64>,
-    answers: BTreeMap<usize, Blocks<V>>,
+    proposed_version: Option<u64>,
+    responses: BTreeMap<usize, Blocks<V>>,
     failed: BTreeSet<usize>,
 }
 
@@ -166,23 +166,23 @@ impl<V: Clone + PartialEq> Round<V> {
     pub fn new(slot: u32, files: usize, task: Task<V>) -> Self {
         Self {
             slot,
-            files,
-            need: files / 2 + 1,
+            file_count: files,
+            quorum: files / 2 + 1,
             task,
             own: Block::default(),
             phase: Phase::Over,
             step: 0,
             attempt: 0,
-            highest: 0,
-            hopes: None,
-            answers: BTreeMap::new(),
+            highest_ballot: 0,
+            proposed_version: None,
+            responses: BTreeMap::new(),
             failed: BTreeSet::new(),
         }
     }
 
     pub fn start(&mut self) -> Vec<Action<V>> {
-        if self.files == 0 {
-            return self.done(Outcome::NoMajority);
+        if self.file_count == 0 {
+            return self.finish(Outcome::NoMajority);
         }
         self.enter(Phase::Look)
     }
@@ -190,35 +190,37 @@ impl<V: Clone + PartialEq> Round<V> {
     pub fn on(&mut self, event: Event<V>) -> Vec<Action<V>> {
         match event {
             Event::Again if self.phase == Phase::Waiting => self.enter(Phase::Look),
-            Event::Answered { file, step, blocks } if self.current(step) => self.answered(file, blocks),
-            Event::Failed { file, step } if self.current(step) => {
+            Event::Answered { file, step, blocks } if self.is_current_step(step) => {
+                self.on_response(file, blocks)
+            }
+            Event::Failed { file, step } if self.is_current_step(step) => {
                 self.failed.insert(file);
-                self.settle()
+                self.try_advance()
             }
             Event::Again | Event::Answered { .. } | Event::Failed { .. } => Vec::new(),
         }
     }
 
-    fn current(&self, step: u64) -> bool {
+    fn is_current_step(&self, step: u64) -> bool {
         step == self.step && !matches!(self.phase, Phase::Over | Phase::Waiting)
     }
 
     fn enter(&mut self, phase: Phase) -> Vec<Action<V>> {
         self.phase = phase;
         self.step += 1;
-        self.answers.clear();
+        self.responses.clear();
         self.failed.clear();
         let write = (phase != Phase::Look).then(|| self.own.clone());
         let access = |file| Action::Access { file, step: self.step, write: write.clone() };
-        (0..self.files).map(access).collect()
+        (0..self.file_count).map(access).collect()
     }
 
-    fn done(&mut self, outcome: Outcome<V>) -> Vec<Action<V>> {
+    fn finish(&mut self, outcome: Outcome<V>) -> Vec<Action<V>> {
         self.phase = Phase::Over;
         vec![Action::Done(outcome)]
     }
 
-    fn answered(&mut self, file: usize, blocks: Blocks<V>) -> Vec<Action<V>> {
+    fn on_response(&mut self, file: usize, blocks: Blocks<V>) -> Vec<Action<V>> {
         if matches!(self.phase, Phase::Prepare | Phase::Accept) {
             let others = blocks.iter().filter(|(slot, _)| **slot != self.slot).map(|(_, block)| block);
             let mut overtaken = false;
@@ -232,24 +234,24 @@ impl<V: Clone + PartialEq> Round<V> {
                 return vec![Action::Wait { attempt: self.attempt }];
             }
         }
-        self.answers.insert(file, blocks);
-        self.settle()
+        self.responses.insert(file, blocks);
+        self.try_advance()
     }
 
     /// Advances once a majority has responded, or no longer can.
-    fn settle(&mut self) -> Vec<Action<V>> {
-        let hopeless = self.files - self.failed.len() < self.need;
-        if self.answers.len() < self.need && !hopeless {
+    fn try_advance(&mut self) -> Vec<Action<V>> {
+        let hopeless = self.file_count - self.failed.len() < self.quorum;
+        if self.responses.len() < self.quorum && !hopeless {
             return Vec::new();
         }
         match self.phase {
             // The decision stands even if publishing it failed.
             Phase::Tell => self.on_decision_written(),
-            _ if hopeless => self.done(Outcome::NoMajority),
+            _ if hopeless => self.finish(Outcome::NoMajority),
             Phase::Look => self.on_blocks_read(),
-            Phase::Prepare => self.prepared(),
+            Phase::Prepare => self.on_prepared(),
             Phase::Accept => {
-                let Some(proposal) = self.own.value.clone() else { return self.done(Outcome::NoMajority) };
+                let Some(proposal) = self.own.value.clone() else { return self.finish(Outcome::NoMajority) };
                 let decided = Decided { version: self.own.version(), proposal };
                 self.own = Block { decided: Some(decided), ..Block::default() };
                 self.enter(Phase::Tell)
@@ -260,12 +262,12 @@ impl<V: Clone + PartialEq> Round<V> {
 
     fn on_blocks_read(&mut self) -> Vec<Action<V>> {
         // A crash may have left our block on only some files: the newest counts.
-        for block in self.answers.values().filter_map(|blocks| blocks.get(&self.slot)) {
-            if block.age() > self.own.age() {
+        for block in self.responses.values().filter_map(|blocks| blocks.get(&self.slot)) {
+            if block.recency() > self.own.recency() {
                 self.own = block.clone();
             }
         }
-        let all = || self.answers.values().flat_map(BTreeMap::values);
+        let all = || self.responses.values().flat_map(BTreeMap::values);
         let newest = all().max_by_key(|block| block.version());
         if let Some(newest) = newest.filter(|block| block.version() > self.own.version()) {
             self.own = Block { decided: newest.decided.clone(), ..Block::default() };
@@ -273,28 +275,28 @@ impl<V: Clone + PartialEq> Round<V> {
         let version = self.own.version();
         let here = || all().filter(|block| block.version() == version).chain([&self.own]);
         let pending = here().any(|block| block.accepted > 0);
-        self.highest = here().map(|block| block.ballot.max(block.accepted)).max().unwrap_or(0);
+        self.highest_ballot = here().map(|block| block.ballot.max(block.accepted)).max().unwrap_or(0);
         let decided = self.own.decided.clone();
-        if let Some(decided) = decided.clone().filter(|decided| self.is_mine(&decided.proposal)) {
-            return self.done(Outcome::Swapped(decided));
+        if let Some(decided) = decided.clone().filter(|decided| self.is_own_proposal(&decided.proposal)) {
+            return self.finish(Outcome::Swapped(decided));
         }
-        if self.hopes.is_some_and(|hoped| hoped < version - 1) {
-            return self.done(Outcome::Unclear);
+        if self.proposed_version.is_some_and(|hoped| hoped < version - 1) {
+            return self.finish(Outcome::Unclear);
         }
-        if self.hopes == Some(version - 1) {
-            self.hopes = None; // another proposer won that version
+        if self.proposed_version == Some(version - 1) {
+            self.proposed_version = None; // another proposer won that version
         }
         if !pending && self.own_proposal().is_none() {
-            return self.done(Outcome::Is(decided));
+            return self.finish(Outcome::Is(decided));
         }
         let slots = u64::from(SLOTS);
-        self.own.ballot = (self.highest / slots + 1) * slots + u64::from(self.slot);
+        self.own.ballot = (self.highest_ballot / slots + 1) * slots + u64::from(self.slot);
         self.enter(Phase::Prepare)
     }
 
-    fn prepared(&mut self) -> Vec<Action<V>> {
+    fn on_prepared(&mut self) -> Vec<Action<V>> {
         let version = self.own.version();
-        let read = self.answers.values().flat_map(BTreeMap::iter);
+        let read = self.responses.values().flat_map(BTreeMap::iter);
         let others = read.filter(|(slot, _)| **slot != self.slot).map(|(_, block)| block);
         let put_forward = others
             .filter(|block| block.version() == version)
@@ -304,10 +306,10 @@ impl<V: Clone + PartialEq> Round<V> {
             .and_then(|block| block.value.clone());
         let Some(value) = put_forward.or_else(|| self.own_proposal()) else {
             // The pending value reached no majority, and was not found now.
-            return self.done(Outcome::Is(self.own.decided.clone()));
+            return self.finish(Outcome::Is(self.own.decided.clone()));
         };
-        if self.is_mine(&value) {
-            self.hopes = Some(version);
+        if self.is_own_proposal(&value) {
+            self.proposed_version = Some(version);
         }
         self.own.accepted = self.own.ballot;
         self.own.value = Some(value);
@@ -315,16 +317,18 @@ impl<V: Clone + PartialEq> Round<V> {
     }
 
     fn on_decision_written(&mut self) -> Vec<Action<V>> {
-        let Some(decided) = self.own.decided.clone() else { return self.done(Outcome::NoMajority) };
+        let Some(decided) = self.own.decided.clone() else { return self.finish(Outcome::NoMajority) };
         match &self.task {
-            Task::Read => self.done(Outcome::Is(Some(decided))),
-            Task::Swap { .. } if self.is_mine(&decided.proposal) => self.done(Outcome::Swapped(decided)),
+            Task::Read => self.finish(Outcome::Is(Some(decided))),
+            Task::Swap { .. } if self.is_own_proposal(&decided.proposal) => {
+                self.finish(Outcome::Swapped(decided))
+            }
             // Another proposer's value was completed; now retry our own.
             Task::Swap { .. } => self.enter(Phase::Look),
         }
     }
 
-    fn is_mine(&self, proposal: &Proposal<V>) -> bool {
+    fn is_own_proposal(&self, proposal: &Proposal<V>) -> bool {
         matches!(&self.task, Task::Swap { to, nonce, .. }
             if proposal.by == self.slot && proposal.nonce == *nonce && proposal.value == *to)
     }

@@ -60,10 +60,10 @@ pub enum SwapResult {
 pub struct Files {
     lineage: Lineage,
     slot: u32,
-    within: Duration,
+    timeout: Duration,
     workers: Mutex<BTreeMap<PathBuf, Arc<Worker>>>,
     /// One operation at a time: a server has one block.
-    turn: tokio::sync::Mutex<()>,
+    operation_lock: tokio::sync::Mutex<()>,
 }
 
 impl Files {
@@ -71,7 +71,7 @@ impl Files {
     #[must_use]
     pub fn new(lineage: Lineage, slot: u32, within: Duration) -> Self {
         let (workers, turn) = (Mutex::default(), tokio::sync::Mutex::default());
-        Self { lineage, slot, within, workers, turn }
+        Self { lineage, slot, timeout: within, workers, operation_lock: turn }
     }
 
     /// The file's thread, which is started on first use.
@@ -106,7 +106,7 @@ impl Files {
     /// The timeout of one operation.
     #[must_use]
     pub fn within(&self) -> Duration {
-        self.within
+        self.timeout
     }
 
     /// Reads the record, following redirects.
@@ -114,8 +114,8 @@ impl Files {
     /// # Errors
     /// When no majority of the files responds.
     pub async fn read(&self, files: &[PathBuf]) -> Result<Option<Record>, RegisterFailure> {
-        let _turn = self.turn.lock().await;
-        let (_, found) = self.find(files).await?;
+        let _turn = self.operation_lock.lock().await;
+        let (_, found) = self.locate(files).await?;
         Ok(found.and_then(|decided| decided.proposal.value.record))
     }
 
@@ -129,9 +129,9 @@ impl Files {
         from: Option<&Record>,
         to: &Record,
     ) -> Result<SwapResult, RegisterFailure> {
-        let _turn = self.turn.lock().await;
+        let _turn = self.operation_lock.lock().await;
         for _ in 0..HOPS {
-            let (home, found) = self.find(files).await?;
+            let (home, found) = self.locate(files).await?;
             let now = found.map(|decided| decided.proposal.value);
             let record = now.as_ref().and_then(|kept| kept.record.clone());
             if record.as_ref() != from {
@@ -150,10 +150,10 @@ impl Files {
     /// # Errors
     /// When a majority of the old ones, or one of the new ones, does not answer.
     pub async fn settle(&self, old: &[PathBuf], new: &[PathBuf]) -> Result<(), RegisterFailure> {
-        let _turn = self.turn.lock().await;
+        let _turn = self.operation_lock.lock().await;
         let target = sorted(new);
         for _ in 0..HOPS {
-            let (home, found) = self.find(old).await?;
+            let (home, found) = self.locate(old).await?;
             let now = found.clone().map(|decided| decided.proposal.value);
             let decided = if home == target {
                 // Nothing was ever decided: blank files are as good as these.
@@ -171,13 +171,13 @@ impl Files {
     }
 
     /// Finds the register's home and its value.
-    async fn find(
+    async fn locate(
         &self,
         files: &[PathBuf],
     ) -> Result<(Vec<PathBuf>, Option<Decided<RegisterValue>>), RegisterFailure> {
         let mut home = sorted(files);
         for _ in 0..HOPS {
-            let found = match self.run(&home, Task::Read).await? {
+            let found = match self.run_round(&home, Task::Read).await? {
                 Outcome::Is(found) => found,
                 Outcome::Swapped(_) | Outcome::Unclear | Outcome::NoMajority => {
                     return Err(RegisterFailure::Unclear);
@@ -189,7 +189,7 @@ impl Files {
                 return Ok((home, Some(decided)));
             }
             // The server that moved it may have crashed before it wrote the new files.
-            let known = match self.run(&next, Task::Read).await? {
+            let known = match self.run_round(&next, Task::Read).await? {
                 Outcome::Is(Some(there)) => there.version >= decided.version,
                 _ => false,
             };
@@ -207,7 +207,7 @@ impl Files {
         from: Option<RegisterValue>,
         to: RegisterValue,
     ) -> Result<Option<Decided<RegisterValue>>, RegisterFailure> {
-        match self.run(home, Task::Swap { from, to, nonce: random() }).await? {
+        match self.run_round(home, Task::Swap { from, to, nonce: random() }).await? {
             Outcome::Swapped(decided) => Ok(Some(decided)),
             Outcome::Is(_) => Ok(None),
             Outcome::Unclear | Outcome::NoMajority => Err(RegisterFailure::Unclear),
@@ -221,48 +221,52 @@ impl Files {
         decided: &Decided<RegisterValue>,
         need: usize,
     ) -> Result<(), RegisterFailure> {
-        let told = files.iter().map(|file| async move {
+        let writes = files.iter().map(|file| async move {
             let (slot, decided) = (self.slot, decided.clone());
             let worker = self.worker(file)?;
-            let tell = worker.call(self.whose(), self.within, move |file| {
+            let write = worker.call(self.whose(), self.timeout, move |file| {
                 let own = file.register::<RegisterValue>(None)?.remove(&slot).unwrap_or_default();
                 if own.version() <= decided.version {
                     file.register(Some(&Block { decided: Some(decided), ..Block::default() }))?;
                 }
                 Ok(())
             });
-            tell.await
+            write.await
         });
-        let told = join_all(told).await;
-        let count = told.iter().filter(|told| told.is_ok()).count();
-        if count >= need { Ok(()) } else { Err(failure(told.iter().filter_map(|told| told.as_ref().err()))) }
+        let writes = join_all(writes).await;
+        let count = writes.iter().filter(|writes| writes.is_ok()).count();
+        if count >= need {
+            Ok(())
+        } else {
+            Err(failure_from(writes.iter().filter_map(|writes| writes.as_ref().err())))
+        }
     }
 
     /// Runs one operation over these files.
-    async fn run(
+    async fn run_round(
         &self,
         files: &[PathBuf],
         task: Task<RegisterValue>,
     ) -> Result<Outcome<RegisterValue>, RegisterFailure> {
         let mut round = Round::new(self.slot, files.len(), task);
         let mut errors: BTreeMap<usize, VoteError> = BTreeMap::new();
-        let mut under_way = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         let mut todo = round.start();
         loop {
             let mut wait = None;
             for action in todo.drain(..) {
                 match action {
-                    Action::Done(Outcome::NoMajority) => return Err(failure(errors.values())),
+                    Action::Done(Outcome::NoMajority) => return Err(failure_from(errors.values())),
                     Action::Done(outcome) => return Ok(outcome),
                     Action::Wait { attempt } => wait = Some(attempt),
                     Action::Access { file, step, write } => {
                         let path = files.get(file).cloned().unwrap_or_default();
-                        under_way.push(async move {
+                        in_flight.push(async move {
                             let answer = match self.worker(&path) {
                                 Ok(worker) => {
                                     let access =
                                         move |open: &mut super::VotingFile| open.register(write.as_ref());
-                                    worker.call(self.whose(), self.within, access).await
+                                    worker.call(self.whose(), self.timeout, access).await
                                 }
                                 Err(error) => Err(error),
                             };
@@ -277,20 +281,20 @@ impl Files {
                 todo = round.on(Event::Again);
                 continue;
             }
-            todo = match under_way.next().await {
+            todo = match in_flight.next().await {
                 Some((file, step, Ok(blocks))) => round.on(Event::Answered { file, step, blocks }),
                 Some((file, step, Err(error))) => {
                     errors.insert(file, error);
                     round.on(Event::Failed { file, step })
                 }
-                None => return Err(failure(errors.values())),
+                None => return Err(failure_from(errors.values())),
             };
         }
     }
 }
 
 /// `Unusable` if every error says that its file is invalid, so that retrying will not help.
-fn failure<'a>(errors: impl Iterator<Item = &'a VoteError>) -> RegisterFailure {
+fn failure_from<'a>(errors: impl Iterator<Item = &'a VoteError>) -> RegisterFailure {
     let errors: Vec<&VoteError> = errors.collect();
     let text: Vec<String> = errors.iter().map(ToString::to_string).collect();
     let text = if text.is_empty() { "there are no voting files".to_owned() } else { text.join("; ") };

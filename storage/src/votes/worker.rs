@@ -89,7 +89,7 @@ impl Worker {
         operation: impl FnOnce(&mut VotingFile) -> Result<T, VoteError> + Send + 'static,
     ) -> Result<T, VoteError> {
         if let Some(since) = self.stuck() {
-            return Err(self.no_answer(since));
+            return Err(self.stuck_error(since));
         }
         let (answer, answered) = oneshot::channel();
         let (path, lineage) = (self.path.clone(), lineage.clone());
@@ -108,15 +108,15 @@ impl Worker {
         });
         let job = Job { deadline: Instant::now() + within, work };
         if self.jobs.send(job).is_err() {
-            return Err(self.no_answer(Duration::ZERO));
+            return Err(self.stuck_error(Duration::ZERO));
         }
         match tokio::time::timeout(within, answered).await {
             Ok(Ok(result)) => result,
-            Ok(Err(_)) | Err(_) => Err(self.no_answer(within)),
+            Ok(Err(_)) | Err(_) => Err(self.stuck_error(within)),
         }
     }
 
-    fn no_answer(&self, since: Duration) -> VoteError {
+    fn stuck_error(&self, since: Duration) -> VoteError {
         VoteError::Stuck { path: self.path.clone(), seconds: since.as_secs() }
     }
 }

@@ -125,18 +125,18 @@ pub fn write_without_end() {
             if open.len() == IN_FLIGHT {
                 let (index, waiting) = open.pop_front().unwrap();
                 waiting.await.unwrap().unwrap();
-                say(&format!("index {index}"));
+                print_line(&format!("index {index}"));
             }
             if next % 7 == 0 {
                 term += 1;
                 log.save_vote(&Vote::new(term, 1)).await.unwrap();
-                say(&format!("term {term}"));
+                print_line(&format!("term {term}"));
             }
         }
     });
 }
 
-fn say(line: &str) {
+fn print_line(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").unwrap();
     out.flush().unwrap();
@@ -197,7 +197,7 @@ impl Writer {
     }
 
     fn note(&mut self, line: &str) -> bool {
-        let number = |word: &str| line.strip_prefix(word).and_then(|n| n.parse::<u64>().ok());
+        let number = |prefix: &str| line.strip_prefix(prefix).and_then(|n| n.parse::<u64>().ok());
         if let Some(index) = number("index ") {
             self.acknowledged.index = Some(index);
         } else if let Some(term) = number("term ") {

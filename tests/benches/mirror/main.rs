@@ -37,19 +37,19 @@ const RESYNC: &str = "resync";
 const PACKED: &str = "compression of a resync, half of the data random";
 
 fn main() {
-    let folder = std::env::var("MIRROR_BENCH_DIR").unwrap_or_else(|_| "/var/tmp".to_owned());
-    let folder = tempfile::tempdir_in(folder).unwrap();
+    let dir = std::env::var("MIRROR_BENCH_DIR").unwrap_or_else(|_| "/var/tmp".to_owned());
+    let dir = tempfile::tempdir_in(dir).unwrap();
     let bench = Bench {
         time: Duration::from_secs(
             std::env::var("MIRROR_BENCH_SECONDS").ok().and_then(|it| it.parse().ok()).unwrap_or(3),
         ),
-        folder: folder.path().to_owned(),
-        only: words("MIRROR_BENCH_ONLY"),
-        lines: words("MIRROR_BENCH_LINES"),
+        dir: dir.path().to_owned(),
+        only: env_list("MIRROR_BENCH_ONLY"),
+        lines: env_list("MIRROR_BENCH_LINES"),
     };
     println!(
         "files in {}, {} s each; ratios are to the first line of a part\n",
-        bench.folder.display(),
+        bench.dir.display(),
         bench.time.as_secs()
     );
     if bench.wants(STREAM_LEVEL) {
@@ -72,13 +72,13 @@ fn main() {
 }
 
 /// The list in an environment variable.
-fn words(variable: &str) -> Vec<String> {
+fn env_list(variable: &str) -> Vec<String> {
     std::env::var(variable).map(|it| it.split(',').map(str::to_owned).collect()).unwrap_or_default()
 }
 
 /// Whether a filter selects this title. An empty filter selects everything.
 fn names(list: &[String], title: &str) -> bool {
-    list.is_empty() || list.iter().any(|word| title.contains(word.as_str()))
+    list.is_empty() || list.iter().any(|pattern| title.contains(pattern.as_str()))
 }
 
 fn has(program: &str) -> bool {
@@ -87,7 +87,7 @@ fn has(program: &str) -> bool {
 
 struct Bench {
     time: Duration,
-    folder: PathBuf,
+    dir: PathBuf,
     only: Vec<String>,
     lines: Vec<String>,
 }
@@ -102,7 +102,7 @@ impl Bench {
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        let path = self.folder.join(name);
+        let path = self.dir.join(name);
         if !path.exists() {
             let mut file = OpenOptions::new().write(true).create_new(true).open(&path).unwrap();
             // Written, not only allocated: the first write to a block would cost more than later ones.
@@ -132,6 +132,6 @@ impl Bench {
 }
 
 /// Offsets spread over the first half, never the same twice in a row.
-fn place(at: u64) -> u64 {
+fn scattered_offset(at: u64) -> u64 {
     at.wrapping_mul(0x9E37_79B9_7F4A_7C15) % (SIZE / 2 / BLOCK as u64) * BLOCK as u64
 }

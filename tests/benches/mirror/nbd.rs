@@ -50,9 +50,9 @@ impl Bench {
         let plain = Pair::new(self, Some(Way::Plain));
         let pair = Pair::new(self, Some(Way::Tls));
         let mut targets = vec![
-            ("NBD export without a mirror", nbd(&alone.export(&self.folder.join("alone.nbd")), "data")),
-            ("NBD export, mirrored", nbd(&pair.export(&self.folder.join("pair.nbd")), "data")),
-            ("the same over plain TCP", nbd(&plain.export(&self.folder.join("plain.nbd")), "data")),
+            ("NBD export without a mirror", nbd(&alone.export(&self.dir.join("alone.nbd")), "data")),
+            ("NBD export, mirrored", nbd(&pair.export(&self.dir.join("pair.nbd")), "data")),
+            ("the same over plain TCP", nbd(&plain.export(&self.dir.join("plain.nbd")), "data")),
         ];
         let mut daemons = Vec::new();
         for (name, kind) in [
@@ -72,7 +72,7 @@ impl Bench {
         for (title, engine, options, side) in wanted {
             let mut table = self.table(title, "1/s");
             if side == "write" {
-                table = table.cold(&self.folder);
+                table = table.cold(&self.dir);
             }
             let file = [format!("--ioengine={engine}"), format!("--filename={raw}")];
             table.line("raw file", || self.fio(&file, options, side));
@@ -96,7 +96,7 @@ impl Bench {
             .arg(format!("--size={}", SIZE / 2))
             .args(target)
             .args(options)
-            .current_dir(&self.folder)
+            .current_dir(&self.dir)
             .output()
             .unwrap();
         let text = String::from_utf8_lossy(&output.stdout);

@@ -36,15 +36,15 @@ pub enum Way {
     Plain,
 }
 
-pub async fn write(door: &VolumeHandle, offset: u64, data: Bytes) -> Result<(), BlockError> {
+pub async fn write(handle: &VolumeHandle, offset: u64, data: Bytes) -> Result<(), BlockError> {
     let (answer, answered) = oneshot::channel();
-    door.requests.send(Request::Write { offset, data, durable: false, answer }).await.unwrap();
+    handle.requests.send(Request::Write { offset, data, durable: false, answer }).await.unwrap();
     answered.await.unwrap()
 }
 
-pub async fn flush(door: &VolumeHandle) -> Result<(), BlockError> {
+pub async fn flush(handle: &VolumeHandle) -> Result<(), BlockError> {
     let (answer, answered) = oneshot::channel();
-    door.requests.send(Request::Flush { answer }).await.unwrap();
+    handle.requests.send(Request::Flush { answer }).await.unwrap();
     answered.await.unwrap()
 }
 
@@ -57,18 +57,19 @@ pub struct Pair {
 }
 
 impl Pair {
-    pub fn new(bench: &Bench, way: Option<Way>) -> Self {
-        Self::with(bench, way, SIZE, &Options::default())
+    pub fn new(bench: &Bench, transport: Option<Way>) -> Self {
+        Self::with(bench, transport, SIZE, &Options::default())
     }
 
     /// A volume larger than the usual size is sparse.
-    pub fn with(bench: &Bench, way: Option<Way>, size: u64, options: &Options) -> Self {
-        let kind = format!("{way:?}-{:?}", Instant::now()).replace(|it: char| !it.is_alphanumeric(), "");
+    pub fn with(bench: &Bench, transport: Option<Way>, size: u64, options: &Options) -> Self {
+        let kind =
+            format!("{transport:?}-{:?}", Instant::now()).replace(|it: char| !it.is_alphanumeric(), "");
         let (kiki, lala) = (ServerName::from("kiki"), ServerName::from("lala"));
         let cluster = Cluster::new(bench, &kind);
         let open = |server: &ServerName, peer: &ServerName| {
             let name = format!("{kind}-{server}.data");
-            let path = if size == SIZE { bench.file(&name) } else { bench.folder.join(&name) };
+            let path = if size == SIZE { bench.file(&name) } else { bench.dir.join(&name) };
             if size != SIZE {
                 File::create_new(&path).unwrap().set_len(size).unwrap();
             }
@@ -80,21 +81,21 @@ impl Pair {
                 server: server.clone(),
             };
             let management = Management::create(Arc::new(management), &owner, Geometry::of(size)).unwrap();
-            let peers = way.map(|_| peer.clone()).into_iter().collect::<BTreeSet<_>>();
-            let dialer: Arc<dyn Dialer> = match way {
+            let peers = transport.map(|_| peer.clone()).into_iter().collect::<BTreeSet<_>>();
+            let dialer: Arc<dyn Dialer> = match transport {
                 Some(Way::Tls) => Arc::new(MirrorDialer::new(cluster.kiki.clone(), PATIENT, Cuts::none())),
                 _ => Arc::new(stream::TcpDialer),
             };
             Volume::open(Arc::new(data), management, &peers, options.clone(), dialer).unwrap()
         };
         let (volume, mut events) = open(&kiki, &lala);
-        let other = way.map(|way| {
+        let other = transport.map(|transport| {
             let other = open(&lala, &kiki).0;
-            let (at, door) = match way {
+            let (at, listener) = match transport {
                 Way::Tls => listen(&cluster.lala, &other),
                 Way::Plain => (listen_plainly(&other), None),
             };
-            (at, (other, door))
+            (at, (other, listener))
         });
         let (at, other) = other.unzip();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -143,24 +144,24 @@ impl Pair {
         T: Send + 'static,
         F: Future<Output = T> + 'static,
     {
-        let (tell, told) = std::sync::mpsc::channel();
-        let door = self.door.clone();
-        self.volume.spawn(move || Box::pin(async move { tell.send(what(door).await).unwrap() }));
-        told.recv().unwrap()
+        let (tx, rx) = std::sync::mpsc::channel();
+        let handle = self.door.clone();
+        self.volume.spawn(move || Box::pin(async move { tx.send(what(handle).await).unwrap() }));
+        rx.recv().unwrap()
     }
 
     pub fn export(&self, socket: &Path) -> String {
         let (path, offer) = (socket.to_owned(), ExportSpec::new("data", self.door.clone()));
-        let (tell, told) = std::sync::mpsc::channel();
+        let (tx, rx) = std::sync::mpsc::channel();
         self.volume.spawn(move || {
             Box::pin(async move {
                 let export = Export::unix(&path, offer).unwrap();
-                tell.send(()).unwrap();
+                tx.send(()).unwrap();
                 std::future::pending::<()>().await;
                 drop(export);
             })
         });
-        told.recv().unwrap();
+        rx.recv().unwrap();
         socket.display().to_string()
     }
 }
@@ -181,8 +182,8 @@ struct Cluster {
 impl Cluster {
     fn new(bench: &Bench, kind: &str) -> Self {
         let (kiki_at, lala_at) = (format!("{kind}-kiki"), format!("{kind}-lala"));
-        let kiki = create_cluster(&bench.folder.join(kiki_at), "bench", &"kiki".into(), &[]).unwrap();
-        let request = KeyRequest::new(&bench.folder.join(lala_at), &"lala".into()).unwrap();
+        let kiki = create_cluster(&bench.dir.join(kiki_at), "bench", &"kiki".into(), &[]).unwrap();
+        let request = KeyRequest::new(&bench.dir.join(lala_at), &"lala".into()).unwrap();
         let key = request.public_key();
         let welcome = kiki.issue_server(&"lala".into(), RaftId(2), &[], &key, Incarnation(0)).unwrap();
         let lala = request.store(welcome, &kiki.new_token().unwrap()).unwrap();
@@ -216,10 +217,10 @@ fn reception(volume: &Arc<Volume>) -> Arc<StreamAcceptor> {
 /// The other server's mirror port.
 fn listen(identity: &Identity, volume: &Arc<Volume>) -> (SocketAddr, Option<MirrorListener>) {
     let taker = Arc::new(Receptionist(reception(volume)));
-    let door = MirrorListener::start(identity, PATIENT, Cuts::none(), taker).unwrap();
+    let listener = MirrorListener::start(identity, PATIENT, Cuts::none(), taker).unwrap();
     let at = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    door.listen(&[at]).unwrap();
-    (at, Some(door))
+    listener.listen(&[at]).unwrap();
+    (at, Some(listener))
 }
 
 /// Listens without gRPC and TLS, on its own thread.

@@ -29,7 +29,7 @@ pub struct Qemu {
     /// The socket of the export, which is named `q`.
     pub socket: String,
     daemons: Vec<Child>,
-    _words: Words,
+    _qmp: Words,
 }
 
 impl Qemu {
@@ -39,7 +39,7 @@ impl Qemu {
             return None;
         }
         let file = |name: &str| bench.file(&format!("{kind:?}-{name}")).display().to_string();
-        let socket = bench.folder.join(format!("{kind:?}.nbd")).display().to_string();
+        let socket = bench.dir.join(format!("{kind:?}.nbd")).display().to_string();
         let mut daemons = Vec::new();
         let mut near = Command::new("qemu-storage-daemon");
         near.args(["--blockdev", &format!("driver=file,node-name=a,filename={}", file("near"))]);
@@ -61,20 +61,20 @@ impl Qemu {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut near = near.spawn().unwrap();
-        let mut words =
+        let mut qmp =
             Words { to: near.stdin.take().unwrap(), from: BufReader::new(near.stdout.take().unwrap()) };
         daemons.push(near);
         if kind == Kind::Mirror {
-            words.say("qmp_capabilities", &json!({}), "return");
+            qmp.execute("qmp_capabilities", &json!({}), "return");
             let job = json!({
                 "job-id": "m", "device": "a", "target": "b", "sync": "full", "copy-mode": "write-blocking",
             });
-            words.say("blockdev-mirror", &job, "BLOCK_JOB_READY");
+            qmp.execute("blockdev-mirror", &job, "BLOCK_JOB_READY");
         }
         while !Path::new(&socket).exists() {
             thread::sleep(Duration::from_millis(20));
         }
-        Some(Self { socket, daemons, _words: words })
+        Some(Self { socket, daemons, _qmp: qmp })
     }
 }
 
@@ -100,15 +100,15 @@ struct Words {
 
 impl Words {
     /// Sends a command and waits for a reply or event of the kind `until`.
-    fn say(&mut self, what: &str, arguments: &Value, until: &str) {
+    fn execute(&mut self, what: &str, arguments: &Value, until: &str) {
         writeln!(self.to, "{}", json!({ "execute": what, "arguments": arguments })).unwrap();
         let mut line = String::new();
         loop {
             line.clear();
             assert_ne!(self.from.read_line(&mut line).unwrap(), 0, "qemu-storage-daemon has ended");
-            let told: Value = serde_json::from_str(&line).unwrap();
-            assert!(told.get("error").is_none(), "{what}: {told}");
-            if told.get(until).is_some() || told["event"] == until {
+            let reply: Value = serde_json::from_str(&line).unwrap();
+            assert!(reply.get("error").is_none(), "{what}: {reply}");
+            if reply.get(until).is_some() || reply["event"] == until {
                 return;
             }
         }

@@ -48,11 +48,11 @@ impl Bench {
             let mut state = 1_u64;
             let writes = (0..megabytes).map(|at| {
                 let mut bytes = vec![7; 1 << 20];
-                for word in bytes.chunks_exact_mut(16) {
+                for chunk in bytes.chunks_exact_mut(16) {
                     state ^= state << 13;
                     state ^= state >> 7;
                     state ^= state << 17;
-                    word[..8].copy_from_slice(&state.to_le_bytes());
+                    chunk[..8].copy_from_slice(&state.to_le_bytes());
                 }
                 (at << 20, bytes)
             });
@@ -70,10 +70,10 @@ impl Bench {
         let mut pair = Pair::with(self, Some(Way::Tls), size, &Options::default());
         let blocks = size / BLOCK as u64;
         let writes = (0..blocks / 100).map(|at| {
-            let place = at.wrapping_mul(0x9E37_79B9_7F4A_7C15) % blocks;
+            let block = at.wrapping_mul(0x9E37_79B9_7F4A_7C15) % blocks;
             let mut bytes = vec![3; BLOCK];
-            bytes[..8].copy_from_slice(&place.to_le_bytes());
-            (place * BLOCK as u64, bytes)
+            bytes[..8].copy_from_slice(&block.to_le_bytes());
+            (block * BLOCK as u64, bytes)
         });
         let took = pair.resync(writes, &[false, true]);
         table.line("all of it", || took[1]);

@@ -13,29 +13,29 @@ use bytes::Bytes;
 use crate::{
     BLOCK, Bench, STREAM_LEVEL,
     pair::{Pair, Way, flush, write},
-    place,
+    scattered_offset,
 };
 
 impl Bench {
     pub fn stream_level(&self) {
         let block = [7; BLOCK];
-        let mut table = self.table(STREAM_LEVEL, "1/s").cold(&self.folder);
+        let mut table = self.table(STREAM_LEVEL, "1/s").cold(&self.dir);
         let (one, other) = (self.open("raw"), self.open("raw2"));
         table.line("two files side by side", || {
             let (ask, asked) = std::sync::mpsc::channel::<u64>();
-            let (tell, told) = std::sync::mpsc::channel();
+            let (done_tx, done_rx) = std::sync::mpsc::channel();
             let second = thread::spawn(move || {
                 for at in asked {
-                    other.write_all_at(&[7; BLOCK], place(at)).unwrap();
+                    other.write_all_at(&[7; BLOCK], scattered_offset(at)).unwrap();
                     other.sync_data().unwrap();
-                    tell.send(()).unwrap();
+                    done_tx.send(()).unwrap();
                 }
             });
             let rate = self.count(|at| {
                 ask.send(at).unwrap();
-                one.write_all_at(&block, place(at)).unwrap();
+                one.write_all_at(&block, scattered_offset(at)).unwrap();
                 one.sync_data().unwrap();
-                told.recv().unwrap();
+                done_rx.recv().unwrap();
             });
             drop(ask);
             second.join().unwrap();
@@ -44,15 +44,15 @@ impl Bench {
         table.line("one file", || {
             let file = self.open("raw");
             self.count(|at| {
-                file.write_all_at(&block, place(at)).unwrap();
+                file.write_all_at(&block, scattered_offset(at)).unwrap();
                 file.sync_data().unwrap();
             })
         });
         table.line("own file and one behind plain TCP", || self.plain_tcp());
-        for (name, way) in
+        for (name, transport) in
             [("mirrored volume, gRPC with TLS", Way::Tls), ("mirrored volume, plain TCP", Way::Plain)]
         {
-            let pair = Pair::new(self, Some(way));
+            let pair = Pair::new(self, Some(transport));
             table.line(name, || self.one_after_the_other(&pair));
         }
         println!();
@@ -77,9 +77,9 @@ impl Bench {
         stream.set_nodelay(true).unwrap();
         let mut bytes = [7; 8 + BLOCK];
         let rate = self.count(|at| {
-            bytes[..8].copy_from_slice(&place(at).to_le_bytes());
+            bytes[..8].copy_from_slice(&scattered_offset(at).to_le_bytes());
             stream.write_all(&bytes).unwrap();
-            own.write_all_at(&bytes[8..], place(at)).unwrap();
+            own.write_all_at(&bytes[8..], scattered_offset(at)).unwrap();
             own.sync_data().unwrap();
             stream.read_exact(&mut [0]).unwrap();
         });
@@ -90,12 +90,12 @@ impl Bench {
 
     fn one_after_the_other(&self, pair: &Pair) -> f64 {
         let time = self.time;
-        pair.run(move |door| async move {
+        pair.run(move |handle| async move {
             let began = Instant::now();
             let mut at = 0;
             while began.elapsed() < time {
-                write(&door, place(at), Bytes::from_static(&[7; BLOCK])).await.unwrap();
-                flush(&door).await.unwrap();
+                write(&handle, scattered_offset(at), Bytes::from_static(&[7; BLOCK])).await.unwrap();
+                flush(&handle).await.unwrap();
                 at += 1;
             }
             at as f64 / began.elapsed().as_secs_f64()

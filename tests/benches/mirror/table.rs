@@ -18,8 +18,8 @@ pub struct Table {
 
 /// Evicts the directory's files from the page cache, as fio does with its own. A file written in large pieces
 /// is cached in large pieces, which makes small writes ten times slower and would skew the comparison.
-fn forget(folder: &Path) {
-    for file in fs::read_dir(folder).unwrap().flatten().filter(|it| it.path().is_file()) {
+fn forget(dir: &Path) {
+    for file in fs::read_dir(dir).unwrap().flatten().filter(|it| it.path().is_file()) {
         let file = fs::File::open(file.path()).unwrap();
         file.sync_all().unwrap();
         posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED).unwrap();
@@ -56,15 +56,15 @@ impl Table {
     }
 
     /// Evicts this directory's files from the page cache before each line.
-    pub fn cold(self, folder: &Path) -> Self {
-        Self { cold: Some(folder.to_owned()), ..self }
+    pub fn cold(self, dir: &Path) -> Self {
+        Self { cold: Some(dir.to_owned()), ..self }
     }
 
     /// One line: a rate, and its ratio to that of the first line.
     pub fn line(&mut self, name: &str, measure: impl FnOnce() -> f64) {
         if crate::names(&self.lines, name) {
-            if let Some(folder) = &self.cold {
-                forget(folder);
+            if let Some(dir) = &self.cold {
+                forget(dir);
             }
             let (before, began) = (processor(), Instant::now());
             let value = measure();

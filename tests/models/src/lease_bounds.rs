@@ -86,7 +86,7 @@ pub struct World {
     expiry: Option<u8>,
     expired: bool,
     /// The timing that the holder's guard uses.
-    told: Times,
+    guard_times: Times,
     lease_end: Time,
     /// The guard has let the watchdog run until then.
     acts_until: Time,
@@ -131,7 +131,7 @@ impl World {
         self.lease_end = self.lease_end.max(end);
         // The guard kills the node at the lease's end, so it learns nothing later.
         if self.now < self.lease_end {
-            self.acts_until = self.acts_until.max(self.lease_end + self.told.stop);
+            self.acts_until = self.acts_until.max(self.lease_end + self.guard_times.stop);
         }
     }
 }
@@ -141,7 +141,7 @@ impl Model for LeaseBounds {
     type Action = Step;
 
     fn init_states(&self) -> Vec<World> {
-        SETTINGS.map(|times| World { configured: times, told: times, ..World::default() }).into()
+        SETTINGS.map(|times| World { configured: times, guard_times: times, ..World::default() }).into()
     }
 
     fn actions(&self, world: &World, steps: &mut Vec<Step>) {
@@ -174,11 +174,11 @@ impl Model for LeaseBounds {
                 (world.configured, world.changes, world.seen) = (times, world.changes + 1, world.now);
             }
             Step::Learn => {
-                (world.told, world.applied) = (world.configured, world.changes);
+                (world.guard_times, world.applied) = (world.configured, world.changes);
                 world.hold(0);
             }
             Step::Grant => {
-                (world.told, world.applied) = (world.configured, world.changes);
+                (world.guard_times, world.applied) = (world.configured, world.changes);
                 world.until = world.until.max(world.now + world.configured.lease);
                 world.hold(world.now + world.configured.lease);
             }

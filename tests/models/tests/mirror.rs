@@ -15,13 +15,13 @@ const MORE: Bounds = Bounds { crashes: 2, cuts: 2, promotions: 2, ..ONE };
 
 const MOST: usize = 60_000_000;
 
-fn look(name: &str, rules: Rules, bounds: Bounds) -> Walk<Step> {
+fn explore(name: &str, rules: Rules, bounds: Bounds) -> Walk<Step> {
     println!("{bounds:?}");
     walk(name, Mirror { rules, bounds }, MOST)
 }
 
 fn holds(name: &str, bounds: Bounds) {
-    let walk = look(name, Rules::ALL, bounds);
+    let walk = explore(name, Rules::ALL, bounds);
     assert_eq!(walk.broken, None, "{name}");
     assert!(walk.complete, "{name}: more states than {MOST}");
     assert!(walk.never.is_empty(), "{name}: never {:?}", walk.never);
@@ -29,7 +29,7 @@ fn holds(name: &str, bounds: Bounds) {
 
 fn missed(name: &str, rules: Rules, bounds: Bounds) {
     assert_ne!(rules, Rules::ALL, "{name} is in");
-    assert!(look(name, rules, bounds).broken.is_some(), "nobody misses {name}");
+    assert!(explore(name, rules, bounds).broken.is_some(), "nobody misses {name}");
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn further() {
         ("one extent, everything", Bounds { disks: 1, thaw: true, ..MORE }),
         ("two extents, two of each", Bounds { extents: 2, ..MORE }),
     ] {
-        let walk = look(name, Rules::ALL, bounds);
+        let walk = explore(name, Rules::ALL, bounds);
         assert_eq!(walk.broken, None, "{name}");
     }
 }

@@ -37,13 +37,13 @@ const SHAKEN: &str = "whom the record names is not shaken";
 /// The memory limit, in states. The checks in CI complete within it.
 const MOST: usize = 60_000_000;
 
-fn look(name: &str, rules: Rules, bounds: Bounds) -> Walk<Step> {
+fn explore(name: &str, rules: Rules, bounds: Bounds) -> Walk<Step> {
     println!("{bounds:?}");
     walk(name, Votes { rules, bounds }, MOST)
 }
 
 fn holds(name: &str, bounds: Bounds) {
-    let walk = look(name, Rules::ALL, bounds);
+    let walk = explore(name, Rules::ALL, bounds);
     assert_eq!(walk.broken, None, "{name}");
     assert!(walk.complete, "{name}: more states than {MOST}");
     // A lease is two ticks, so no takeover can happen sooner.
@@ -53,7 +53,7 @@ fn holds(name: &str, bounds: Bounds) {
 /// Asserts the violation that disabling one rule causes.
 fn missed(name: &str, rules: Rules, bounds: Bounds, what: &str) {
     assert_ne!(rules, Rules::ALL, "{name} is in");
-    let found = look(name, rules, bounds).broken.map(|(what, _)| what);
+    let found = explore(name, rules, bounds).broken.map(|(what, _)| what);
     assert_eq!(found, Some(what), "without {name}");
 }
 
@@ -117,8 +117,8 @@ fn without_a_rule_of_leases_two_servers_own_one_group() {
     let all = Rules::ALL;
     missed("R1", Rules { r1_from_the_sending: false, ..all }, TWO, OWNERS);
     missed("R2", Rules { r2_an_empty_table_waits: false, ..all }, TWO, OWNERS);
-    let judged = Rules { r4_judging_withholds: false, r4_a_grant_names_the_log: false, ..all };
-    missed("R4, withholding and naming", judged, TWO, OWNERS);
+    let without_r4 = Rules { r4_judging_withholds: false, r4_a_grant_names_the_log: false, ..all };
+    missed("R4, withholding and naming", without_r4, TWO, OWNERS);
     let named = Rules { r4_a_grant_names_the_log: false, ..all };
     missed("R4, naming the log", named, Bounds { term: 5, log: 5, ..TWO }, OWNERS);
     missed("R13", Rules { r13_released_first: false, ..all }, Bounds { moves: true, ..TWO }, OWNERS);
@@ -131,8 +131,8 @@ fn without_a_rule_of_leases_two_of_three_servers_own_one_group() {
     let cut = Bounds { cuts: 1, ..THREE };
     missed("R1 with three", Rules { r1_from_the_sending: false, ..all }, cut, OWNERS);
     missed("R2 with three", Rules { r2_an_empty_table_waits: false, ..all }, THREE, OWNERS);
-    let judged = Rules { r4_judging_withholds: false, r4_a_grant_names_the_log: false, ..all };
-    missed("R4 with three", judged, THREE, OWNERS);
+    let without_r4 = Rules { r4_judging_withholds: false, r4_a_grant_names_the_log: false, ..all };
+    missed("R4 with three", without_r4, THREE, OWNERS);
     missed(
         "R13 with three",
         Rules { r13_released_first: false, ..all },
@@ -178,7 +178,7 @@ fn further() {
         ("three servers and a pause", Bounds { pauses: 1, time: 3, ..THREE }),
         ("three servers and a crash", Bounds { crashes: 1, ..THREE }),
     ] {
-        let walk = look(name, Rules::ALL, bounds);
+        let walk = explore(name, Rules::ALL, bounds);
         assert_eq!(walk.broken, None, "{name}");
     }
 }

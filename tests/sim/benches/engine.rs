@@ -80,52 +80,54 @@ async fn through_the_whole_path(groups: usize, rounds: usize) {
     println!("\n### {groups} independent groups, three nodes: every group stopped, then started again\n");
     println!("| round | registry changes | seconds | changes a second | first start of all, ms |");
     println!("|---|---|---|---|---|");
-    let folder = tempfile::tempdir().unwrap();
-    let twin = TestCluster::form_in(folder.path(), many(groups, false)).await;
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = TestCluster::form_in(dir.path(), many(groups, false)).await;
     let began = Instant::now();
-    twin.until("all run", all_online).await;
+    cluster.until("all run", all_online).await;
     let formed = began.elapsed();
     for round in 1..=rounds {
-        let before = revision(&twin);
+        let before = revision(&cluster);
         let start = Instant::now();
         let stop = |group: &GroupName| Command::StopGroup { group: group.clone(), force: false };
-        operate(&twin, stop).await;
-        twin.until("all are stopped", |state| {
-            state.groups.values().all(|entry| entry.ownership.value.owner.is_none())
-        })
-        .await;
+        operate(&cluster, stop).await;
+        cluster
+            .until("all are stopped", |state| {
+                state.groups.values().all(|entry| entry.ownership.value.owner.is_none())
+            })
+            .await;
         let start_again = |group: &GroupName| Command::StartGroup { group: group.clone(), on: None };
-        operate(&twin, start_again).await;
-        twin.until("all run again", |state| {
-            all_online(state) && state.groups.values().all(|entry| entry.target.value == Target::Online)
-        })
-        .await;
+        operate(&cluster, start_again).await;
+        cluster
+            .until("all run again", |state| {
+                all_online(state) && state.groups.values().all(|entry| entry.target.value == Target::Online)
+            })
+            .await;
         let took = start.elapsed().as_secs_f64();
-        let changes = revision(&twin) - before;
+        let changes = revision(&cluster) - before;
         #[allow(clippy::cast_precision_loss)]
         let rate = changes as f64 / took;
         println!("| {round} | {changes} | {took:.2} | {rate:.0} | {} |", formed.as_millis());
     }
 }
 
-fn revision(twin: &TestCluster) -> u64 {
-    twin.node(&twin.leader().unwrap()).unwrap().state().revision.0
+fn revision(cluster: &TestCluster) -> u64 {
+    cluster.node(&cluster.leader().unwrap()).unwrap().state().revision.0
 }
 
-async fn operate(twin: &TestCluster, command: impl Fn(&GroupName) -> Command) {
-    let leader = twin.leader().unwrap();
-    let node = twin.node(&leader).unwrap();
+async fn operate(cluster: &TestCluster, command: impl Fn(&GroupName) -> Command) {
+    let leader = cluster.leader().unwrap();
+    let node = cluster.node(&leader).unwrap();
     let commands: Vec<Command> = node.state().groups.keys().map(command).collect();
     let permits = Arc::new(Semaphore::new(AT_ONCE));
-    let mut under_way = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     for command in commands {
         let (node, permit) = (node.clone(), permits.clone().acquire_owned().await.unwrap());
-        under_way.spawn(async move {
+        in_flight.spawn(async move {
             node.propose(Author::Operator("bench".into()), command, None, Vec::new()).await.unwrap();
             drop(permit);
         });
     }
-    while let Some(done) = under_way.join_next().await {
+    while let Some(done) = in_flight.join_next().await {
         done.unwrap();
     }
 }
@@ -136,13 +138,13 @@ async fn a_server_is_lost(groups: usize, rounds: usize) {
     println!("| | min | median | max |\n|---|---|---|---|");
     let (mut whole, mut after) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let folder = tempfile::tempdir().unwrap();
-        let twin = TestCluster::form_in(folder.path(), many(groups, true)).await;
-        twin.until("all run", all_online).await;
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = TestCluster::form_in(dir.path(), many(groups, true)).await;
+        cluster.until("all run", all_online).await;
         let home: ServerName = "kiki".into();
-        let watched = twin.node(&"lala".into()).unwrap();
+        let watched = cluster.node(&"lala".into()).unwrap();
         let mut changes = watched.watch();
-        let judged = tokio::spawn(async move {
+        let declared_dead = tokio::spawn(async move {
             let up = |state: &Arc<State>| state.presence(&"kiki".into()).is_some_and(|p| p.up);
             while up(&changes.borrow_and_update()) {
                 changes.changed().await.unwrap();
@@ -150,14 +152,15 @@ async fn a_server_is_lost(groups: usize, rounds: usize) {
             Instant::now()
         });
         let start = Instant::now();
-        twin.kill_machine(&home).await;
-        twin.until("all run elsewhere", |state| {
-            all_online(state) && state.owned_by(&"kiki".into()).next().is_none()
-        })
-        .await;
+        cluster.kill_machine(&home).await;
+        cluster
+            .until("all run elsewhere", |state| {
+                all_online(state) && state.owned_by(&"kiki".into()).next().is_none()
+            })
+            .await;
         let end = Instant::now();
         whole.push(end - start);
-        after.push(end - judged.await.unwrap());
+        after.push(end - declared_dead.await.unwrap());
     }
     for (what, times) in [
         ("power lost to all running, ms (detection and lease included)", whole),

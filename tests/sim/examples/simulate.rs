@@ -66,8 +66,8 @@ struct Arguments {
     trace: bool,
     automatic: bool,
     profile: String,
-    planted: Option<String>,
-    bite: bool,
+    disabled_rule: Option<String>,
+    mutation_test: bool,
     rule: Option<String>,
     kept: Option<String>,
 }
@@ -83,7 +83,7 @@ fn main() -> ExitCode {
     match (arguments.seed, &arguments.kept) {
         (Some(seed), _) => one(&arguments, seed),
         (None, Some(list)) => kept(list),
-        (None, None) if arguments.bite => bite(&arguments),
+        (None, None) if arguments.mutation_test => run_mutation_tests(&arguments),
         (None, None) => hunt(&arguments),
     }
 }
@@ -101,25 +101,25 @@ fn parse() -> Result<Arguments, String> {
         trace: false,
         automatic: false,
         profile: "mixed".into(),
-        planted: None,
-        bite: false,
+        disabled_rule: None,
+        mutation_test: false,
         rule: None,
         kept: None,
     };
-    let mut words = std::env::args().skip(1);
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = std::env::args().skip(1);
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "--trace" => parsed.trace = true,
             "--auto" => parsed.automatic = true,
-            "--bite" => parsed.bite = true,
+            "--bite" => parsed.mutation_test = true,
             _ => {}
         }
-        if ["--trace", "--auto", "--bite"].contains(&word.as_str()) {
+        if ["--trace", "--auto", "--bite"].contains(&arg.as_str()) {
             continue;
         }
-        let value = words.next().ok_or_else(|| format!("{word} needs a value"))?;
-        let number = || value.parse::<u64>().map_err(|_| format!("{word} needs a number, not {value}"));
-        match word.as_str() {
+        let value = args.next().ok_or_else(|| format!("{arg} needs a value"))?;
+        let number = || value.parse::<u64>().map_err(|_| format!("{arg} needs a number, not {value}"));
+        match arg.as_str() {
             "--seed" => parsed.seed = Some(number()?),
             "--from" => parsed.from = number()?,
             "--runs" => parsed.runs = number()?,
@@ -129,10 +129,10 @@ fn parse() -> Result<Arguments, String> {
             "--tie-break" => parsed.tie_break = value,
             "--profile" => parsed.profile = value,
             "--rule" => parsed.rule = Some(value),
-            "--planted" => parsed.planted = Some(value),
+            "--planted" => parsed.disabled_rule = Some(value),
             "--kept" => parsed.kept = Some(value),
             "--seconds" => parsed.seconds = number()?,
-            _ => return Err(format!("{word} is not known; see the head of tests/sim/examples/simulate.rs")),
+            _ => return Err(format!("{arg} is not known; see the head of tests/sim/examples/simulate.rs")),
         }
     }
     if !tie_breaks().contains_key(parsed.tie_break.as_str()) {
@@ -151,7 +151,7 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
     }
-    if let Some(rule) = &arguments.planted
+    if let Some(rule) = &arguments.disabled_rule
         && let Err(why) = plant(rule)
     {
         eprintln!("{why}");
@@ -167,7 +167,7 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
         faults: arguments.seconds * 1000,
         automatic: arguments.automatic,
         aloud: arguments.trace,
-        planted: arguments.planted.clone(),
+        planted: arguments.disabled_rule.clone(),
     };
     // A new thread seeds its hash maps after this point.
     chance::seed(seed);
@@ -198,7 +198,7 @@ fn end_what_hangs(seed: u64) {
         let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
         let after = stat.rsplit(')').next().unwrap_or_default();
         let ticks: u64 =
-            after.split_whitespace().skip(11).take(2).filter_map(|word| word.parse::<u64>().ok()).sum();
+            after.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
         if ticks > LONGEST * 100 {
             println!("seed {seed} BROKE nothing hangs: {LONGEST} s of CPU, and no end");
             std::process::exit(1);
@@ -226,37 +226,38 @@ fn plant(rule: &str) -> Result<(), String> {
 }
 
 /// Disables each rule in turn and searches for a seed that detects it.
-fn bite(arguments: &Arguments) -> ExitCode {
+fn run_mutation_tests(arguments: &Arguments) -> ExitCode {
     let mut wrong = 0;
     println!("{:<20} {:<28} {:>5} {:>6}  noticed by", "rule", "where", "runs", "stated");
-    for bite in MUTATIONS.iter().filter(|bite| arguments.rule.as_deref().is_none_or(|rule| rule == bite.rule))
+    for mutation in
+        MUTATIONS.iter().filter(|mutation| arguments.rule.as_deref().is_none_or(|rule| rule == mutation.rule))
     {
-        let Ok(found) = found(arguments, bite) else { return ExitCode::FAILURE };
-        let place = format!("{} servers, {}, {}", bite.servers, bite.tie_break, bite.profile);
-        let stated = bite.within.map_or("-".to_owned(), |within| within.to_string());
+        let Ok(found) = found(arguments, mutation) else { return ExitCode::FAILURE };
+        let setup = format!("{} servers, {}, {}", mutation.servers, mutation.tie_break, mutation.profile);
+        let stated = mutation.within.map_or("-".to_owned(), |within| within.to_string());
         let (runs, what) = match &found {
-            Some((seed, what)) => (seed - bite.from + 1, what.as_str()),
+            Some((seed, what)) => (seed - mutation.from + 1, what.as_str()),
             None => (arguments.runs, "nobody"),
         };
-        println!("{:<20} {place:<28} {runs:>5} {stated:>6}  {what}", bite.rule);
-        wrong += u32::from(bite.within.is_some_and(|within| found.is_none() || runs > within));
+        println!("{:<20} {setup:<28} {runs:>5} {stated:>6}  {what}", mutation.rule);
+        wrong += u32::from(mutation.within.is_some_and(|within| found.is_none() || runs > within));
     }
     if wrong == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// The first seed that detects the mutation, and the violation.
-fn found(arguments: &Arguments, bite: &Mutation) -> std::io::Result<Option<(u64, String)>> {
+fn found(arguments: &Arguments, mutation: &Mutation) -> std::io::Result<Option<(u64, String)>> {
     let how = Arguments {
-        planted: Some(bite.rule.to_owned()),
-        servers: Some(bite.servers),
-        tie_break: bite.tie_break.to_owned(),
-        profile: bite.profile.to_owned(),
+        disabled_rule: Some(mutation.rule.to_owned()),
+        servers: Some(mutation.servers),
+        tie_break: mutation.tie_break.to_owned(),
+        profile: mutation.profile.to_owned(),
         seed: None,
         rule: None,
         kept: None,
         ..*arguments
     };
-    let seeds: Vec<u64> = (bite.from..bite.from + arguments.runs).collect();
+    let seeds: Vec<u64> = (mutation.from..mutation.from + arguments.runs).collect();
     for batch in seeds.chunks(arguments.jobs) {
         let children: Vec<_> = batch.iter().map(|seed| (*seed, child(&how, *seed))).collect();
         let mut first = None;
@@ -286,11 +287,11 @@ fn kept(list: &str) -> ExitCode {
     };
     let mut failed = 0;
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let mut words = line.split_whitespace();
+        let mut fields = line.split_whitespace();
         let (seed, servers) =
-            (words.next().and_then(|w| w.parse().ok()), words.next().and_then(|w| w.parse().ok()));
+            (fields.next().and_then(|w| w.parse().ok()), fields.next().and_then(|w| w.parse().ok()));
         let (Some(seed), Some(servers), Some(tie_break), Some(profile)) =
-            (seed, servers, words.next(), words.next())
+            (seed, servers, fields.next(), fields.next())
         else {
             eprintln!("{list}: not understood: {line}");
             return ExitCode::from(2);
@@ -305,10 +306,10 @@ fn kept(list: &str) -> ExitCode {
             tie_break: tie_break.to_owned(),
             seconds: 40,
             trace: false,
-            automatic: words.next() == Some("--auto"),
+            automatic: fields.next() == Some("--auto"),
             profile: profile.to_owned(),
-            planted: None,
-            bite: false,
+            disabled_rule: None,
+            mutation_test: false,
             rule: None,
             kept: None,
         };
@@ -372,7 +373,7 @@ fn child(arguments: &Arguments, seed: u64) -> std::io::Result<std::process::Chil
     command.args(["--seed", &seed.to_string(), "--seconds", &arguments.seconds.to_string()]);
     command.args(["--tie-break", &arguments.tie_break, "--profile", &arguments.profile]);
     command.args(arguments.automatic.then_some("--auto"));
-    if let Some(rule) = &arguments.planted {
+    if let Some(rule) = &arguments.disabled_rule {
         command.args(["--planted", rule]);
     }
     if let Some(servers) = arguments.servers {
@@ -383,6 +384,6 @@ fn child(arguments: &Arguments, seed: u64) -> std::io::Result<std::process::Chil
 
 fn simulated(text: &str) -> u64 {
     let line = text.lines().find(|line| line.contains(" ms simulated"));
-    let word = line.and_then(|line| line.split_whitespace().nth(2));
-    word.and_then(|word| word.parse().ok()).unwrap_or(0)
+    let field = line.and_then(|line| line.split_whitespace().nth(2));
+    field.and_then(|field| field.parse().ok()).unwrap_or(0)
 }

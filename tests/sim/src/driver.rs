@@ -40,7 +40,7 @@ pub struct Driver {
     /// The first violated invariant.
     pub violation: Option<Violation>,
     /// Scheduled actions.
-    deeds: BTreeMap<(u64, u64), ScheduledAction>,
+    scheduled: BTreeMap<(u64, u64), ScheduledAction>,
     number: u64,
     /// The newest registry that any node has applied.
     pub newest: Arc<Registry>,
@@ -89,7 +89,7 @@ impl Driver {
             config,
             paces,
             violation: None,
-            deeds: BTreeMap::new(),
+            scheduled: BTreeMap::new(),
             number: 0,
             newest: Arc::default(),
             founder: 0,
@@ -105,15 +105,15 @@ impl Driver {
     }
 
     /// Schedules an action `millis` from now.
-    pub fn later(&mut self, millis: u64, deed: impl FnOnce(&mut Driver) + 'static) {
+    pub fn later(&mut self, millis: u64, action: impl FnOnce(&mut Driver) + 'static) {
         self.number += 1;
         let at = self.now() + millis * 1_000_000;
-        self.deeds.insert((at, self.number), Box::new(deed));
+        self.scheduled.insert((at, self.number), Box::new(action));
     }
 
     /// Cancels all scheduled actions.
     pub fn forget_deeds(&mut self) {
-        self.deeds.clear();
+        self.scheduled.clear();
     }
 
     /// The node of a machine, if it runs and can be reached.
@@ -129,12 +129,12 @@ impl Driver {
             state.now += STEP;
             state.now
         };
-        while let Some((key, _)) = self.deeds.first_key_value() {
+        while let Some((key, _)) = self.scheduled.first_key_value() {
             if key.0 > now {
                 break;
             }
-            if let Some((_, deed)) = self.deeds.pop_first() {
-                deed(self);
+            if let Some((_, action)) = self.scheduled.pop_first() {
+                action(self);
             }
         }
         self.world.state().disks_turn();
@@ -198,9 +198,9 @@ impl Driver {
             self.world.state().say(&format!("the watchdog resets machine {at}"));
             return self.obey(at, GuardEffect::Reset);
         }
-        let orders = self.world.state().guard_turn(at);
-        for order in orders {
-            self.obey(at, order);
+        let effects = self.world.state().guard_turn(at);
+        for effect in effects {
+            self.obey(at, effect);
         }
         if node_moves && let Some(host) = &mut self.hosts[at] {
             host.live(clock);
@@ -210,8 +210,8 @@ impl Driver {
         }
     }
 
-    fn obey(&mut self, at: usize, order: GuardEffect) {
-        match order {
+    fn obey(&mut self, at: usize, effect: GuardEffect) {
+        match effect {
             GuardEffect::KillNode => {
                 if self.hosts[at].is_some() {
                     self.drop_node(at, "killed by its guard");

@@ -44,7 +44,7 @@ const KINDS: [Kind; 20] = [
     (5, service_dies),
     (4, slow_agent),
     (6, spoil_votes),
-    (4, spoil_aside),
+    (4, spoil_out_of_band),
     (3, black_hole),
     (3, change_members),
 ];
@@ -124,7 +124,7 @@ pub(super) fn wires(
     });
 }
 
-pub(super) fn say(driver: &Driver, line: &str) {
+pub(super) fn log_fault(driver: &Driver, line: &str) {
     driver.world.state().say(&format!("FAULT {line}"));
 }
 
@@ -134,20 +134,20 @@ pub(super) fn name(driver: &Driver, at: usize) -> String {
 
 fn crash_node(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
-    say(driver, &format!("the node of {} is killed", name(driver, at)));
+    log_fault(driver, &format!("the node of {} is killed", name(driver, at)));
     driver.kill_node(at);
 }
 
 fn lose_power(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let (survive, back) = (usize::try_from(dice.below(4)).unwrap_or(0), 200 + span(dice));
-    say(driver, &format!("{} loses its power for {back} ms", name(driver, at)));
+    log_fault(driver, &format!("{} loses its power for {back} ms", name(driver, at)));
     if driver.world.state().machines[at].power {
         driver.power_off(at, survive, Some(back));
     }
     // Sometimes the whole rack.
     if dice.permille(120) {
-        say(driver, "and so do all others");
+        log_fault(driver, "and so do all others");
         for at in 0..driver.hosts.len() {
             if driver.world.state().machines[at].power {
                 let back = 200 + span(dice);
@@ -161,7 +161,7 @@ fn part(driver: &mut Driver, dice: &mut SeededRng) {
     let all = driver.hosts.len();
     let side: BTreeSet<usize> = (0..all).filter(|_| dice.permille(500)).collect();
     let millis = span(dice);
-    say(driver, &format!("{side:?} are cut off from the others for {millis} ms"));
+    log_fault(driver, &format!("{side:?} are cut off from the others for {millis} ms"));
     wires(driver, between(&side, all), millis, |quality| quality.cut = true);
 }
 
@@ -175,14 +175,14 @@ fn one_way(driver: &mut Driver, dice: &mut SeededRng) {
         let others = (0..driver.hosts.len()).filter(|other| *other != from);
         pairs = others.map(|other| if dumb { (from, other) } else { (other, from) }).collect();
     }
-    say(driver, &format!("nothing passes in the directions {pairs:?} for {millis} ms"));
+    log_fault(driver, &format!("nothing passes in the directions {pairs:?} for {millis} ms"));
     wires(driver, pairs, millis, |quality| quality.cut = true);
 }
 
 fn cut_pair(driver: &mut Driver, dice: &mut SeededRng) {
     let (one, other) = pair(driver, dice);
     let millis = span(dice);
-    say(driver, &format!("the cable between {one} and {other} is cut for {millis} ms"));
+    log_fault(driver, &format!("the cable between {one} and {other} is cut for {millis} ms"));
     wires(driver, vec![(one, other), (other, one)], millis, |quality| quality.cut = true);
 }
 
@@ -190,7 +190,7 @@ fn flap(driver: &mut Driver, dice: &mut SeededRng) {
     let all = driver.hosts.len();
     let side = BTreeSet::from([machine(driver, dice)]);
     let times = dice.between(3, 15);
-    say(driver, &format!("the cables of {side:?} flap {times} times"));
+    log_fault(driver, &format!("the cables of {side:?} flap {times} times"));
     let mut at = 0;
     for _ in 0..times {
         let (cut, pause) = (dice.between(20, 500), dice.between(20, 500));
@@ -206,7 +206,7 @@ fn cut_network(driver: &mut Driver, dice: &mut SeededRng) {
     let nets = networks(driver);
     let Some(net) = dice.pick(&nets).cloned() else { return };
     let (all, millis) = (driver.hosts.len(), span(dice));
-    say(driver, &format!("network {net} is down for {millis} ms"));
+    log_fault(driver, &format!("network {net} is down for {millis} ms"));
     let set = move |driver: &mut Driver, cut: bool| {
         let mut state = driver.world.state();
         for from in 0..all {
@@ -228,7 +228,7 @@ fn delay(driver: &mut Driver, dice: &mut SeededRng) {
     if dice.permille(600) {
         pairs.push((other, one));
     }
-    say(driver, &format!("{pairs:?} take {least} to {most} ms, for {millis} ms"));
+    log_fault(driver, &format!("{pairs:?} take {least} to {most} ms, for {millis} ms"));
     wires(driver, pairs, millis, move |quality| quality.delay = (least, most));
 }
 
@@ -236,7 +236,7 @@ fn lose(driver: &mut Driver, dice: &mut SeededRng) {
     let all = driver.hosts.len();
     let (loss, twice, millis) = (dice.between(10, 600), dice.between(0, 300), span(dice));
     let side = BTreeSet::from([machine(driver, dice)]);
-    say(driver, &format!("cables of {side:?} lose {loss} and double {twice} of 1000, for {millis} ms"));
+    log_fault(driver, &format!("cables of {side:?} lose {loss} and double {twice} of 1000, for {millis} ms"));
     wires(driver, between(&side, all), millis, move |quality| {
         quality.loss = loss;
         quality.twice = twice;
@@ -252,7 +252,7 @@ fn rate(driver: &mut Driver, dice: &mut SeededRng) {
         _ => dice.below(2 * RATE),
     };
     let rate = i64::try_from(off).unwrap_or(0) - i64::try_from(RATE).unwrap_or(0);
-    say(driver, &format!("the clock of {} is off by {rate} millionths", name(driver, at)));
+    log_fault(driver, &format!("the clock of {} is off by {rate} millionths", name(driver, at)));
     driver.world.state().machines[at].rate = rate;
 }
 
@@ -268,14 +268,14 @@ fn freeze(driver: &mut Driver, dice: &mut SeededRng) {
         1 => dice.between(700, 1500),
         _ => dice.between(1500, 5000),
     };
-    say(driver, &format!("{} is frozen", name(driver, at)));
+    log_fault(driver, &format!("{} is frozen", name(driver, at)));
     driver.freeze(at, how, millis);
 }
 
 fn slow_disk(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let (sync, millis) = (dice.between(5, 900), span(dice));
-    say(driver, &format!("a sync takes {sync} ms on {}, for {millis} ms", name(driver, at)));
+    log_fault(driver, &format!("a sync takes {sync} ms on {}, for {millis} ms", name(driver, at)));
     driver.paces[at].set_sync(sync);
     driver.later(millis, move |driver| driver.paces[at].set_sync(0));
 }
@@ -283,7 +283,7 @@ fn slow_disk(driver: &mut Driver, dice: &mut SeededRng) {
 fn full_disk(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let millis = span(dice);
-    say(driver, &format!("the disk of {} is full for {millis} ms", name(driver, at)));
+    log_fault(driver, &format!("the disk of {} is full for {millis} ms", name(driver, at)));
     driver.paces[at].set_full(true);
     driver.later(millis, move |driver| driver.paces[at].set_full(false));
 }
@@ -304,7 +304,7 @@ fn service_dies(driver: &mut Driver, dice: &mut SeededRng) {
 fn slow_agent(driver: &mut Driver, dice: &mut SeededRng) {
     let at = machine(driver, dice);
     let (pace, millis) = (dice.between(50, 1500), span(dice));
-    say(driver, &format!("starts and stops take up to {pace} ms on {}", name(driver, at)));
+    log_fault(driver, &format!("starts and stops take up to {pace} ms on {}", name(driver, at)));
     driver.world.state().machines[at].agent_pace = pace;
     driver.later(millis, move |driver| driver.world.state().machines[at].agent_pace = 40);
 }
@@ -314,7 +314,7 @@ fn spoil_votes(driver: &mut Driver, dice: &mut SeededRng) {
     let (unreachable, delay, unclear, torn) =
         (dice.permille(300), dice.between(2, 600), dice.between(0, 500), dice.between(0, 700));
     let millis = span(dice);
-    say(driver, &format!("votes answer within {delay} ms, {unclear} of 1000 unclear, for {millis} ms"));
+    log_fault(driver, &format!("votes answer within {delay} ms, {unclear} of 1000 unclear, for {millis} ms"));
     {
         let mut state = driver.world.state();
         state.votes.unreachable.insert(at, unreachable);
@@ -330,7 +330,7 @@ fn spoil_votes(driver: &mut Driver, dice: &mut SeededRng) {
 }
 
 /// Faults of the out-of-band paths: noise or one-way serial lines, torn blocks and hanging disk operations.
-fn spoil_aside(driver: &mut Driver, dice: &mut SeededRng) {
+fn spoil_out_of_band(driver: &mut Driver, dice: &mut SeededRng) {
     let (from, to) = pair(driver, dice);
     let paths: Vec<NetworkName> = driver.config.settings.heartbeats.iter().map(HeartbeatPath::name).collect();
     let lines: Vec<NetworkName> =
@@ -338,7 +338,7 @@ fn spoil_aside(driver: &mut Driver, dice: &mut SeededRng) {
     let (garbage, torn, millis) = (dice.between(0, 600), dice.between(0, 700), span(dice));
     let (cut, hangs) = (dice.permille(400), dice.permille(500));
     let hang = if dice.permille(500) { Hangs::Writes } else { Hangs::Reads };
-    say(driver, &format!("lines and disks of {from} are spoilt for {millis} ms"));
+    log_fault(driver, &format!("lines and disks of {from} are spoilt for {millis} ms"));
     {
         let mut state = driver.world.state();
         for line in &lines {
@@ -369,7 +369,7 @@ fn black_hole(driver: &mut Driver, dice: &mut SeededRng) {
     if dice.permille(500) {
         pairs.push((to, from));
     }
-    say(driver, &format!("nothing longer than {most} bytes passes {pairs:?}, for {millis} ms"));
+    log_fault(driver, &format!("nothing longer than {most} bytes passes {pairs:?}, for {millis} ms"));
     wires(driver, pairs, millis, move |quality| quality.most = most);
 }
 

@@ -88,10 +88,10 @@ impl SimGuard {
 
     /// Releases the lease; resolves when nothing runs.
     pub fn end_lease(&mut self) -> oneshot::Receiver<()> {
-        let (tell, ended) = oneshot::channel();
+        let (tx, ended) = oneshot::channel();
         self.next_id += 1;
         self.told = None;
-        self.ending.insert(self.next_id, tell);
+        self.ending.insert(self.next_id, tx);
         self.inbox.push_back(Event::GivenBack { id: self.next_id });
         ended
     }
@@ -101,19 +101,19 @@ impl State {
     /// One iteration of a machine's guard, in the order of the real loop. It ticks only after reading an
     /// event or when its requested tick is due.
     pub fn guard_turn(&mut self, at: usize) -> Vec<GuardEffect> {
-        let mut orders = Vec::new();
+        let mut effects = Vec::new();
         let now = self.machines[at].now();
         if self.machines[at].guard.is_none() {
-            return orders;
+            return effects;
         }
         self.cleanup_turn(at);
-        let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at] else { return orders };
+        let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at] else { return effects };
         if let Some(stop) = guard.stop.as_mut().filter(|stop| stop.busy) {
             if now < cleaner.exits_at || now < cleaner.deadline && !cleaner.cleanup.is_done() {
-                return orders;
+                return effects;
             }
             stop.busy = false;
-            self.answer_stop(at, &mut orders);
+            self.answer_stop(at, &mut effects);
         } else if let Some((_, tick)) = guard.sleep
             && guard.inbox.is_empty()
             && guard.node_at.is_none()
@@ -122,26 +122,26 @@ impl State {
             let is_due = tick.is_some_and(|tick| tick <= now);
             guard.wakeups += u64::from(is_due);
             if !is_due && !std::mem::take(&mut cleaner.agent_exited) {
-                return orders;
+                return effects;
             }
         }
         while let Some(event) = self.next_event(at) {
-            self.guard_takes(at, event, &mut orders);
+            self.guard_takes(at, event, &mut effects);
         }
-        self.guard_takes(at, Event::AllHeard, &mut orders);
-        let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at] else { return orders };
+        self.guard_takes(at, Event::AllHeard, &mut effects);
+        let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at] else { return effects };
         guard.sleep = None;
         if guard.is_busy() {
-            return orders;
+            return effects;
         }
         if guard.node_at.is_some_and(|start| start <= now) {
             guard.node_at = None;
             guard.told = guard.decider.lease_end();
             guard.held_nothing = guard.told.is_none();
             cleaner.blocked = cleaner.cleanup.leftovers().into_keys().collect();
-            orders.push(GuardEffect::StartNode);
+            effects.push(GuardEffect::StartNode);
         }
-        self.guard_takes(at, Event::Tick, &mut orders);
+        self.guard_takes(at, Event::Tick, &mut effects);
         if let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at]
             && !guard.is_busy()
             && guard.inbox.is_empty()
@@ -149,7 +149,7 @@ impl State {
             let ticks = [guard.decider.next_tick(now), cleaner.cleanup.next_tick(now)];
             guard.sleep = Some((now, ticks.into_iter().flatten().min()));
         }
-        orders
+        effects
     }
 
     /// The guard's next event; `None` while it is busy.
@@ -158,14 +158,14 @@ impl State {
         if guard.is_busy() { None } else { guard.inbox.pop_front() }
     }
 
-    fn guard_takes(&mut self, at: usize, event: Event, orders: &mut Vec<GuardEffect>) {
+    fn guard_takes(&mut self, at: usize, event: Event, effects: &mut Vec<GuardEffect>) {
         let machine = &mut self.machines[at];
         let now = machine.now();
         let Some(guard) = &mut machine.guard else { return };
         let actions = guard.decider.on(event, now);
         let stops = actions.iter().any(|action| matches!(action, Action::StopAll { .. }));
         for action in actions {
-            self.guard_does(at, action, stops, now, orders);
+            self.guard_does(at, action, stops, now, effects);
         }
     }
 
@@ -190,7 +190,7 @@ impl State {
         self.clean_all(at, deadline);
     }
 
-    fn answer_stop(&mut self, at: usize, orders: &mut Vec<GuardEffect>) {
+    fn answer_stop(&mut self, at: usize, effects: &mut Vec<GuardEffect>) {
         let machine = &mut self.machines[at];
         let cleanup = &machine.cleaner.cleanup;
         let event = if cleanup.is_done() {
@@ -198,7 +198,7 @@ impl State {
         } else {
             Event::LeftOver { stuck: cleanup.is_stuck(machine.now()) }
         };
-        self.guard_takes(at, event, orders);
+        self.guard_takes(at, event, effects);
     }
 
     fn guard_does(
@@ -207,11 +207,11 @@ impl State {
         action: Action,
         stops: bool,
         now: Timestamp,
-        orders: &mut Vec<GuardEffect>,
+        effects: &mut Vec<GuardEffect>,
     ) {
         match action {
             Action::KillNode => {
-                orders.push(GuardEffect::KillNode);
+                effects.push(GuardEffect::KillNode);
                 if let Some(guard) = &mut self.machines[at].guard {
                     guard.node_at = None;
                     guard.ending.clear();
@@ -228,7 +228,7 @@ impl State {
             }
             Action::StopAll { cause, deadline } => {
                 match self.machines[at].guard.as_ref().and_then(|guard| guard.stop.as_ref()) {
-                    Some(stop) if stop.cause == cause => self.answer_stop(at, orders),
+                    Some(stop) if stop.cause == cause => self.answer_stop(at, effects),
                     _ => self.begin_stop(at, cause, deadline),
                 }
             }
@@ -247,10 +247,10 @@ impl State {
                     let _ = waiting.send(());
                 }
             }
-            Action::Reset { .. } => orders.push(GuardEffect::Reset),
+            Action::Reset { .. } => effects.push(GuardEffect::Reset),
             Action::End { after } => {
                 self.machines[at].guard = None;
-                orders.push(GuardEffect::End(after));
+                effects.push(GuardEffect::End(after));
             }
             Action::Overdue => self.say("a guard is overdue"),
             Action::TellNodeToStop => {}

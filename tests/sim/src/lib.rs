@@ -58,7 +58,7 @@ pub fn program() -> PathBuf {
     const BUILD: &str = "run `cargo build -p tasuki-sim --examples` first";
     // target/debug/deps/NAME-HASH
     let exe = std::env::current_exe().unwrap_or_default();
-    let program = exe.ancestors().nth(2).map(|folder| folder.join("examples/simulate")).unwrap_or_default();
+    let program = exe.ancestors().nth(2).map(|dir| dir.join("examples/simulate")).unwrap_or_default();
     let changed =
         |path: &str| fs::metadata(path).and_then(|file| file.modified()).unwrap_or(SystemTime::now());
     let built = fs::metadata(&program).and_then(|file| file.modified());

@@ -253,8 +253,8 @@ impl Ports {
     fn watch(&self, which: &ResourceKey) -> Option<oneshot::Receiver<String>> {
         let mut state = self.world.state();
         let run = state.machines[self.at].running.get_mut(which)?;
-        let (tell, ended) = oneshot::channel();
-        run.watchers.push(tell);
+        let (tx, ended) = oneshot::channel();
+        run.watchers.push(tx);
         Some(ended)
     }
 }
@@ -302,11 +302,11 @@ impl Guard for Ports {
 
     fn alive(&self, part: WatchedComponent) {
         let at = self.now();
-        self.tell(GuardEvent::Alive { part, at });
+        self.notify_guard(GuardEvent::Alive { part, at });
     }
 
     fn hangs(&self, part: WatchedComponent, why: &str) {
-        self.tell(GuardEvent::Hangs { why: format!("{part} {why}") });
+        self.notify_guard(GuardEvent::Hangs { why: format!("{part} {why}") });
     }
 
     async fn end_lease(&self) -> Result<(), String> {
@@ -321,24 +321,24 @@ impl Guard for Ports {
     }
 
     fn stand_down(&self, why: &str) {
-        self.tell(GuardEvent::AskedToStandDown { why: why.into() });
+        self.notify_guard(GuardEvent::AskedToStandDown { why: why.into() });
     }
 
     fn reset(&self, why: &str) {
-        self.tell(GuardEvent::AskedToReset { why: why.into() });
+        self.notify_guard(GuardEvent::AskedToReset { why: why.into() });
     }
 
     fn leaves(&self, after: Option<AfterStop>) {
-        self.tell(GuardEvent::ToLeave { after });
+        self.notify_guard(GuardEvent::ToLeave { after });
     }
 
     fn leave(&self, after: AfterStop) {
-        self.tell(GuardEvent::Left { after });
+        self.notify_guard(GuardEvent::Left { after });
     }
 }
 
 impl Ports {
-    fn tell(&self, event: GuardEvent) {
+    fn notify_guard(&self, event: GuardEvent) {
         if let Some(guard) = &mut self.world.state().machines[self.at].guard {
             guard.inbox.push_back(event);
         }
@@ -347,8 +347,11 @@ impl Ports {
 
 #[async_trait]
 impl ResourceAgent for Ports {
-    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        let which = (order.group.clone(), order.resource.clone());
+    async fn start(
+        &self,
+        request: &ResourceRequest,
+    ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        let which = (request.group.clone(), request.resource.clone());
         self.world.state().happened(self.at, FactKind::Starts(which.clone()));
         self.work().await;
         {
@@ -361,11 +364,11 @@ impl ResourceAgent for Ports {
             // A resource that is already running is adopted.
             if !machine.running.contains_key(&which) {
                 let leased = machine.lease().is_some();
-                let run = Run { epoch: order.epoch, watchers: Vec::new() };
+                let run = Run { epoch: request.epoch, watchers: Vec::new() };
                 machine.running.insert(which.clone(), run);
                 state.happened(
                     self.at,
-                    FactKind::Started { which: which.clone(), epoch: order.epoch, leased },
+                    FactKind::Started { which: which.clone(), epoch: request.epoch, leased },
                 );
             }
         }
@@ -374,7 +377,7 @@ impl ResourceAgent for Ports {
         Ok(ended)
     }
 
-    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
+    async fn stop(&self, request: &ResourceRequest) -> Result<(), AgentError> {
         self.work().await;
         {
             let machine = &mut self.world.state().machines[self.at];
@@ -383,11 +386,11 @@ impl ResourceAgent for Ports {
                 return Err(AgentError::Failed("exit code 1".into()));
             }
         }
-        self.end(&(order.group.clone(), order.resource.clone()), Some(order.epoch)).await
+        self.end(&(request.group.clone(), request.resource.clone()), Some(request.epoch)).await
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let ended = self.watch(&(order.group.clone(), order.resource.clone()));
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let ended = self.watch(&(request.group.clone(), request.resource.clone()));
         Ok(ended.map_or(RunStatus::Stopped, |ended| RunStatus::Running(Some(ended))))
     }
 
@@ -429,9 +432,9 @@ impl Ports {
 
 #[async_trait]
 impl Prober for Ports {
-    async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
-        if order.kind() == "ip" && self.world.state().machines[self.at].no_echo {
-            tokio::time::sleep(order.limit).await;
+    async fn look(&self, request: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
+        if request.kind() == "ip" && self.world.state().machines[self.at].no_echo {
+            tokio::time::sleep(request.limit).await;
             return Err(ProbeError::Failed("no answer".into()));
         }
         Ok(ProbeOutput::default())

@@ -5,13 +5,13 @@ use tasuki_core::registry::{Author, Command, Key, state::AfterStop};
 
 use super::{
     driver::Driver,
-    faults::{machine, say, tell},
+    faults::{log_fault, machine, tell},
     rng::SeededRng,
     scripts::stores::{is_whole, join_anew, store_lost},
 };
 
 /// The interval at which an operator checks whether a server has stopped.
-const LOOK: u64 = 300;
+const POLL_MS: u64 = 300;
 
 /// Starts one change; returns the delay before the next.
 pub fn change(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
@@ -39,10 +39,10 @@ fn remove(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let at = machine(driver, dice);
     let server = driver.world.state().machines[at].name.clone();
     let Some(by) = asked(driver, at) else { return 300 };
-    say(driver, &format!("{server} is taken out for good"));
+    log_fault(driver, &format!("{server} is taken out for good"));
     tell(driver, by, Command::ServerLeave { server, after: AfterStop::Nothing });
     let (stays_on, away) = (dice.permille(400), dice.between(1500, 4000));
-    driver.later(LOOK, move |driver| take_out(driver, at, 15, stays_on, away));
+    driver.later(POLL_MS, move |driver| take_out(driver, at, 15, stays_on, away));
     away + 9000
 }
 
@@ -66,7 +66,7 @@ fn take_out(driver: &mut Driver, at: usize, tries: u64, stays_on: bool, away: u6
         decide(driver, at, Command::RemoveServer { server, config, text: None });
     }
     match tries.checked_sub(1) {
-        Some(tries) => driver.later(LOOK, move |driver| take_out(driver, at, tries, stays_on, away)),
+        Some(tries) => driver.later(POLL_MS, move |driver| take_out(driver, at, tries, stays_on, away)),
         // It is needed, or the others do not answer, so it stays.
         None => super::faults::restart_guards(driver),
     }
@@ -100,7 +100,7 @@ fn push(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         let all = group.servers.len().max(1);
         group.servers.rotate_left(turn % all);
     }
-    say(driver, "groups prefer other servers");
+    log_fault(driver, "groups prefer other servers");
     decide(driver, driver.hosts.len(), Command::SetConfig { config });
     1000
 }

@@ -135,7 +135,7 @@ struct Call {
     maybe: bool,
     /// All attempts were made.
     complete: bool,
-    tell: Option<oneshot::Sender<Result<Bytes, PeerError>>>,
+    reply_tx: Option<oneshot::Sender<Result<Bytes, PeerError>>>,
 }
 
 /// All links and the messages in flight.
@@ -282,8 +282,8 @@ impl NetworkState {
                 Err(if call.maybe { PeerError::Broken(why) } else { PeerError::Unreachable(why) })
             }
         };
-        if let Some(tell) = call.tell.take() {
-            let _ = tell.send(outcome);
+        if let Some(reply_tx) = call.reply_tx.take() {
+            let _ = reply_tx.send(outcome);
         }
         self.calls.remove(&number);
     }
@@ -412,7 +412,7 @@ impl PeerTransport for Ports {
             let Some(number) = state.number(&to.server) else {
                 return Err(PeerError::Unreachable(format!("{} is unknown", to.server)));
             };
-            let (tell, answer) = oneshot::channel();
+            let (reply_tx, answer) = oneshot::channel();
             state.network.number += 1;
             let call = state.network.number;
             let known = Call {
@@ -422,7 +422,7 @@ impl PeerTransport for Ports {
                 broken: 0,
                 maybe: false,
                 complete: false,
-                tell: Some(tell),
+                reply_tx: Some(reply_tx),
             };
             state.network.calls.insert(call, known);
             (number, call, state.network.hedge, state.network.networks.len(), answer)

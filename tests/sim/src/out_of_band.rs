@@ -20,7 +20,7 @@ use super::{
 };
 
 /// The disk polling interval in milliseconds.
-const LOOK: u64 = 250;
+const DISK_POLL_MS: u64 = 250;
 /// The range of a serial line's latency in milliseconds.
 const LINE: (u64, u64) = (8, 25);
 
@@ -99,7 +99,7 @@ impl State {
 
     /// Polls the disks when due, for every machine that is on.
     pub fn disks_turn(&mut self) {
-        if !(self.now / STEP).is_multiple_of(LOOK) || self.network.aside.blocks.is_empty() {
+        if !(self.now / STEP).is_multiple_of(DISK_POLL_MS) || self.network.aside.blocks.is_empty() {
             return;
         }
         let torn = self.network.aside.torn;

@@ -122,7 +122,7 @@ pub fn run(options: &Options) -> Report {
         state.slow_guards = options.planted.as_deref() == Some("R10");
         state.blind_guards = options.planted.as_deref() == Some("R38");
     }
-    play(&mut driver, &mut dice, options, profile.unwrap_or(Profile::Mixed));
+    run_scenario(&mut driver, &mut dice, options, profile.unwrap_or(Profile::Mixed));
     let state = driver.world.state();
     Report {
         violation: driver.violation.clone(),
@@ -141,7 +141,7 @@ fn configuration(servers: usize, tie_break: &TieBreak) -> ClusterConfig {
         TieBreak::None | TieBreak::UnsafePing { .. } => {}
         TieBreak::VotingFiles => config.settings.votes.files = vec!["/votes/1".into()],
         TieBreak::Witness { witness } => {
-            config.servers.insert(witness.clone(), keeper());
+            config.servers.insert(witness.clone(), witness_config());
         }
         TieBreak::Fence => {
             for (name, server) in &mut config.servers {
@@ -159,7 +159,7 @@ fn configuration(servers: usize, tie_break: &TieBreak) -> ClusterConfig {
 }
 
 /// The witness that stores the tie-break record. It is not a simulated machine.
-fn keeper() -> ServerConfig {
+fn witness_config() -> ServerConfig {
     ServerConfig {
         number: 100,
         comment: String::new(),
@@ -181,7 +181,7 @@ fn device_of() -> FenceConfig {
     }
 }
 
-fn play(driver: &mut Driver, dice: &mut SeededRng, options: &Options, profile: Profile) {
+fn run_scenario(driver: &mut Driver, dice: &mut SeededRng, options: &Options, profile: Profile) {
     driver.world.state().say(&format!("a run of the profile {profile:?}"));
     if !form(driver) {
         fail(driver, "the cluster does not form");
@@ -329,11 +329,11 @@ fn heal(driver: &mut Driver) {
             stores::join_anew(driver, at);
         }
     }
-    mend(driver);
+    restore_cluster(driver);
 }
 
 /// Repeats, because a server may still be leaving, or the one asked may not answer.
-fn mend(driver: &mut Driver) {
+fn restore_cluster(driver: &mut Driver) {
     members::all_in(driver);
     faults::restart_guards(driver);
     let registry = driver.newest.clone();
@@ -352,7 +352,7 @@ fn mend(driver: &mut Driver) {
             }
         }
     }
-    driver.later(2000, mend);
+    driver.later(2000, restore_cluster);
 }
 
 /// Describes something that should be running and is not.
@@ -385,8 +385,8 @@ fn unsettled(driver: &mut Driver) -> Option<String> {
         for machine in &state.machines {
             let runs = machine.running.keys().any(|(of, _)| of == group);
             if runs != (machine.name == *owner) {
-                let (where_, word) = (&machine.name, if runs { "runs" } else { "does not run" });
-                return Some(format!("{group} is owned by {owner}, and {word} on {where_}"));
+                let (where_, verb) = (&machine.name, if runs { "runs" } else { "does not run" });
+                return Some(format!("{group} is owned by {owner}, and {verb} on {where_}"));
             }
         }
     }

@@ -26,7 +26,7 @@ use tasuki_core::{
 
 use super::{
     driver::Driver,
-    faults::{self, machine, name, networks, operate, pair, say, tell, wires},
+    faults::{self, log_fault, machine, name, networks, operate, pair, tell, wires},
     members,
     network::{GOOD, Quality, between},
     profile::Profile,
@@ -43,11 +43,11 @@ fn of(profile: Profile) -> &'static [Script] {
         Profile::Deposed => &[deposed],
         Profile::Unanswered => &[leases::unanswered],
         Profile::Clocks => &[leases::drift, leases::jump],
-        Profile::Judged => &[judged],
+        Profile::Judged => &[returns_while_declared_dead],
         Profile::Restarts => &[restart],
         Profile::Farewells => &[farewell],
         Profile::Behind => &[partial_hangs::behind, partial_hangs::hangs, partial_hangs::black_hole],
-        Profile::Late => &[late_word],
+        Profile::Late => &[late_report],
         Profile::Moves => &[moves],
         Profile::Claims => &[claim_while_it_returns],
         Profile::Record => &[record_lost],
@@ -126,12 +126,12 @@ fn set(driver: &mut Driver, pairs: &[(usize, usize)], change: impl Fn(&mut Quali
     }
 }
 
-fn mend(driver: &mut Driver, pairs: &[(usize, usize)]) {
+fn heal(driver: &mut Driver, pairs: &[(usize, usize)]) {
     set(driver, pairs, |quality| *quality = GOOD);
 }
 
 /// Whether the registry shows the server as up with an incarnation later than `before`.
-fn is_up_anew(driver: &Driver, at: usize, before: u64) -> bool {
+fn has_restarted(driver: &Driver, at: usize, before: u64) -> bool {
     let name = &driver.world.state().machines[at].name.clone();
     driver.newest.presence(name).is_some_and(|presence| presence.up && presence.incarnation.0 > before)
 }
@@ -157,7 +157,7 @@ fn hand_over(driver: &Driver, from: usize, to: usize) {
 }
 
 fn power_cycle(driver: &mut Driver, at: usize, back: u64) {
-    say(driver, &format!("{} loses its power for {back} ms", name(driver, at)));
+    log_fault(driver, &format!("{} loses its power for {back} ms", name(driver, at)));
     if driver.world.state().machines[at].power {
         driver.power_off(at, 0, Some(back));
     }
@@ -169,60 +169,60 @@ fn deposed(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(old) = leader(driver) else { return 200 };
     let at = other(driver, dice, old);
     let before = incarnation(driver, at);
-    let cables = alone(at, driver);
+    let links = alone(at, driver);
     let (cut, back) = (dice.between(1050, 3500), dice.between(200, 500));
     power_cycle(driver, at, back);
-    set(driver, &cables, |quality| quality.mute = true);
-    let mended = cables.clone();
+    set(driver, &links, |quality| quality.mute = true);
+    let mended = links.clone();
     when(
         driver,
         3500,
-        move |driver| is_up_anew(driver, at, before),
+        move |driver| has_restarted(driver, at, before),
         move |driver| {
-            say(driver, &format!("leadership goes to {}", name(driver, at)));
+            log_fault(driver, &format!("leadership goes to {}", name(driver, at)));
             // Its first round takes longer than a heartbeat interval, so it briefly leads without a lease.
-            set(driver, &cables, |quality| quality.delay = (30, 40));
+            set(driver, &links, |quality| quality.delay = (30, 40));
             hand_over(driver, leader(driver).unwrap_or(old), at);
             when(
                 driver,
                 800,
                 move |driver| leader(driver) == Some(at) && !leased(driver, at),
                 move |driver| {
-                    say(driver, &format!("{} is cut off for {cut} ms", name(driver, at)));
-                    set(driver, &cables, |quality| *quality = Quality { cut: true, ..GOOD });
+                    log_fault(driver, &format!("{} is cut off for {cut} ms", name(driver, at)));
+                    set(driver, &links, |quality| *quality = Quality { cut: true, ..GOOD });
                 },
             );
         },
     );
-    driver.later(1200 + cut, move |driver| mend(driver, &mended));
+    driver.later(1200 + cut, move |driver| heal(driver, &mended));
     3500 + cut + dice.between(500, 1500)
 }
 
 /// R4: a freshly started server is silent for a whole takeover wait, and reappears while slow disks delay the
 /// commit that declares it dead.
-fn judged(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+fn returns_while_declared_dead(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(old) = leader(driver) else { return 200 };
     let at = other(driver, dice, old);
     let before = incarnation(driver, at);
-    let cables = alone(at, driver);
+    let links = alone(at, driver);
     let wait = u64::try_from(driver.config.settings.timing.takeover_wait().as_millis()).unwrap_or(1000);
     let (slow, sync) = (wait - dice.between(20, 150), dice.between(150, 800));
     let heard = wait + dice.between(0, 120);
     let back = dice.between(200, 500);
     power_cycle(driver, at, back);
-    set(driver, &cables, |quality| quality.mute = true);
+    set(driver, &links, |quality| quality.mute = true);
     when(
         driver,
         2500,
-        move |driver| is_up_anew(driver, at, before),
+        move |driver| has_restarted(driver, at, before),
         move |driver| {
             driver.later(slow, move |driver| {
-                say(driver, &format!("every sync takes {sync} ms"));
+                log_fault(driver, &format!("every sync takes {sync} ms"));
                 driver.paces.iter().for_each(|pace| pace.set_sync(sync));
             });
             driver.later(heard, move |driver| {
-                say(driver, &format!("{} is heard again", name(driver, at)));
-                mend(driver, &cables);
+                log_fault(driver, &format!("{} is heard again", name(driver, at)));
+                heal(driver, &links);
             });
             driver.later(heard + 1500, |driver| driver.paces.iter().for_each(|pace| pace.set_sync(0)));
         },
@@ -235,18 +235,18 @@ fn restart(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let runs = |driver: &Driver, at: usize| !driver.world.state().machines[at].running.is_empty();
     let owners: Vec<usize> = (0..driver.hosts.len()).filter(|at| runs(driver, *at)).collect();
     let at = dice.pick(&owners).copied().unwrap_or_else(|| machine(driver, dice));
-    let cables = alone(at, driver);
-    let (others, inward): (Vec<_>, Vec<_>) = cables.iter().partition(|(from, _)| *from == at);
+    let links = alone(at, driver);
+    let (others, inward): (Vec<_>, Vec<_>) = links.iter().partition(|(from, _)| *from == at);
     let least = dice.between(150, 500);
     let most = least + dice.between(0, 900);
-    say(driver, &format!("calls of {} take {least} to {most} ms more", name(driver, at)));
+    log_fault(driver, &format!("calls of {} take {least} to {most} ms more", name(driver, at)));
     set(driver, &others, move |quality| quality.stuck = (least, most));
     let back = dice.between(20, 400);
     power_cycle(driver, at, back);
     // Once it runs a group again, it is the last to learn of ownership changes.
     let late = move |driver: &mut Driver| set(driver, &inward, |quality| quality.stuck = (300, 500));
     when(driver, 1500, move |driver| runs(driver, at), late);
-    driver.later(3500, move |driver| mend(driver, &cables));
+    driver.later(3500, move |driver| heal(driver, &links));
     4000 + dice.between(0, 1500)
 }
 
@@ -264,7 +264,7 @@ fn farewell(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     }
     let pairs: Vec<_> = alone(at, driver).into_iter().filter(|(_, to)| *to == at).collect();
     let most = dice.between(30, 250);
-    say(
+    log_fault(
         driver,
         &format!("{} leaves, what runs there does not stop, answers take {most} ms", name(driver, at)),
     );
@@ -275,13 +275,13 @@ fn farewell(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     driver.later(7000, move |driver| {
         driver.world.state().machines[at].fail_stops = 0;
         faults::restart_guards(driver);
-        wish_everything(driver);
+        start_all_groups(driver);
     });
     8500 + dice.between(0, 1000)
 }
 
 /// Requests that all groups run again.
-fn wish_everything(driver: &mut Driver) {
+fn start_all_groups(driver: &mut Driver) {
     let registry = driver.newest.clone();
     let Some(at) = (0..driver.hosts.len()).find(|at| driver.node(*at).is_some()) else { return };
     if registry.cluster_mode() != ClusterMode::Running {
@@ -300,7 +300,7 @@ fn wish_everything(driver: &mut Driver) {
 
 /// R13: an owner's report is delayed for so long that the owner times out, repeats it, and owns the group
 /// again when the original arrives.
-fn late_word(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
+fn late_report(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let registry = driver.newest.clone();
     let owned: Vec<(GroupName, usize)> = (registry.groups.iter())
@@ -316,13 +316,13 @@ fn late_word(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         return 600;
     };
     let late = dice.between(6300, 7300);
-    say(
+    log_fault(
         driver,
         &format!("calls of {} to {} are stuck for {late} ms", name(driver, owner), name(driver, leads)),
     );
-    let way = [(owner, leads)];
-    set(driver, &way, move |quality| quality.stuck = (late, late));
-    driver.later(450, move |driver| mend(driver, &way));
+    let link = [(owner, leads)];
+    set(driver, &link, move |quality| quality.stuck = (late, late));
+    driver.later(450, move |driver| heal(driver, &link));
     let there = driver.world.state().machines[leads].name.clone();
     let home = driver.world.state().machines[owner].name.clone();
     let moved = Command::MoveGroup { group: group.clone(), to: Some(there), force: true };
@@ -345,15 +345,18 @@ fn moves(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
 /// leader cannot reach, it hears the leader again.
 fn claim_while_it_returns(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
-    let cables = alone(leads, driver);
+    let links = alone(leads, driver);
     let (cut, delay) = (dice.between(330, 620), dice.between(80, 390));
-    say(driver, &format!("cables are cut for {cut} ms, votes take {delay} ms, {leads} does not reach them"));
+    log_fault(
+        driver,
+        &format!("cables are cut for {cut} ms, votes take {delay} ms, {leads} does not reach them"),
+    );
     {
         let mut state = driver.world.state();
         state.votes.unreachable.insert(leads, true);
         state.votes.delay = delay;
     }
-    wires(driver, cables, cut, |quality| quality.cut = true);
+    wires(driver, links, cut, |quality| quality.cut = true);
     driver.later(2500, move |driver| {
         let mut state = driver.world.state();
         state.votes.unreachable.remove(&leads);
@@ -368,7 +371,7 @@ fn record_lost(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let all = driver.hosts.len();
     let (first, cut) = (machine(driver, dice), dice.between(1300, 2000));
     let (away, gone) = (dice.between(1500, 4000), dice.permille(500));
-    say(driver, &format!("cables are cut for {} ms, and {first} does not reach the votes", cut + away));
+    log_fault(driver, &format!("cables are cut for {} ms, and {first} does not reach the votes", cut + away));
     driver.world.state().votes.unreachable.insert(first, true);
     wires(driver, between(&BTreeSet::from([0]), all), cut + away, |quality| quality.cut = true);
     driver.later(cut, move |driver| {
@@ -405,7 +408,7 @@ fn leave_and_return(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let (begins, lasts, all) = (dice.between(0, 900), dice.between(300, 3000), driver.hosts.len());
     if dice.permille(700) {
         driver.later(begins, move |driver| {
-            say(driver, &format!("{at} is cut off for {lasts} ms"));
+            log_fault(driver, &format!("{at} is cut off for {lasts} ms"));
             wires(driver, between(&BTreeSet::from([at]), all), lasts, |quality| quality.cut = true);
         });
     }
@@ -415,7 +418,7 @@ fn leave_and_return(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let (begins, lasts) = (back + dice.between(50, 900), dice.between(300, 2500));
     if dice.permille(700) {
         driver.later(begins, move |driver| {
-            say(driver, &format!("{at} is cut off for {lasts} ms"));
+            log_fault(driver, &format!("{at} is cut off for {lasts} ms"));
             wires(driver, between(&BTreeSet::from([at]), all), lasts, |quality| quality.cut = true);
         });
     }
@@ -431,12 +434,12 @@ fn cold_start(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         power_cycle(driver, first, on);
     } else {
         let cut = dice.between(600, 2500);
-        say(driver, &format!("cables are cut for {cut} ms"));
+        log_fault(driver, &format!("cables are cut for {cut} ms"));
         wires(driver, between(&BTreeSet::from([0]), all), cut, |quality| quality.cut = true);
     }
-    let (off, dark) = (on - dice.between(0, 800), dice.between(2500, 5000));
-    driver.later(off, move |driver| power_cycle(driver, second, dark));
-    off + dark + dice.between(2500, 4500)
+    let (off, downtime) = (on - dice.between(0, 800), dice.between(2500, 5000));
+    driver.later(off, move |driver| power_cycle(driver, second, downtime));
+    off + downtime + dice.between(2500, 4500)
 }
 
 /// Only faults that the unsafe ping tie-break can distinguish: a machine dies, or its own link is unplugged,
@@ -449,12 +452,12 @@ fn pull(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         return back + 5000;
     }
     if dice.permille(300) {
-        say(driver, &format!("the node of {} is killed", name(driver, at)));
+        log_fault(driver, &format!("the node of {} is killed", name(driver, at)));
         driver.kill_node(at);
         return dice.between(1500, 3000);
     }
     let millis = dice.between(300, 3500);
-    say(driver, &format!("the cable of {} is pulled for {millis} ms", name(driver, at)));
+    log_fault(driver, &format!("the cable of {} is pulled for {millis} ms", name(driver, at)));
     driver.world.state().machines[at].no_echo = true;
     let pairs = alone(at, driver);
     wires(driver, pairs, millis, |quality| quality.cut = true);

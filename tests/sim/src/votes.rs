@@ -151,8 +151,8 @@ impl Ports {
         if self.is_cut_off() {
             return Err(RegisterError::Unreachable("cut off".into()));
         }
-        let (tell, answer) = oneshot::channel();
-        self.world.state().ask_votes(self.at, what(tell));
+        let (reply_tx, answer) = oneshot::channel();
+        self.world.state().ask_votes(self.at, what(reply_tx));
         let answer = answer.await.map_err(|_| RegisterError::Unreachable("no answer".into()))?;
         self.reach().await?;
         Ok(answer)
@@ -173,12 +173,12 @@ impl TieBreakRegister for Ports {
     ) -> Result<Swap, RegisterError> {
         let (from, to) = (from.cloned(), to.clone());
         let swap = self.ask(|tell| DeviceOperation::Swap { from, to, tell }).await?;
-        let unclear = {
+        let indeterminate = {
             let mut state = self.world.state();
-            let unclear = state.votes.unclear;
-            state.dice.permille(unclear)
+            let indeterminate = state.votes.unclear;
+            state.dice.permille(indeterminate)
         };
-        if unclear { Err(RegisterError::Unreachable("no answer".into())) } else { Ok(swap) }
+        if indeterminate { Err(RegisterError::Unreachable("no answer".into())) } else { Ok(swap) }
     }
 }
 
@@ -198,9 +198,9 @@ impl VotingFiles for Ports {
 
 #[async_trait]
 impl Fencer for Ports {
-    async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
-        let target = self.world.state().number(&order.target).ok_or("no such server")?;
-        let off = order.action == FenceAction::Off;
+    async fn act(&self, attempt: &FenceAttempt) -> Result<(), String> {
+        let target = self.world.state().number(&attempt.target).ok_or("no such server")?;
+        let off = attempt.action == FenceAction::Off;
         let outcome = self.ask(|tell| DeviceOperation::Fence { target, off, tell }).await;
         outcome.map_err(|error| error.to_string())?
     }

@@ -9,9 +9,9 @@ use std::{process::Command, sync::Mutex, thread, time::Instant};
 use tasuki_sim::mutations::{MUTATIONS, Mutation};
 
 /// The run that detected the mutation and its violation, or why it was missed.
-fn search(bite: &Mutation, within: u64) -> Result<String, String> {
+fn search(mutation: &Mutation, within: u64) -> Result<String, String> {
     let mut command = Command::new(tasuki_sim::program());
-    command.args(["--bite", "--rule", bite.rule, "--runs", &within.to_string()]);
+    command.args(["--bite", "--rule", mutation.rule, "--runs", &within.to_string()]);
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() { Ok(text.lines().last().unwrap_or_default().into()) } else { Err(text) }
@@ -20,10 +20,10 @@ fn search(bite: &Mutation, within: u64) -> Result<String, String> {
 #[test]
 fn a_rule_that_is_taken_out_is_noticed() {
     let all = std::env::var_os("TASUKI_BITE").is_some();
-    let stated = MUTATIONS.iter().filter_map(|bite| Some((bite.within?, bite)));
-    let (mut tried, late): (Vec<_>, Vec<_>) = stated.partition(|(_, bite)| all || bite.is_quick());
-    for (_, bite) in late {
-        println!("{:<20} is left to just bite", bite.rule);
+    let stated = MUTATIONS.iter().filter_map(|mutation| Some((mutation.within?, mutation)));
+    let (mut tried, late): (Vec<_>, Vec<_>) = stated.partition(|(_, mutation)| all || mutation.is_quick());
+    for (_, mutation) in late {
+        println!("{:<20} is left to just bite", mutation.rule);
     }
     assert!(!tried.is_empty());
     // Quickest first.
@@ -34,8 +34,8 @@ fn a_rule_that_is_taken_out_is_noticed() {
     thread::scope(|scope| {
         for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
-                while let Some((within, bite)) = { next.lock().unwrap().next() } {
-                    match search(bite, *within) {
+                while let Some((within, mutation)) = { next.lock().unwrap().next() } {
+                    match search(mutation, *within) {
                         Ok(line) => println!("{line}"),
                         Err(text) => missed.lock().unwrap().push(text),
                     }
@@ -52,13 +52,14 @@ fn a_rule_that_is_taken_out_is_noticed() {
 fn without_a_fault_the_first_runs_of_every_search_are_clean() {
     let mut done = std::collections::BTreeSet::new();
     // Several searches share a first run.
-    for bite in MUTATIONS.iter().filter(|it| done.insert((it.from, it.servers, it.tie_break, it.profile))) {
-        let seed = bite.from.to_string();
-        let servers = bite.servers.to_string();
+    for mutation in MUTATIONS.iter().filter(|it| done.insert((it.from, it.servers, it.tie_break, it.profile)))
+    {
+        let seed = mutation.from.to_string();
+        let servers = mutation.servers.to_string();
         let mut command = Command::new(tasuki_sim::program());
         command.args(["--seed", &seed, "--seconds", "15", "--servers", &servers]);
-        command.args(["--tie-break", bite.tie_break, "--profile", bite.profile]);
+        command.args(["--tie-break", mutation.tie_break, "--profile", mutation.profile]);
         let output = command.output().unwrap();
-        assert!(output.status.success(), "{}: {}", bite.rule, String::from_utf8_lossy(&output.stdout));
+        assert!(output.status.success(), "{}: {}", mutation.rule, String::from_utf8_lossy(&output.stdout));
     }
 }

@@ -48,10 +48,10 @@ fn lock(number: usize) -> ClaimTarget {
 }
 
 async fn three() -> TestCluster {
-    let twin = TestCluster::form(config(3, DETECT)).await;
-    twin.until_whole().await;
-    twin.until("everybody reads it", |state| state.level() == KNOWN).await;
-    twin
+    let cluster = TestCluster::form(config(3, DETECT)).await;
+    cluster.until_whole().await;
+    cluster.until("everybody reads it", |state| state.level() == KNOWN).await;
+    cluster
 }
 
 /// A local or remote program that takes one lock after another until it is killed.
@@ -111,14 +111,14 @@ fn is_one_history(all: &[Held]) {
 }
 
 struct Programs<'a> {
-    twin: &'a TestCluster,
+    cluster: &'a TestCluster,
     history: History,
     running: Vec<(ServerName, JoinHandle<()>)>,
 }
 
 impl Programs<'_> {
     fn start(&mut self, server: &ServerName) {
-        let node = self.twin.node(server).unwrap();
+        let node = self.cluster.node(server).unwrap();
         for number in 0..4 {
             let running = tokio::spawn(program(node.clone(), number, self.history.clone()));
             self.running.push((server.clone(), running));
@@ -147,26 +147,26 @@ impl Programs<'_> {
 
 #[tokio::test(start_paused = true)]
 async fn r41_clients_see_one_lock_history_even_when_leaders_and_holders_are_lost() {
-    let twin = three().await;
-    let mut programs = Programs { twin: &twin, history: History::default(), running: Vec::new() };
+    let cluster = three().await;
+    let mut programs = Programs { cluster: &cluster, history: History::default(), running: Vec::new() };
     servers(&ALL).iter().for_each(|server| programs.start(server));
     programs.until_held(50).await;
     for round in 0..4 {
-        let lost = if round % 2 == 0 { leader(&twin).await } else { holder(&twin).await };
+        let lost = if round % 2 == 0 { leader(&cluster).await } else { holder(&cluster).await };
         if matches!(round, 1 | 2) {
             // Its programs keep running and must detect the loss themselves.
-            twin.isolate(std::slice::from_ref(&lost));
-            twin.until("it is judged gone", |state| state.presence(&lost).is_some_and(|it| !it.up)).await;
+            cluster.isolate(std::slice::from_ref(&lost));
+            cluster.until("it is judged gone", |state| state.presence(&lost).is_some_and(|it| !it.up)).await;
             programs.until_held(20).await;
-            twin.heal();
-            twin.kill_node(&lost).await; // as its guard does
+            cluster.heal();
+            cluster.kill_node(&lost).await; // as its guard does
         } else {
-            twin.kill_machine(&lost).await;
+            cluster.kill_machine(&lost).await;
         }
         programs.end(&lost);
         programs.until_held(20).await;
-        twin.boot(&lost).await;
-        twin.until_whole().await;
+        cluster.boot(&lost).await;
+        cluster.until_whole().await;
         programs.start(&lost);
         programs.until_held(20).await;
     }
@@ -175,15 +175,15 @@ async fn r41_clients_see_one_lock_history_even_when_leaders_and_holders_are_lost
     is_one_history(&history);
 }
 
-async fn leader(twin: &TestCluster) -> ServerName {
-    until("somebody leads", || twin.leader().is_some()).await;
-    twin.leader().unwrap()
+async fn leader(cluster: &TestCluster) -> ServerName {
+    until("somebody leads", || cluster.leader().is_some()).await;
+    cluster.leader().unwrap()
 }
 
 /// The server of a program that holds a lock.
-async fn holder(twin: &TestCluster) -> ServerName {
+async fn holder(cluster: &TestCluster) -> ServerName {
     loop {
-        let node = ALL.iter().find_map(|server| twin.node(&(*server).into())).unwrap();
+        let node = ALL.iter().find_map(|server| cluster.node(&(*server).into())).unwrap();
         if let Some(first) = node.state().claims.at(&lock(0)).first() {
             return first.server.clone();
         }
@@ -193,10 +193,10 @@ async fn holder(twin: &TestCluster) -> ServerName {
 
 #[tokio::test(start_paused = true)]
 async fn a_crew_sees_its_members_come_and_go() {
-    let twin = three().await;
+    let cluster = three().await;
     let crew = || ClaimTarget::Crew("workers".into());
     let join = async |server: &str, near| {
-        let node = twin.node(&server.into()).unwrap();
+        let node = cluster.node(&server.into()).unwrap();
         node.claim(Author::Operator("mei".into()), crew(), server.to_owned(), near).await.unwrap()
     };
     let mut kiki = join("kiki", true).await;
@@ -219,7 +219,7 @@ async fn a_crew_sees_its_members_come_and_go() {
     sees(&["kiki", "lala", "mimi"]).await;
     drop(far);
     sees(&["kiki", "mimi"]).await;
-    twin.kill_machine(&"mimi".into()).await;
+    cluster.kill_machine(&"mimi".into()).await;
     sees(&["kiki"]).await;
 }
 
@@ -228,9 +228,9 @@ fn operator() -> Author {
 }
 
 /// kiki holds lock 0 and lala waits for it.
-async fn holder_and_waiter(twin: &TestCluster, near: bool) -> (ClaimSession, ClaimSession) {
+async fn holder_and_waiter(cluster: &TestCluster, near: bool) -> (ClaimSession, ClaimSession) {
     let take = async |server: &str, near| {
-        twin.node(&server.into()).unwrap().claim(operator(), lock(0), String::new(), near).await.unwrap()
+        cluster.node(&server.into()).unwrap().claim(operator(), lock(0), String::new(), near).await.unwrap()
     };
     let mut holder = take("kiki", near).await;
     granted(&mut holder).await;
@@ -247,18 +247,18 @@ async fn granted(stay: &mut ClaimSession) {
 #[tokio::test(start_paused = true)]
 async fn r41_a_remote_holder_keeps_its_last_renewal_through_a_disconnect_and_a_restart_of_the_node() {
     for restart in [false, true] {
-        let twin = three().await;
-        let (holder, mut waiter) = holder_and_waiter(&twin, false).await;
-        let (kiki, id) = (twin.node(&"kiki".into()).unwrap(), holder.id());
-        assert!(twin.node(&"lala".into()).unwrap().renew(waiter.id()).is_err(), "it only waits");
+        let cluster = three().await;
+        let (holder, mut waiter) = holder_and_waiter(&cluster, false).await;
+        let (kiki, id) = (cluster.node(&"kiki".into()).unwrap(), holder.id());
+        assert!(cluster.node(&"lala".into()).unwrap().renew(waiter.id()).is_err(), "it only waits");
         // The validity that the stream promised has long expired.
         sleep(DETECT * 2).await;
         let until = Instant::now() + kiki.renew(id).unwrap();
         drop(holder);
         assert!(kiki.renew(id).is_err(), "its stream has ended");
         if restart {
-            twin.kill_node(&"kiki".into()).await;
-            twin.boot(&"kiki".into()).await;
+            cluster.kill_node(&"kiki".into()).await;
+            cluster.boot(&"kiki".into()).await;
         }
         granted(&mut waiter).await;
         assert!(Instant::now() > until, "restart: {restart}");
@@ -281,11 +281,11 @@ impl Jobs for StuckJob {
 
 #[tokio::test(start_paused = true)]
 async fn r41_a_lock_passes_on_only_when_its_job_is_gone() {
-    let twin = three().await;
+    let cluster = three().await;
     let (job, server) = (Arc::new(StuckJob(AtomicBool::new(true))), ServerName::from("kiki"));
-    let kiki = twin.node(&server).unwrap();
+    let kiki = cluster.node(&server).unwrap();
     kiki.set_jobs(job.clone());
-    let (holder, mut waiter) = holder_and_waiter(&twin, true).await;
+    let (holder, mut waiter) = holder_and_waiter(&cluster, true).await;
     let process = Some(JobProcess { parent: 7, pid: 8 });
     assert!(kiki.confine(operator(), holder.id(), process).await.unwrap());
     let mut still_waits = async |after: &str| {
@@ -297,9 +297,9 @@ async fn r41_a_lock_passes_on_only_when_its_job_is_gone() {
     still_waits("a release").await;
     drop(holder);
     still_waits("the holder's death").await;
-    twin.kill_node(&server).await;
-    twin.boot(&server).await;
-    twin.node(&server).unwrap().set_jobs(job.clone());
+    cluster.kill_node(&server).await;
+    cluster.boot(&server).await;
+    cluster.node(&server).unwrap().set_jobs(job.clone());
     still_waits("a restart of the node").await;
     job.0.store(false, Ordering::Relaxed);
     granted(&mut waiter).await;

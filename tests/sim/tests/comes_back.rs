@@ -13,10 +13,10 @@ const DETECT: Duration = Duration::from_secs(1);
 const ALL: [&str; 3] = ["kiki", "lala", "mimi"];
 
 async fn form(config: tasuki_core::config::ClusterConfig) -> TestCluster {
-    let twin = TestCluster::form(config).await;
-    twin.until_whole().await;
-    twin.until("every member reads every word", |state| state.level() >= Level::PATIENCE).await;
-    twin
+    let cluster = TestCluster::form(config).await;
+    cluster.until_whole().await;
+    cluster.until("every member reads every word", |state| state.level() >= Level::PATIENCE).await;
+    cluster
 }
 
 fn groups() -> Vec<GroupName> {
@@ -34,39 +34,40 @@ async fn of_many_groups_that_start_at_once_none_is_left_behind() {
     let resources = || BTreeMap::from([("a".into(), program()), ("b".into(), program())]);
     let group = |_| GroupConfig { resources: resources(), ..web.clone() };
     config.groups = groups().into_iter().map(|name| (name.clone(), group(name))).collect();
-    let twin = form(config).await;
-    twin.until("all groups are online", all_online).await;
+    let cluster = form(config).await;
+    cluster.until("all groups are online", all_online).await;
     // Every server loses power, and all boot at the same moment.
     let names: Vec<ServerName> = NAMES[..3].iter().map(|name| ServerName::from(*name)).collect();
     for server in &names {
-        twin.kill_machine(server).await;
+        cluster.kill_machine(server).await;
     }
-    tokio::join!(twin.boot(&names[0]), twin.boot(&names[1]), twin.boot(&names[2]));
-    twin.until("all groups are online again", all_online).await;
-    twin.assert_one_owner_at_a_time();
+    tokio::join!(cluster.boot(&names[0]), cluster.boot(&names[1]), cluster.boot(&names[2]));
+    cluster.until("all groups are online again", all_online).await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_that_fails_on_every_server_is_retried_automatically() {
-    let twin = form(config(3, DETECT)).await;
-    twin.until_online("web", &servers(&["kiki"])).await;
-    ALL.iter().for_each(|server| twin.machine(&(*server).into()).fail_starts(100));
-    twin.machine(&"kiki".into()).kill_service("web", "service");
-    twin.until("all tries are used up", |state| {
-        let group = &state.groups[&"web".into()];
-        let report = group.report.as_ref().map(|report| &report.value);
-        let handed_on =
-            |server: &&str| group.failures.value.of(&"service".into(), &(**server).into()).failovers == 1;
-        report.is_some_and(|report| report.state == GroupState::Error)
-            && report.is_some_and(|report| report.epoch == group.ownership.value.epoch)
-            && group.ownership.value.release.is_none()
-            && ALL.iter().all(handed_on)
-    })
-    .await;
-    let state = twin.node(&"lala".into()).unwrap().state();
-    let said = &state.groups[&"web".into()].report.as_ref().unwrap().value.resources[&"service".into()];
-    assert!(said.detail.contains("next try at"), "{said:?}");
-    ALL.iter().for_each(|server| twin.machine(&(*server).into()).fail_starts(0));
-    twin.until_online("web", &servers(&ALL)).await;
-    twin.assert_one_owner_at_a_time();
+    let cluster = form(config(3, DETECT)).await;
+    cluster.until_online("web", &servers(&["kiki"])).await;
+    ALL.iter().for_each(|server| cluster.machine(&(*server).into()).fail_starts(100));
+    cluster.machine(&"kiki".into()).kill_service("web", "service");
+    cluster
+        .until("all tries are used up", |state| {
+            let group = &state.groups[&"web".into()];
+            let report = group.report.as_ref().map(|report| &report.value);
+            let handed_on =
+                |server: &&str| group.failures.value.of(&"service".into(), &(**server).into()).failovers == 1;
+            report.is_some_and(|report| report.state == GroupState::Error)
+                && report.is_some_and(|report| report.epoch == group.ownership.value.epoch)
+                && group.ownership.value.release.is_none()
+                && ALL.iter().all(handed_on)
+        })
+        .await;
+    let state = cluster.node(&"lala".into()).unwrap().state();
+    let reported = &state.groups[&"web".into()].report.as_ref().unwrap().value.resources[&"service".into()];
+    assert!(reported.detail.contains("next try at"), "{reported:?}");
+    ALL.iter().for_each(|server| cluster.machine(&(*server).into()).fail_starts(0));
+    cluster.until_online("web", &servers(&ALL)).await;
+    cluster.assert_one_owner_at_a_time();
 }

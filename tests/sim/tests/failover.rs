@@ -20,256 +20,262 @@ const DETECT: Duration = Duration::from_secs(2);
 const A_LEASE: Duration = DETECT.saturating_mul(2);
 
 async fn three() -> TestCluster {
-    let twin = TestCluster::form(config(3, DETECT)).await;
-    twin.until_whole().await;
-    twin.until_online("web", &servers(&["kiki"])).await;
-    twin
+    let cluster = TestCluster::form(config(3, DETECT)).await;
+    cluster.until_whole().await;
+    cluster.until_online("web", &servers(&["kiki"])).await;
+    cluster
 }
 
-async fn propose(twin: &TestCluster, through: &str, command: Command) {
-    twin.command(&through.into(), command).await;
+async fn propose(cluster: &TestCluster, through: &str, command: Command) {
+    cluster.command(&through.into(), command).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_server_is_taken_over_and_comes_back() {
-    let twin = three().await;
+    let cluster = three().await;
     let kiki = ServerName::from("kiki");
     for round in 0..2 {
-        twin.until_online("web", &servers(&["kiki", "lala", "mimi"])).await;
-        let lost = twin.online("web").unwrap();
+        cluster.until_online("web", &servers(&["kiki", "lala", "mimi"])).await;
+        let lost = cluster.online("web").unwrap();
         let began = Instant::now();
-        twin.kill_machine(&lost).await;
-        twin.until_online("web", &twin.others(&lost)).await;
+        cluster.kill_machine(&lost).await;
+        cluster.until_online("web", &cluster.others(&lost)).await;
         println!("round {round}: {lost} lost, online elsewhere after {:?}", began.elapsed());
-        twin.assert_one_owner_at_a_time();
-        twin.boot(&lost).await;
-        twin.until_whole().await;
+        cluster.assert_one_owner_at_a_time();
+        cluster.boot(&lost).await;
+        cluster.until_whole().await;
     }
-    assert!(twin.machine(&kiki).starts() >= 1);
-    twin.assert_one_owner_at_a_time();
+    assert!(cluster.machine(&kiki).starts() >= 1);
+    cluster.assert_one_owner_at_a_time();
 }
 
 /// R2a: the voters know when the lost leader's last lease expires.
 #[tokio::test(start_paused = true)]
 async fn the_loss_of_the_leader_takes_no_longer_than_any_other() {
-    let twin = three().await;
+    let cluster = three().await;
     let timing = &config(3, DETECT).settings.timing;
     for _ in 0..3 {
-        let leader = twin.leader().unwrap();
-        if twin.online("web").as_ref() != Some(&leader) {
-            twin.move_to("web", &leader).await;
+        let leader = cluster.leader().unwrap();
+        if cluster.online("web").as_ref() != Some(&leader) {
+            cluster.move_to("web", &leader).await;
         }
         let began = Instant::now();
-        twin.kill_machine(&leader).await;
-        twin.until_online("web", &twin.others(&leader)).await;
+        cluster.kill_machine(&leader).await;
+        cluster.until_online("web", &cluster.others(&leader)).await;
         let took = began.elapsed();
         println!("{leader} led: online elsewhere after {took:?}");
         assert!(took < timing.takeover_wait() + timing.election_min, "{took:?}");
-        twin.assert_one_owner_at_a_time();
-        twin.boot(&leader).await;
-        twin.until_whole().await;
+        cluster.assert_one_owner_at_a_time();
+        cluster.boot(&leader).await;
+        cluster.until_whole().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn r1_a_cut_off_server_stops_before_another_starts() {
-    let twin = three().await;
+    let cluster = three().await;
     let kiki = servers(&["kiki"]);
-    twin.isolate(&kiki);
-    twin.until_online("web", &twin.others(&kiki[0])).await;
-    twin.assert_one_owner_at_a_time();
+    cluster.isolate(&kiki);
+    cluster.until_online("web", &cluster.others(&kiki[0])).await;
+    cluster.assert_one_owner_at_a_time();
     let stood = |(_, what): &(Duration, MachineEvent)| matches!(what, MachineEvent::StoodDown(_));
-    assert!(twin.machine(&kiki[0]).log().iter().any(stood), "kiki has stood down by itself");
-    twin.heal();
-    twin.kill_node(&kiki[0]).await; // as its guard does
-    twin.boot(&kiki[0]).await;
-    twin.until_whole().await;
-    twin.assert_one_owner_at_a_time();
+    assert!(cluster.machine(&kiki[0]).log().iter().any(stood), "kiki has stood down by itself");
+    cluster.heal();
+    cluster.kill_node(&kiki[0]).await; // as its guard does
+    cluster.boot(&kiki[0]).await;
+    cluster.until_whole().await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn r6_a_restarted_node_adopts_what_runs() {
-    let twin = three().await;
+    let cluster = three().await;
     let kiki = ServerName::from("kiki");
-    twin.kill_node(&kiki).await;
-    twin.boot(&kiki).await;
-    twin.until("kiki is a new incarnation and web online", |state| {
-        state.presence(&"kiki".into()).is_some_and(|p| p.incarnation.0 == 2 && p.up)
-            && online_on(state, "web") == Some("kiki".into())
-    })
-    .await;
+    cluster.kill_node(&kiki).await;
+    cluster.boot(&kiki).await;
+    cluster
+        .until("kiki is a new incarnation and web online", |state| {
+            state.presence(&"kiki".into()).is_some_and(|p| p.incarnation.0 == 2 && p.up)
+                && online_on(state, "web") == Some("kiki".into())
+        })
+        .await;
     tokio::time::sleep(A_LEASE).await;
-    let log = twin.machine(&kiki).log();
+    let log = cluster.machine(&kiki).log();
     assert_eq!(log.len(), 1, "started once, and nothing else ever happened: {log:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_of_two_networks_cut_changes_nothing() {
-    let twin = three().await;
-    twin.cut_network("inter");
+    let cluster = three().await;
+    cluster.cut_network("inter");
     tokio::time::sleep(A_LEASE).await;
-    twin.heal();
+    cluster.heal();
     for server in ["kiki", "lala", "mimi"] {
-        let log = twin.machine(&server.into()).log();
+        let log = cluster.machine(&server.into()).log();
         assert!(log.len() <= 1, "nothing happens: {server}: {log:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn two_of_three_lost_stops_the_third_and_it_heals() {
-    let twin = three().await;
-    twin.kill_machine(&"lala".into()).await;
-    twin.kill_machine(&"mimi".into()).await;
+    let cluster = three().await;
+    cluster.kill_machine(&"lala".into()).await;
+    cluster.kill_machine(&"mimi".into()).await;
     let stood = |(_, what): &(Duration, MachineEvent)| matches!(what, MachineEvent::StoodDown(_));
-    until("kiki stands down at its lease's end", || twin.machine(&"kiki".into()).log().iter().any(stood))
+    until("kiki stands down at its lease's end", || cluster.machine(&"kiki".into()).log().iter().any(stood))
         .await;
-    twin.kill_node(&"kiki".into()).await;
+    cluster.kill_node(&"kiki".into()).await;
     for server in servers(&["kiki", "lala", "mimi"]) {
-        twin.boot(&server).await;
+        cluster.boot(&server).await;
     }
-    twin.until_whole().await;
-    twin.until_online("web", &servers(&["kiki", "lala", "mimi"])).await;
-    twin.assert_one_owner_at_a_time();
+    cluster.until_whole().await;
+    cluster.until_online("web", &servers(&["kiki", "lala", "mimi"])).await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn r13_a_move_stops_here_before_it_starts_there() {
-    let twin = three().await;
+    let cluster = three().await;
     for to in ["lala", "mimi", "kiki"] {
         let began = Instant::now();
-        twin.move_to("web", &to.into()).await;
+        cluster.move_to("web", &to.into()).await;
         println!("moved to {to} in {:?}", began.elapsed());
-        twin.assert_one_owner_at_a_time();
+        cluster.assert_one_owner_at_a_time();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_service_that_dies_is_restarted_where_it_is() {
-    let twin = three().await;
-    twin.machine(&"kiki".into()).kill_service("web", "service");
-    twin.until("web was retried", |state| {
-        state.groups[&"web".into()].failures.value.of(&"service".into(), &"kiki".into()).retries == 1
-    })
-    .await;
-    twin.until_online("web", &servers(&["kiki"])).await;
-    assert_eq!(twin.machine(&"kiki".into()).starts(), 2);
-    twin.machine(&"kiki".into()).kill_service("web", "service");
-    twin.until_online("web", &servers(&["lala", "mimi"])).await;
-    twin.assert_one_owner_at_a_time();
+    let cluster = three().await;
+    cluster.machine(&"kiki".into()).kill_service("web", "service");
+    cluster
+        .until("web was retried", |state| {
+            state.groups[&"web".into()].failures.value.of(&"service".into(), &"kiki".into()).retries == 1
+        })
+        .await;
+    cluster.until_online("web", &servers(&["kiki"])).await;
+    assert_eq!(cluster.machine(&"kiki".into()).starts(), 2);
+    cluster.machine(&"kiki".into()).kill_service("web", "service");
+    cluster.until_online("web", &servers(&["lala", "mimi"])).await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn r7_a_server_that_leaves_hands_over_without_waiting() {
-    let twin = three().await;
+    let cluster = three().await;
     let began = Instant::now();
-    propose(&twin, "mimi", Command::ServerLeave { server: "kiki".into(), after: AfterStop::Nothing }).await;
-    twin.until_online("web", &servers(&["lala", "mimi"])).await;
+    propose(&cluster, "mimi", Command::ServerLeave { server: "kiki".into(), after: AfterStop::Nothing })
+        .await;
+    cluster.until_online("web", &servers(&["lala", "mimi"])).await;
     println!("handed over in {:?}", began.elapsed());
-    twin.until("kiki has stopped", |state| state.presence(&"kiki".into()).is_some_and(|p| !p.up)).await;
+    cluster.until("kiki has stopped", |state| state.presence(&"kiki".into()).is_some_and(|p| !p.up)).await;
     let kiki = ServerName::from("kiki");
-    twin.kill_node(&kiki).await;
-    assert_eq!(twin.machine(&kiki).log().last().map(|(_, what)| what.clone()), Some(MachineEvent::Left));
-    twin.assert_one_owner_at_a_time();
-    twin.boot(&kiki).await;
-    twin.until_whole().await;
+    cluster.kill_node(&kiki).await;
+    assert_eq!(cluster.machine(&kiki).log().last().map(|(_, what)| what.clone()), Some(MachineEvent::Left));
+    cluster.assert_one_owner_at_a_time();
+    cluster.boot(&kiki).await;
+    cluster.until_whole().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_server_on_standby_is_emptied_keeps_its_vote_and_takes_groups_again_when_the_time_is_over() {
-    let twin = three().await;
-    twin.until("everybody reads it", |state| state.level() == KNOWN).await;
+    let cluster = three().await;
+    cluster.until("everybody reads it", |state| state.level() == KNOWN).await;
     let kiki = ServerName::from("kiki");
     let standby = |until| Command::ServerStandby { server: kiki.clone(), until, force: false };
-    propose(&twin, "mimi", standby(None)).await;
-    twin.until_online("web", &servers(&["lala", "mimi"])).await;
-    twin.assert_one_owner_at_a_time();
+    propose(&cluster, "mimi", standby(None)).await;
+    cluster.until_online("web", &servers(&["lala", "mimi"])).await;
+    cluster.assert_one_owner_at_a_time();
     // Its vote is needed now, and counts.
-    let third = if twin.online("web").unwrap().as_str() == "lala" { "mimi" } else { "lala" };
-    twin.kill_machine(&third.into()).await;
-    let soon = WallTime(twin.machine(&kiki).wall().0 + 500);
-    propose(&twin, "kiki", standby(Some(soon))).await;
-    twin.until("its time is over", |state| state.standby(&kiki).is_none()).await;
-    twin.move_to("web", &kiki).await;
-    twin.assert_one_owner_at_a_time();
+    let third = if cluster.online("web").unwrap().as_str() == "lala" { "mimi" } else { "lala" };
+    cluster.kill_machine(&third.into()).await;
+    let soon = WallTime(cluster.machine(&kiki).wall().0 + 500);
+    propose(&cluster, "kiki", standby(Some(soon))).await;
+    cluster.until("its time is over", |state| state.standby(&kiki).is_none()).await;
+    cluster.move_to("web", &kiki).await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_that_is_shut_down_starts_again_at_home() {
-    let twin = three().await;
-    propose(&twin, "lala", Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) }).await;
+    let cluster = three().await;
+    propose(&cluster, "lala", Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) }).await;
     let all = servers(&["kiki", "lala", "mimi"]);
-    let left = |server| twin.machine(server).log().iter().any(|(_, what)| *what == MachineEvent::Left);
+    let left = |server| cluster.machine(server).log().iter().any(|(_, what)| *what == MachineEvent::Left);
     until("all servers leave", || all.iter().all(left)).await;
     for server in &all {
-        twin.kill_node(server).await;
+        cluster.kill_node(server).await;
     }
     for server in &all {
-        twin.boot(server).await;
+        cluster.boot(server).await;
     }
-    twin.until_whole().await;
-    twin.until_online("web", &servers(&["kiki"])).await;
-    twin.assert_one_owner_at_a_time();
+    cluster.until_whole().await;
+    cluster.until_online("web", &servers(&["kiki"])).await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn r11_a_cut_off_leader_reads_and_commits_nothing() {
-    let twin = three().await;
-    let leader = twin.leader().unwrap();
-    twin.isolate(std::slice::from_ref(&leader));
-    let node = twin.node(&leader).unwrap();
+    let cluster = three().await;
+    let leader = cluster.leader().unwrap();
+    cluster.isolate(std::slice::from_ref(&leader));
+    let node = cluster.node(&leader).unwrap();
     // Its own metrics may still show it as leader; neither reads nor writes may trust them.
     assert!(node.read().await.is_err(), "a read needs a quorum");
     let command = Command::StopGroup { group: "web".into(), force: false };
     let written = node.propose(Author::Operator("test".into()), command, None, Vec::new()).await;
     assert!(written.is_err(), "{written:?}");
-    twin.until_online("web", &servers(&["kiki", "lala", "mimi"])).await;
-    twin.assert_one_owner_at_a_time();
+    cluster.until_online("web", &servers(&["kiki", "lala", "mimi"])).await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_dies_without_groups_stops_nothing() {
-    let twin = three().await;
-    twin.move_to("web", &"lala".into()).await;
-    let leader = twin.leader().unwrap();
+    let cluster = three().await;
+    cluster.move_to("web", &"lala".into()).await;
+    let leader = cluster.leader().unwrap();
     if leader.as_str() == "lala" {
         return; // elected in between; other runs see the other case
     }
-    let before = twin.machine(&"lala".into()).log();
-    twin.kill_machine(&leader).await;
-    twin.until("the dead leader is known as gone", |state| state.presence(&leader).is_some_and(|p| !p.up))
+    let before = cluster.machine(&"lala".into()).log();
+    cluster.kill_machine(&leader).await;
+    cluster
+        .until("the dead leader is known as gone", |state| state.presence(&leader).is_some_and(|p| !p.up))
         .await;
-    let after = twin.machine(&"lala".into()).log();
+    let after = cluster.machine(&"lala".into()).log();
     assert_eq!(after, before, "nothing was started or stopped: {after:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_start_that_fails_everywhere_goes_there_back_once_and_gives_up() {
-    let twin = three().await;
+    let cluster = three().await;
     for server in ["kiki", "lala", "mimi"] {
-        twin.machine(&server.into()).fail_starts(100);
+        cluster.machine(&server.into()).fail_starts(100);
     }
-    twin.machine(&"kiki".into()).kill_service("web", "service");
-    twin.until("web has failed for good", |state| {
-        let group = &state.groups[&"web".into()];
-        let failed = group.report.as_ref().is_some_and(|r| r.value.failed.is_some());
-        let handed_on = |server: &str| group.failures.value.of(&"service".into(), &server.into()).failovers;
-        failed
-            && group.ownership.value.release.is_none()
-            && ["kiki", "lala", "mimi"].iter().all(|s| handed_on(s) == 1)
-    })
-    .await;
+    cluster.machine(&"kiki".into()).kill_service("web", "service");
+    cluster
+        .until("web has failed for good", |state| {
+            let group = &state.groups[&"web".into()];
+            let failed = group.report.as_ref().is_some_and(|r| r.value.failed.is_some());
+            let handed_on =
+                |server: &str| group.failures.value.of(&"service".into(), &server.into()).failovers;
+            failed
+                && group.ownership.value.release.is_none()
+                && ["kiki", "lala", "mimi"].iter().all(|s| handed_on(s) == 1)
+        })
+        .await;
     for server in ["kiki", "lala", "mimi"] {
-        twin.machine(&server.into()).fail_starts(0);
+        cluster.machine(&server.into()).fail_starts(0);
     }
-    propose(&twin, "lala", Command::StartGroup { group: "web".into(), on: None }).await;
-    twin.until_online("web", &servers(&["kiki", "lala", "mimi"])).await;
-    twin.assert_one_owner_at_a_time();
+    propose(&cluster, "lala", Command::StartGroup { group: "web".into(), on: None }).await;
+    cluster.until_online("web", &servers(&["kiki", "lala", "mimi"])).await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn actors_that_die_disturb_no_service() {
-    let twin = three().await;
-    let node = twin.node(&"kiki".into()).unwrap();
+    let cluster = three().await;
+    let node = cluster.node(&"kiki".into()).unwrap();
     let parts = node.parts();
     let epoch = node.state().groups[&"web".into()].ownership.value.epoch;
     let group = parts.crs.groups.actor(&"web".into(), epoch).unwrap();
@@ -279,15 +285,16 @@ async fn actors_that_die_disturb_no_service() {
         cell.kill();
     }
     tokio::time::sleep(A_LEASE).await;
-    let log = twin.machine(&"kiki".into()).log();
+    let log = cluster.machine(&"kiki".into()).log();
     assert_eq!(log.len(), 1, "started once, and nothing since: {log:?}");
     // The restarted actor works again: it detects the service's exit, and the group moves.
-    twin.machine(&"kiki".into()).kill_service("web", "service");
-    twin.until("the restart was counted", |state| {
-        state.groups[&"web".into()].failures.value.of(&"service".into(), &"kiki".into()).retries == 1
-    })
-    .await;
-    twin.until_online("web", &servers(&["kiki"])).await;
-    twin.move_to("web", &"mimi".into()).await;
-    twin.assert_one_owner_at_a_time();
+    cluster.machine(&"kiki".into()).kill_service("web", "service");
+    cluster
+        .until("the restart was counted", |state| {
+            state.groups[&"web".into()].failures.value.of(&"service".into(), &"kiki".into()).retries == 1
+        })
+        .await;
+    cluster.until_online("web", &servers(&["kiki"])).await;
+    cluster.move_to("web", &"mimi".into()).await;
+    cluster.assert_one_owner_at_a_time();
 }

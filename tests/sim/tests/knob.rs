@@ -29,14 +29,14 @@ async fn calm_cluster() -> TestCluster {
 }
 
 async fn calm_down_to(least: Option<Duration>) -> TestCluster {
-    let twin = TestCluster::form(automatic(least)).await;
-    twin.until_whole().await;
-    twin.until_online("web", &servers(&["kiki"])).await;
+    let cluster = TestCluster::form(automatic(least)).await;
+    cluster.until_whole().await;
+    cluster.until_online("web", &servers(&["kiki"])).await;
     sleep(Duration::from_secs(if least.is_some() { 120 } else { 60 })).await;
     let is_least = |state: &State| detect(state) == least.unwrap_or(LEAST);
-    twin.until("nobody is late, so `detect` is as small as it gets", is_least).await;
+    cluster.until("nobody is late, so `detect` is as small as it gets", is_least).await;
     sleep(LEAST * 4).await; // the old timing still applies for a while
-    twin
+    cluster
 }
 
 #[tokio::test(start_paused = true)]
@@ -51,81 +51,85 @@ async fn so_does_one_that_may_go_down_to_200_ms() {
 
 #[tokio::test(start_paused = true)]
 async fn nodes_that_run_get_more_time_at_once_and_not_less_than_they_were_started_for() {
-    let twin = calm_cluster().await;
+    let cluster = calm_cluster().await;
     let kiki = "kiki".into();
-    twin.command(&kiki, Command::SetConfig { config: automatic(Some(SHORTEST)) }).await;
+    cluster.command(&kiki, Command::SetConfig { config: automatic(Some(SHORTEST)) }).await;
     sleep(Duration::from_secs(35)).await;
-    assert_eq!(detect(&twin.newest()), LEAST);
+    assert_eq!(detect(&cluster.newest()), LEAST);
     let more = Duration::from_secs(3);
-    twin.command(&kiki, Command::SetConfig { config: automatic(Some(more)) }).await;
+    cluster.command(&kiki, Command::SetConfig { config: automatic(Some(more)) }).await;
     sleep(LEAST).await;
-    assert_eq!((detect(&twin.newest()), twin.machine(&kiki).starts()), (more, 1));
+    assert_eq!((detect(&cluster.newest()), cluster.machine(&kiki).starts()), (more, 1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn r11_while_the_log_stands_still_raft_is_hardly_woken_and_an_entry_waits_for_nothing() {
-    let twin = calm_cluster().await;
-    let leader = twin.leader().unwrap();
-    let before = twin.sent(&leader).of_raft;
+    let cluster = calm_cluster().await;
+    let leader = cluster.leader().unwrap();
+    let before = cluster.sent(&leader).of_raft;
     sleep(Duration::from_secs(10)).await;
-    let signs = twin.sent(&leader).of_raft - before;
+    let signs = cluster.sent(&leader).of_raft - before;
     assert!((2..=10).contains(&signs), "{signs} for a hundred rounds to two voters");
     for moment in 0..20 {
         sleep(Duration::from_millis(1000 + moment * 55)).await;
         let (began, mut config) = (Instant::now(), automatic(None));
         config.settings.comment = moment.to_string();
-        twin.command(&leader, Command::SetConfig { config }).await;
+        cluster.command(&leader, Command::SetConfig { config }).await;
         assert!(began.elapsed() < Duration::from_millis(10), "{:?}", began.elapsed());
     }
 }
 
 async fn takes_over(least: Option<Duration>) {
-    let twin = calm_down_to(least).await;
+    let cluster = calm_down_to(least).await;
     let timing = Timing::automatic(least.unwrap_or(LEAST), Duration::ZERO);
     for led in [false, true] {
-        let leader = twin.leader().unwrap();
-        let lost = if led { leader } else { twin.others(&leader).remove(0) };
-        if twin.online("web").as_ref() != Some(&lost) {
-            twin.move_to("web", &lost).await;
+        let leader = cluster.leader().unwrap();
+        let lost = if led { leader } else { cluster.others(&leader).remove(0) };
+        if cluster.online("web").as_ref() != Some(&lost) {
+            cluster.move_to("web", &lost).await;
         }
         let began = Instant::now();
-        twin.kill_machine(&lost).await;
-        twin.until_online("web", &twin.others(&lost)).await;
+        cluster.kill_machine(&lost).await;
+        cluster.until_online("web", &cluster.others(&lost)).await;
         let took = began.elapsed();
-        let set = twin.newest().knob.as_ref().map(|knob| knob.value.to_string());
+        let set = cluster.newest().knob.as_ref().map(|knob| knob.value.to_string());
         println!("led: {led}, online elsewhere after {took:?}; {}", set.unwrap_or_default());
         assert!(took < timing.takeover_wait() + timing.beat * 2, "{took:?}");
-        twin.assert_one_owner_at_a_time();
-        twin.boot(&lost).await;
-        twin.until_whole().await;
+        cluster.assert_one_owner_at_a_time();
+        cluster.boot(&lost).await;
+        cluster.until_whole().await;
         sleep(LEAST * 6).await; // it began with a second, and may lead next
     }
-    assert_eq!(detect(&twin.newest()), timing.detect, "a server that was lost says nothing about the others");
+    assert_eq!(
+        detect(&cluster.newest()),
+        timing.detect,
+        "a server that was lost says nothing about the others"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_server_that_is_late_again_and_again_gets_more_time_and_keeps_what_it_runs() {
-    let twin = calm_cluster().await;
-    let starts = twin.machine(&"kiki".into()).starts();
-    let slow = twin.online("web").unwrap();
+    let cluster = calm_cluster().await;
+    let starts = cluster.machine(&"kiki".into()).starts();
+    let slow = cluster.online("web").unwrap();
     let mut tries = 0;
-    while detect(&twin.newest()) == LEAST {
+    while detect(&cluster.newest()) == LEAST {
         tries += 1;
         assert!(tries < 100, "nobody noticed");
-        twin.isolate(std::slice::from_ref(&slow));
+        cluster.isolate(std::slice::from_ref(&slow));
         sleep(Duration::from_millis(200)).await;
-        twin.heal();
+        cluster.heal();
         sleep(Duration::from_millis(500)).await;
     }
-    println!("after {tries} short cuts: {:?}", detect(&twin.newest()));
-    assert_eq!((twin.online("web"), twin.machine(&slow).starts()), (Some(slow), starts));
-    twin.assert_one_owner_at_a_time();
+    println!("after {tries} short cuts: {:?}", detect(&cluster.newest()));
+    assert_eq!((cluster.online("web"), cluster.machine(&slow).starts()), (Some(slow), starts));
+    cluster.assert_one_owner_at_a_time();
 }
 
 /// The kind and object of every event that nodes emit during `happens` and shortly after.
-async fn told(twin: &TestCluster, happens: impl FnOnce()) -> Vec<String> {
+async fn events_during(cluster: &TestCluster, happens: impl FnOnce()) -> Vec<String> {
     let all = servers(&["kiki", "lala", "mimi"]);
-    let mut heard: Vec<_> = all.iter().map(|server| twin.node(server).unwrap().events()).collect();
+    let mut heard: Vec<_> = all.iter().map(|server| cluster.node(server).unwrap().events()).collect();
     happens();
     sleep(LEAST * 10).await;
     let events = heard.iter_mut().flat_map(|events| std::iter::from_fn(|| events.try_recv().ok()));
@@ -137,46 +141,46 @@ async fn told(twin: &TestCluster, happens: impl FnOnce()) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn a_calm_server_asks_once_a_round_over_one_network_and_loses_nothing_with_it() {
-    let twin = calm_cluster().await;
-    let follower = twin.others(&twin.leader().unwrap()).remove(0);
-    let before = twin.sent(&follower);
-    assert_eq!(told(&twin, || {}).await, [""; 0]);
-    let after = twin.sent(&follower);
+    let cluster = calm_cluster().await;
+    let follower = cluster.others(&cluster.leader().unwrap()).remove(0);
+    let before = cluster.sent(&follower);
+    assert_eq!(events_during(&cluster, || {}).await, [""; 0]);
+    let after = cluster.sent(&follower);
     // Ten requests, ten replies to rounds, slow heartbeats on three paths, and gossip.
     let a_second = (after.datagrams - before.datagrams) / 5;
     assert!(a_second <= 35 && after.calls == before.calls, "{before:?} {after:?}");
 
-    for network in twin.newest().config().unwrap().settings.heartbeats.iter().map(|path| path.name()) {
-        let cut = told(&twin, || twin.cut_network(network.as_str())).await;
+    for network in cluster.newest().config().unwrap().settings.heartbeats.iter().map(|path| path.name()) {
+        let cut = events_during(&cluster, || cluster.cut_network(network.as_str())).await;
         assert!(
             cut.iter().all(|what| what.starts_with("path-l") && what.ends_with(network.as_str())),
             "{network}: {cut:?}"
         );
         assert_eq!(cut.iter().filter(|what| what.starts_with("path-lost")).count(), 6, "{cut:?}");
-        let healed = told(&twin, || twin.heal()).await;
+        let healed = events_during(&cluster, || cluster.heal()).await;
         assert!(healed.len() == 6 && healed.iter().all(|what| what.starts_with("path-normal")), "{healed:?}");
     }
-    assert_eq!(detect(&twin.newest()), LEAST);
+    assert_eq!(detect(&cluster.newest()), LEAST);
 }
 
 /// Whenever the leader is cut off after the change, it may just have granted a lease of the old length.
 #[tokio::test(start_paused = true)]
 async fn r9_a_new_leader_waits_for_leases_from_before_detect_was_lowered() {
     for (after, restarts) in [(20, false), (20, true), (500, false), (3150, false)] {
-        let twin = TestCluster::form(config(3, Duration::from_millis(1550))).await;
-        twin.until_whole().await;
-        let leader = twin.leader().unwrap();
-        twin.until_online("web", std::slice::from_ref(&leader)).await;
-        twin.command(&leader, Command::SetConfig { config: config(3, Duration::from_secs(1)) }).await;
+        let cluster = TestCluster::form(config(3, Duration::from_millis(1550))).await;
+        cluster.until_whole().await;
+        let leader = cluster.leader().unwrap();
+        cluster.until_online("web", std::slice::from_ref(&leader)).await;
+        cluster.command(&leader, Command::SetConfig { config: config(3, Duration::from_secs(1)) }).await;
         sleep(Duration::from_millis(after)).await;
-        twin.isolate(std::slice::from_ref(&leader));
-        for server in twin.others(&leader).iter().filter(|_| restarts) {
-            twin.kill_node(server).await;
-            twin.boot(server).await;
+        cluster.isolate(std::slice::from_ref(&leader));
+        for server in cluster.others(&leader).iter().filter(|_| restarts) {
+            cluster.kill_node(server).await;
+            cluster.boot(server).await;
         }
-        twin.until_online("web", &twin.others(&leader)).await;
+        cluster.until_online("web", &cluster.others(&leader)).await;
         sleep(Duration::from_secs(2)).await;
-        twin.assert_one_owner_at_a_time();
+        cluster.assert_one_owner_at_a_time();
     }
 }
 
@@ -188,18 +192,18 @@ pub async fn nothing_else_stops(mut config: ClusterConfig) {
     let (kiki, lala) = ("kiki".into(), "lala".into());
     for (lost, stays) in [(&kiki, &lala), (&lala, &kiki)] {
         for moment in [1, 4, 30, 55, 99] {
-            let twin = TestCluster::form(config.clone()).await;
+            let cluster = TestCluster::form(config.clone()).await;
             let round = Instant::now() + Duration::from_secs(4);
-            twin.until_online("web", &servers(&["kiki"])).await;
+            cluster.until_online("web", &servers(&["kiki"])).await;
             sleep(LEAST * 4).await;
             if *stays != kiki {
-                twin.move_to("web", stays).await;
+                cluster.move_to("web", stays).await;
             }
             sleep_until(round + Duration::from_millis(moment)).await;
-            let before = twin.machine(stays).log();
-            twin.kill_machine(lost).await;
+            let before = cluster.machine(stays).log();
+            cluster.kill_machine(lost).await;
             sleep(LEAST * 4).await;
-            assert_eq!(twin.machine(stays).log(), before, "{lost} is lost at {moment} ms");
+            assert_eq!(cluster.machine(stays).log(), before, "{lost} is lost at {moment} ms");
         }
     }
 }
@@ -212,12 +216,12 @@ async fn r9_with_the_least_detect_a_loss_stops_nothing_on_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn after_detect_was_raised_no_command_waits_for_the_next_round() {
-    let twin = TestCluster::form(config(3, Duration::from_secs(1))).await;
-    twin.until_whole().await;
-    let (leader, config) = (twin.leader().unwrap(), config(3, Duration::from_secs(10)));
+    let cluster = TestCluster::form(config(3, Duration::from_secs(1))).await;
+    cluster.until_whole().await;
+    let (leader, config) = (cluster.leader().unwrap(), config(3, Duration::from_secs(10)));
     for _ in 0..20 {
         let began = Instant::now();
-        twin.command(&leader, Command::SetConfig { config: config.clone() }).await;
+        cluster.command(&leader, Command::SetConfig { config: config.clone() }).await;
         assert!(began.elapsed() < Duration::from_millis(10), "{:?}", began.elapsed());
         sleep(Duration::from_millis(370)).await;
     }

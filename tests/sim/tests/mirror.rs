@@ -54,9 +54,9 @@ fn mirrored(servers: usize, copies: usize, change: impl Fn(&mut MirrorDiskConfig
 async fn form(config: ClusterConfig) -> Arc<TestCluster> {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
-    let twin = Arc::new(TestCluster::form(config).await);
-    twin.until_whole().await;
-    twin
+    let cluster = Arc::new(TestCluster::form(config).await);
+    cluster.until_whole().await;
+    cluster
 }
 
 fn volume(state: &State) -> Option<&Volume> {
@@ -64,19 +64,20 @@ fn volume(state: &State) -> Option<&Volume> {
 }
 
 /// Waits until the registry lists exactly these replicas as in sync.
-async fn until_good(twin: &TestCluster, names: &[&str]) {
+async fn until_good(cluster: &TestCluster, names: &[&str]) {
     let wanted = set(names);
-    twin.until(&format!("the good copies are {names:?}"), |state| {
-        volume(state).is_some_and(|volume| volume.good == wanted)
-    })
-    .await;
+    cluster
+        .until(&format!("the good copies are {names:?}"), |state| {
+            volume(state).is_some_and(|volume| volume.good == wanted)
+        })
+        .await;
 }
 
 /// A client that writes increasing numbers wherever the device is, and records the acknowledged ones.
 struct Client {
-    twin: Arc<TestCluster>,
+    cluster: Arc<TestCluster>,
     /// For each block the last number that was acknowledged, and the last that was tried.
-    told: Arc<Mutex<BTreeMap<usize, (u64, u64)>>>,
+    acked_and_tried: Arc<Mutex<BTreeMap<usize, (u64, u64)>>>,
     /// The last number.
     number: Arc<AtomicU64>,
     /// Locked during each write; holding it pauses the client.
@@ -86,9 +87,9 @@ struct Client {
 }
 
 impl Client {
-    fn start(twin: &Arc<TestCluster>) -> Self {
-        let told: Arc<Mutex<BTreeMap<usize, (u64, u64)>>> = Arc::default();
-        let (writing, known) = (twin.clone(), told.clone());
+    fn start(cluster: &Arc<TestCluster>) -> Self {
+        let acked_and_tried: Arc<Mutex<BTreeMap<usize, (u64, u64)>>> = Arc::default();
+        let (writing, known) = (cluster.clone(), acked_and_tried.clone());
         let turn: Arc<tokio::sync::Mutex<()>> = Arc::default();
         let mine = turn.clone();
         let number: Arc<AtomicU64> = Arc::default();
@@ -111,7 +112,7 @@ impl Client {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         });
-        Self { twin: twin.clone(), told, number, turn, resting: None, task }
+        Self { cluster: cluster.clone(), acked_and_tried, number, turn, resting: None, task }
     }
 
     /// Pauses or resumes the client.
@@ -120,22 +121,23 @@ impl Client {
     }
 
     fn acknowledged(&self) -> usize {
-        self.told.lock().unwrap().values().filter(|(acknowledged, _)| *acknowledged > 0).count()
+        self.acked_and_tried.lock().unwrap().values().filter(|(acknowledged, _)| *acknowledged > 0).count()
     }
 
     /// Waits for further acknowledged writes.
-    async fn goes_on(&self) {
-        let last = || self.told.lock().unwrap().values().map(|(acknowledged, _)| *acknowledged).max();
+    async fn await_progress(&self) {
+        let last =
+            || self.acked_and_tried.lock().unwrap().values().map(|(acknowledged, _)| *acknowledged).max();
         let before = last();
         until("the client writes on", || last() > before.map(|number| number + 20)).await;
     }
 
     /// Every block holds its last acknowledged write, or a later attempted one.
     fn check(&self) {
-        let devices = self.twin.disks().devices(VOLUME);
+        let devices = self.cluster.disks().devices(VOLUME);
         let server = devices.first().expect("a device");
-        for (block, (acknowledged, tried)) in &*self.told.lock().unwrap() {
-            let read = self.twin.disks().read(server, VOLUME, *block).expect("a read");
+        for (block, (acknowledged, tried)) in &*self.acked_and_tried.lock().unwrap() {
+            let read = self.cluster.disks().read(server, VOLUME, *block).expect("a read");
             assert!(
                 (*acknowledged..=*tried).contains(&read),
                 "block {block} on {server} reads {read}; acknowledged was {acknowledged}, tried {tried}"
@@ -152,70 +154,70 @@ impl Drop for Client {
 
 /// Three servers, the first two with in-sync replicas. The first runs the group, and a client writes.
 async fn served() -> (Arc<TestCluster>, Client) {
-    let twin = form(mirrored(3, 2, |_| {})).await;
-    twin.until_online("web", &[kiki()]).await;
-    until_good(&twin, &["kiki", "lala"]).await;
-    let client = Client::start(&twin);
-    client.goes_on().await;
-    (twin, client)
+    let cluster = form(mirrored(3, 2, |_| {})).await;
+    cluster.until_online("web", &[kiki()]).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
+    let client = Client::start(&cluster);
+    client.await_progress().await;
+    (cluster, client)
 }
 
-async fn propose(twin: &TestCluster, by: &ServerName, command: Command) {
-    twin.command(by, command).await;
+async fn propose(cluster: &TestCluster, by: &ServerName, command: Command) {
+    cluster.command(by, command).await;
 }
 
 /// Waits until the leader has planned again after a further registry change.
-async fn wait_for_decisions(twin: &TestCluster) {
-    let revision = twin.node(&lala()).unwrap().state().revision;
+async fn wait_for_decisions(cluster: &TestCluster) {
+    let revision = cluster.node(&lala()).unwrap().state().revision;
     let token = Command::IssueToken {
         id: "one more".into(),
         digest: "digest".into(),
         server: None,
         expires: tasuki_core::time::WallTime(u64::MAX),
     };
-    propose(twin, &lala(), token).await;
-    twin.until("one more change", |state| state.revision > revision).await;
+    propose(cluster, &lala(), token).await;
+    cluster.until("one more change", |state| state.revision > revision).await;
     tokio::time::sleep(DETECT / 2).await; // in which nothing may happen
 }
 
-async fn move_to(twin: &TestCluster, by: &ServerName, to: &ServerName) {
+async fn move_to(cluster: &TestCluster, by: &ServerName, to: &ServerName) {
     let command = Command::MoveGroup { group: "web".into(), to: Some(to.clone()), force: false };
-    propose(twin, by, command).await;
+    propose(cluster, by, command).await;
 }
 
 /// The owner dies during writes. The other replica has every acknowledged write and continues alone. The
 /// first returns through a partial resync and may take over again.
 #[tokio::test(start_paused = true)]
 async fn r25_r28_acknowledged_writes_survive_every_failover() {
-    let (twin, mut client) = served().await;
+    let (cluster, mut client) = served().await;
 
-    twin.kill_machine(&kiki()).await;
-    twin.until_online("web", &[lala()]).await;
+    cluster.kill_machine(&kiki()).await;
+    cluster.until_online("web", &[lala()]).await;
     client.check();
-    client.goes_on().await;
-    until_good(&twin, &["lala"]).await;
+    client.await_progress().await;
+    until_good(&cluster, &["lala"]).await;
 
     // Back in sync, then absent while a few blocks are written: only those are copied.
-    twin.boot(&kiki()).await;
-    until_good(&twin, &["kiki", "lala"]).await;
+    cluster.boot(&kiki()).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
     client.rest(true).await;
-    twin.kill_machine(&kiki()).await;
-    until_good(&twin, &["lala"]).await;
+    cluster.kill_machine(&kiki()).await;
+    until_good(&cluster, &["lala"]).await;
     for block in 10..15 {
         let value = client.number.fetch_add(1, Ordering::Relaxed) + 1;
-        twin.disks().write(&lala(), VOLUME, block, value).await.unwrap();
-        client.told.lock().unwrap().insert(block, (value, value));
+        cluster.disks().write(&lala(), VOLUME, block, value).await.unwrap();
+        client.acked_and_tried.lock().unwrap().insert(block, (value, value));
     }
-    let before = twin.disks().resynced();
-    twin.boot(&kiki()).await;
-    until_good(&twin, &["kiki", "lala"]).await;
-    let copied = twin.disks().resynced() - before;
+    let before = cluster.disks().resynced();
+    cluster.boot(&kiki()).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
+    let copied = cluster.disks().resynced() - before;
     assert_eq!(copied, 5, "blocks that were written meanwhile");
     client.rest(false).await;
-    client.goes_on().await;
+    client.await_progress().await;
 
-    twin.kill_machine(&lala()).await;
-    twin.until_online("web", &[kiki()]).await;
+    cluster.kill_machine(&lala()).await;
+    cluster.until_online("web", &[kiki()]).await;
     client.check();
     assert!(client.acknowledged() > 0);
 }
@@ -223,36 +225,36 @@ async fn r25_r28_acknowledged_writes_survive_every_failover() {
 /// A switchover closes the volume cleanly, so no resync is needed.
 #[tokio::test(start_paused = true)]
 async fn a_move_closes_and_opens_and_copies_nothing() {
-    let (twin, client) = served().await;
-    move_to(&twin, &kiki(), &lala()).await;
-    twin.until_online("web", &[lala()]).await;
+    let (cluster, client) = served().await;
+    move_to(&cluster, &kiki(), &lala()).await;
+    cluster.until_online("web", &[lala()]).await;
     client.check();
-    client.goes_on().await;
+    client.await_progress().await;
     client.check();
-    until_good(&twin, &["kiki", "lala"]).await;
-    let view = twin.node(&lala()).unwrap().mirrors().view(&VOLUME.into()).unwrap();
+    until_good(&cluster, &["kiki", "lala"]).await;
+    let view = cluster.node(&lala()).unwrap().mirrors().view(&VOLUME.into()).unwrap();
     assert_eq!((view.path.unwrap().role, view.disk), (Role::Primary, DiskState::UpToDate));
-    let view = twin.node(&kiki()).unwrap().mirrors().view(&VOLUME.into()).unwrap();
+    let view = cluster.node(&kiki()).unwrap().mirrors().view(&VOLUME.into()).unwrap();
     assert_eq!((view.path.unwrap().role, view.disk), (Role::Secondary, DiskState::UpToDate));
-    twin.assert_one_owner_at_a_time();
+    cluster.assert_one_owner_at_a_time();
 }
 
 /// Only the replication link is cut. Writes pause until the registry marks the other replica outdated. The
 /// group stays, and the replica later resyncs.
 #[tokio::test(start_paused = true)]
 async fn r26_r29_a_cut_mirror_link_outdates_the_other_replica_before_the_next_ack() {
-    let (twin, client) = served().await;
-    twin.cut_network("inter");
-    until_good(&twin, &["kiki"]).await;
-    client.goes_on().await;
-    assert_eq!(twin.disks().devices(VOLUME), [kiki()]);
-    let view = twin.node(&lala()).unwrap().mirrors().view(&VOLUME.into()).unwrap();
+    let (cluster, client) = served().await;
+    cluster.cut_network("inter");
+    until_good(&cluster, &["kiki"]).await;
+    client.await_progress().await;
+    assert_eq!(cluster.disks().devices(VOLUME), [kiki()]);
+    let view = cluster.node(&lala()).unwrap().mirrors().view(&VOLUME.into()).unwrap();
     assert_eq!(view.disk, DiskState::Outdated);
-    twin.heal();
-    until_good(&twin, &["kiki", "lala"]).await;
-    client.goes_on().await;
-    twin.kill_machine(&kiki()).await;
-    twin.until_online("web", &[lala()]).await;
+    cluster.heal();
+    until_good(&cluster, &["kiki", "lala"]).await;
+    client.await_progress().await;
+    cluster.kill_machine(&kiki()).await;
+    cluster.until_online("web", &[lala()]).await;
     client.check();
 }
 
@@ -260,34 +262,34 @@ async fn r26_r29_a_cut_mirror_link_outdates_the_other_replica_before_the_next_ac
 /// and an alert names the server to upgrade. After that upgrade both replicas are in sync.
 #[tokio::test(start_paused = true)]
 async fn r28_a_peer_without_a_common_version_is_put_out_and_comes_back_with_its_upgrade() {
-    let (twin, client) = served().await;
-    twin.kill_machine(&kiki()).await;
-    twin.until_online("web", &[lala()]).await;
-    until_good(&twin, &["lala"]).await;
-    let (mut heard, told) = (twin.node(&lala()).unwrap().events(), Arc::new(Mutex::new(Vec::new())));
-    let tells = told.clone();
+    let (cluster, client) = served().await;
+    cluster.kill_machine(&kiki()).await;
+    cluster.until_online("web", &[lala()]).await;
+    until_good(&cluster, &["lala"]).await;
+    let (mut heard, events) = (cluster.node(&lala()).unwrap().events(), Arc::new(Mutex::new(Vec::new())));
+    let sink = events.clone();
     let listening = tokio::spawn(async move {
         while let Ok(event) = heard.recv().await {
-            tells.lock().unwrap().push((event.kind, event.text));
+            sink.lock().unwrap().push((event.kind, event.text));
         }
     });
-    twin.disks().install(&lala(), WireVersions { oldest: 2, newest: 3 });
-    twin.boot(&kiki()).await;
+    cluster.disks().install(&lala(), WireVersions { oldest: 2, newest: 3 });
+    cluster.boot(&kiki()).await;
     let refused = |kind: &str, text: &str| {
-        let words = ["TSK-1830", "versions 2 to 3", "kiki version 1: upgrade kiki"];
-        kind == "mirror-refused" && words.iter().all(|word| text.contains(word))
+        let parts = ["TSK-1830", "versions 2 to 3", "kiki version 1: upgrade kiki"];
+        kind == "mirror-refused" && parts.iter().all(|part| text.contains(part))
     };
     until("lala says whom to upgrade", || {
-        told.lock().unwrap().iter().any(|(kind, text)| refused(kind, text))
+        events.lock().unwrap().iter().any(|(kind, text)| refused(kind, text))
     })
     .await;
-    client.goes_on().await;
-    assert_eq!(volume(&twin.node(&lala()).unwrap().state()).unwrap().good, set(&["lala"]));
-    twin.disks().install(&kiki(), WireVersions { oldest: 1, newest: 2 });
-    until_good(&twin, &["kiki", "lala"]).await;
+    client.await_progress().await;
+    assert_eq!(volume(&cluster.node(&lala()).unwrap().state()).unwrap().good, set(&["lala"]));
+    cluster.disks().install(&kiki(), WireVersions { oldest: 1, newest: 2 });
+    until_good(&cluster, &["kiki", "lala"]).await;
     listening.abort();
-    twin.kill_machine(&lala()).await;
-    twin.until_online("web", &[kiki()]).await;
+    cluster.kill_machine(&lala()).await;
+    cluster.until_online("web", &[kiki()]).await;
     client.check();
 }
 
@@ -295,69 +297,70 @@ async fn r28_a_peer_without_a_common_version_is_put_out_and_comes_back_with_its_
 /// operator can force it to use the outdated replica.
 #[tokio::test(start_paused = true)]
 async fn r40_a_group_waits_for_the_server_that_has_the_good_replica() {
-    let (twin, client) = served().await;
-    twin.cut_network("inter");
-    until_good(&twin, &["kiki"]).await;
-    client.goes_on().await;
-    twin.kill_machine(&kiki()).await;
-    twin.heal();
-    twin.until("kiki is gone", |state| {
-        state.groups[&"web".into()].ownership.value.owner.is_none()
-            && state.presence(&kiki()).is_some_and(|presence| !presence.up)
-    })
-    .await;
+    let (cluster, client) = served().await;
+    cluster.cut_network("inter");
+    until_good(&cluster, &["kiki"]).await;
+    client.await_progress().await;
+    cluster.kill_machine(&kiki()).await;
+    cluster.heal();
+    cluster
+        .until("kiki is gone", |state| {
+            state.groups[&"web".into()].ownership.value.owner.is_none()
+                && state.presence(&kiki()).is_some_and(|presence| !presence.up)
+        })
+        .await;
     // A start request does not change that.
     let started = Command::StartGroup { group: "web".into(), on: None };
     let by = Author::Operator("twin".into());
-    let _accepted_or_not = twin.node(&lala()).unwrap().propose(by, started, None, Vec::new()).await;
-    wait_for_decisions(&twin).await;
-    assert!(twin.disks().devices(VOLUME).is_empty(), "an outdated copy was opened");
-    assert_eq!(online_on(&twin.node(&lala()).unwrap().state(), "web"), None);
+    let _accepted_or_not = cluster.node(&lala()).unwrap().propose(by, started, None, Vec::new()).await;
+    wait_for_decisions(&cluster).await;
+    assert!(cluster.disks().devices(VOLUME).is_empty(), "an outdated copy was opened");
+    assert_eq!(online_on(&cluster.node(&lala()).unwrap().state(), "web"), None);
 
-    twin.boot(&kiki()).await;
-    twin.until_online("web", &[kiki()]).await;
+    cluster.boot(&kiki()).await;
+    cluster.until_online("web", &[kiki()]).await;
     client.check();
-    until_good(&twin, &["kiki", "lala"]).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
 }
 
 /// An operator forces an outdated replica open. The formerly in-sync one is reported as diverged on its
 /// return, and is overwritten only after a second command.
 #[tokio::test(start_paused = true)]
 async fn r35_force_opens_an_old_replica_and_overwriting_the_other_needs_confirmation() {
-    let (twin, client) = served().await;
-    twin.cut_network("inter");
-    until_good(&twin, &["kiki"]).await;
-    client.goes_on().await;
+    let (cluster, client) = served().await;
+    cluster.cut_network("inter");
+    until_good(&cluster, &["kiki"]).await;
+    client.await_progress().await;
     drop(client);
-    twin.kill_machine(&kiki()).await;
-    twin.heal();
-    twin.until("kiki is gone", |state| state.groups[&"web".into()].ownership.value.owner.is_none()).await;
+    cluster.kill_machine(&kiki()).await;
+    cluster.heal();
+    cluster.until("kiki is gone", |state| state.groups[&"web".into()].ownership.value.owner.is_none()).await;
     let force = Command::Volume { volume: VOLUME.into(), command: VolumeCommand::Force { server: lala() } };
     let operator = || Author::Operator("twin".into());
-    let node = twin.node(&lala()).unwrap();
+    let node = cluster.node(&lala()).unwrap();
     let forced = node.propose(operator(), force.clone(), None, Vec::new()).await;
     assert!(forced.is_ok(), "{forced:?}");
-    twin.until_online("web", &[lala()]).await;
-    let client = Client::start(&twin);
-    client.goes_on().await;
+    cluster.until_online("web", &[lala()]).await;
+    let client = Client::start(&cluster);
+    client.await_progress().await;
     client.check();
     let events = Arc::new(Mutex::new(Vec::new()));
-    let (mut heard, told) = (node.events(), events.clone());
+    let (mut heard, sink) = (node.events(), events.clone());
     let listening = tokio::spawn(async move {
         while let Ok(event) = heard.recv().await {
-            told.lock().unwrap().push(event.kind);
+            sink.lock().unwrap().push(event.kind);
         }
     });
-    twin.boot(&kiki()).await;
+    cluster.boot(&kiki()).await;
     until("lala says that they diverged", || events.lock().unwrap().iter().any(|k| k == "mirror-diverged"))
         .await;
     assert_eq!(volume(&node.state()).unwrap().good, set(&["lala"]));
-    let wish = ResyncRequest::Rebuild { peer: kiki(), full: false, discard: true };
-    node.mirrors().wish(&VOLUME.into(), wish).unwrap();
-    until_good(&twin, &["kiki", "lala"]).await;
+    let request = ResyncRequest::Rebuild { peer: kiki(), full: false, discard: true };
+    node.mirrors().wish(&VOLUME.into(), request).unwrap();
+    until_good(&cluster, &["kiki", "lala"]).await;
     listening.abort();
-    twin.kill_machine(&lala()).await;
-    twin.until_online("web", &[kiki()]).await;
+    cluster.kill_machine(&lala()).await;
+    cluster.until_online("web", &[kiki()]).await;
     client.check();
 }
 
@@ -365,142 +368,146 @@ async fn r35_force_opens_an_old_replica_and_overwriting_the_other_needs_confirma
 /// sync.
 #[tokio::test(start_paused = true)]
 async fn r27_a_primary_without_its_disk_goes_on_through_the_peer() {
-    let (twin, client) = served().await;
-    twin.disks().fail_disk(&kiki(), VOLUME);
-    until_good(&twin, &["lala"]).await;
-    client.goes_on().await;
+    let (cluster, client) = served().await;
+    cluster.disks().fail_disk(&kiki(), VOLUME);
+    until_good(&cluster, &["lala"]).await;
+    client.await_progress().await;
     client.check();
-    assert_eq!(twin.disks().devices(VOLUME), [kiki()]);
+    assert_eq!(cluster.disks().devices(VOLUME), [kiki()]);
     // It cannot be resynced while the volume is open there.
-    let mend = || async { twin.node(&kiki()).unwrap().mirrors().mend(&VOLUME.into()).await };
-    assert_eq!(mend().await, Err(MirrorError::OpenHere(VOLUME.into())));
-    twin.kill_machine(&kiki()).await;
-    twin.until_online("web", &[lala()]).await;
+    let repair = || async { cluster.node(&kiki()).unwrap().mirrors().mend(&VOLUME.into()).await };
+    assert_eq!(repair().await, Err(MirrorError::OpenHere(VOLUME.into())));
+    cluster.kill_machine(&kiki()).await;
+    cluster.until_online("web", &[lala()]).await;
     client.check();
     // It stays failed after a reboot until an operator marks it repaired; then it gets a full resync.
-    twin.boot(&kiki()).await;
-    let seen = || twin.node(&kiki()).and_then(|node| node.mirrors().view(&VOLUME.into()));
+    cluster.boot(&kiki()).await;
+    let seen = || cluster.node(&kiki()).and_then(|node| node.mirrors().view(&VOLUME.into()));
     until("the copy is open again", || seen().is_some_and(|view| view.path.is_some())).await;
-    wait_for_decisions(&twin).await;
+    wait_for_decisions(&cluster).await;
     assert_eq!(seen().map(|view| view.disk), Some(DiskState::Failed));
-    until_good(&twin, &["lala"]).await;
-    let before = twin.disks().resynced();
-    assert_eq!(mend().await, Ok(()));
-    until_good(&twin, &["kiki", "lala"]).await;
-    assert!(twin.disks().resynced() - before >= BLOCKS as u64);
-    assert_eq!(mend().await, Ok(()), "a disk that works is left as it is");
-    twin.kill_machine(&lala()).await;
-    twin.until_online("web", &[kiki()]).await;
+    until_good(&cluster, &["lala"]).await;
+    let before = cluster.disks().resynced();
+    assert_eq!(repair().await, Ok(()));
+    until_good(&cluster, &["kiki", "lala"]).await;
+    assert!(cluster.disks().resynced() - before >= BLOCKS as u64);
+    assert_eq!(repair().await, Ok(()), "a disk that works is left as it is");
+    cluster.kill_machine(&lala()).await;
+    cluster.until_online("web", &[kiki()]).await;
     client.check();
 }
 
 /// A replica's server changes its address while the volume is open, and is reached at the new one.
 #[tokio::test(start_paused = true)]
 async fn a_replica_is_called_at_its_servers_current_address() {
-    let (twin, client) = served().await;
+    let (cluster, client) = served().await;
     let mut config = mirrored(3, 2, |_| {});
     let addresses = &mut config.servers.get_mut(&lala()).unwrap().addresses;
     addresses.insert("inter".into(), [127, 99, 0, 2].into());
-    let before = twin.disks().resynced();
-    propose(&twin, &kiki(), Command::SetConfig { config }).await;
-    client.goes_on().await;
+    let before = cluster.disks().resynced();
+    propose(&cluster, &kiki(), Command::SetConfig { config }).await;
+    client.await_progress().await;
     // Its replica was reopened at the new address and is in sync again.
     until("a copy that is in step", || {
-        let view = twin.node(&kiki()).and_then(|node| node.mirrors().view(&VOLUME.into()));
+        let view = cluster.node(&kiki()).and_then(|node| node.mirrors().view(&VOLUME.into()));
         let peers = view.and_then(|view| view.path).map(|path| path.peers).unwrap_or_default();
-        twin.disks().at(&lala(), VOLUME).iter().any(|place| place.ip() == IpAddr::from([127, 99, 0, 2]))
+        cluster
+            .disks()
+            .at(&lala(), VOLUME)
+            .iter()
+            .any(|address| address.ip() == IpAddr::from([127, 99, 0, 2]))
             && peers.iter().any(|peer| peer.server == lala() && peer.link == LinkState::Connected)
     })
     .await;
-    until_good(&twin, &["kiki", "lala"]).await;
-    println!("{} blocks were copied", twin.disks().resynced() - before);
-    client.goes_on().await;
-    twin.kill_machine(&kiki()).await;
-    twin.until_online("web", &[lala()]).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
+    println!("{} blocks were copied", cluster.disks().resynced() - before);
+    client.await_progress().await;
+    cluster.kill_machine(&kiki()).await;
+    cluster.until_online("web", &[lala()]).await;
     client.check();
 }
 
 /// Restarting the volume's actor does not close the volume: the device stays, and writes go on.
 #[tokio::test(start_paused = true)]
 async fn a_restarted_mirror_actor_adopts_the_open_volume() {
-    let (twin, client) = served().await;
-    let starts = twin.machine(&kiki()).starts();
-    let node = twin.node(&kiki()).unwrap();
+    let (cluster, client) = served().await;
+    let starts = cluster.machine(&kiki()).starts();
+    let node = cluster.node(&kiki()).unwrap();
     let epoch = volume(&node.state()).unwrap().epoch;
     node.parts().mirrors.actor(&VOLUME.into()).unwrap().kill();
-    twin.until("it is opened once more", |state| volume(state).unwrap().epoch > epoch).await;
-    client.goes_on().await;
-    until_good(&twin, &["kiki", "lala"]).await;
-    assert_eq!(twin.machine(&kiki()).starts(), starts, "no resource is restarted");
+    cluster.until("it is opened once more", |state| volume(state).unwrap().epoch > epoch).await;
+    client.await_progress().await;
+    until_good(&cluster, &["kiki", "lala"]).await;
+    assert_eq!(cluster.machine(&kiki()).starts(), starts, "no resource is restarted");
     client.check();
-    twin.kill_machine(&kiki()).await;
-    twin.until_online("web", &[lala()]).await;
+    cluster.kill_machine(&kiki()).await;
+    cluster.until_online("web", &[lala()]).await;
     client.check();
 }
 
 /// A crashed data path is reopened and the node survives; the resource restarts or fails over.
 #[tokio::test(start_paused = true)]
 async fn a_data_path_that_has_ended_is_opened_again() {
-    let (twin, client) = served().await;
+    let (cluster, client) = served().await;
     let incarnation = |state: &State| state.presence(&kiki()).map(|presence| presence.incarnation);
-    let before = incarnation(&twin.node(&kiki()).unwrap().state());
-    twin.disks().end_path(&kiki(), VOLUME);
-    client.goes_on().await;
+    let before = incarnation(&cluster.node(&kiki()).unwrap().state());
+    cluster.disks().end_path(&kiki(), VOLUME);
+    client.await_progress().await;
     client.check();
-    until_good(&twin, &["kiki", "lala"]).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
     // A secondary's, too.
-    let primary = twin.disks().devices(VOLUME)[0].clone();
+    let primary = cluster.disks().devices(VOLUME)[0].clone();
     let other = if primary == kiki() { lala() } else { kiki() };
-    twin.disks().end_path(&other, VOLUME);
-    client.goes_on().await;
-    until_good(&twin, &["kiki", "lala"]).await;
+    cluster.disks().end_path(&other, VOLUME);
+    client.await_progress().await;
+    until_good(&cluster, &["kiki", "lala"]).await;
     client.check();
-    let after = incarnation(&twin.node(&primary).unwrap().state());
+    let after = incarnation(&cluster.node(&primary).unwrap().state());
     assert_eq!(after, before, "the node is not restarted");
-    twin.kill_machine(&primary).await;
-    twin.until_online("web", &[other]).await;
+    cluster.kill_machine(&primary).await;
+    cluster.until_online("web", &[other]).await;
     client.check();
 }
 
 /// A replica on a new, empty disk gets a full resync, and is not a failover target until then.
 #[tokio::test(start_paused = true)]
 async fn r30_a_new_disk_is_copied_whole() {
-    let (twin, client) = served().await;
-    twin.kill_machine(&lala()).await;
-    until_good(&twin, &["kiki"]).await;
-    twin.disks().replace_disk(&lala(), VOLUME);
-    let before = twin.disks().resynced();
-    twin.boot(&lala()).await;
-    until_good(&twin, &["kiki", "lala"]).await;
-    assert!(twin.disks().resynced() - before >= BLOCKS as u64);
-    twin.kill_machine(&kiki()).await;
-    twin.until_online("web", &[lala()]).await;
+    let (cluster, client) = served().await;
+    cluster.kill_machine(&lala()).await;
+    until_good(&cluster, &["kiki"]).await;
+    cluster.disks().replace_disk(&lala(), VOLUME);
+    let before = cluster.disks().resynced();
+    cluster.boot(&lala()).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
+    assert!(cluster.disks().resynced() - before >= BLOCKS as u64);
+    cluster.kill_machine(&kiki()).await;
+    cluster.until_online("web", &[lala()]).await;
     client.check();
 }
 
 /// Three replicas: the volume survives the loss of one, and then of another.
 #[tokio::test(start_paused = true)]
 async fn three_replicas_are_lost_one_after_the_other() {
-    let twin = form(mirrored(5, 3, |_| {})).await;
-    twin.until_online("web", &[kiki()]).await;
-    until_good(&twin, &["kiki", "lala", "mimi"]).await;
-    let client = Client::start(&twin);
-    client.goes_on().await;
-    twin.kill_machine(&kiki()).await;
-    twin.until_online("web", &servers(&["lala", "mimi"])).await;
+    let cluster = form(mirrored(5, 3, |_| {})).await;
+    cluster.until_online("web", &[kiki()]).await;
+    until_good(&cluster, &["kiki", "lala", "mimi"]).await;
+    let client = Client::start(&cluster);
+    client.await_progress().await;
+    cluster.kill_machine(&kiki()).await;
+    cluster.until_online("web", &servers(&["lala", "mimi"])).await;
     client.check();
-    until_good(&twin, &["lala", "mimi"]).await;
-    client.goes_on().await;
-    let first = twin.disks().devices(VOLUME)[0].clone();
-    twin.kill_machine(&first).await;
+    until_good(&cluster, &["lala", "mimi"]).await;
+    client.await_progress().await;
+    let first = cluster.disks().devices(VOLUME)[0].clone();
+    cluster.kill_machine(&first).await;
     let last = if first == lala() { "mimi" } else { "lala" };
-    twin.until_online("web", &servers(&[last])).await;
+    cluster.until_online("web", &servers(&[last])).await;
     client.check();
-    until_good(&twin, &[last]).await;
-    twin.boot(&kiki()).await;
-    twin.boot(&first).await;
-    until_good(&twin, &["kiki", "lala", "mimi"]).await;
-    client.goes_on().await;
+    until_good(&cluster, &[last]).await;
+    cluster.boot(&kiki()).await;
+    cluster.boot(&first).await;
+    until_good(&cluster, &["kiki", "lala", "mimi"]).await;
+    client.await_progress().await;
     client.check();
 }
 
@@ -508,34 +515,35 @@ async fn three_replicas_are_lost_one_after_the_other() {
 /// commit.
 #[tokio::test(start_paused = true)]
 async fn r31_an_owner_that_is_cut_off_acknowledges_nothing_that_the_next_one_lacks() {
-    let (twin, client) = served().await;
-    twin.isolate(&[kiki()]);
-    twin.until_online("web", &[lala()]).await;
+    let (cluster, client) = served().await;
+    cluster.isolate(&[kiki()]);
+    cluster.until_online("web", &[lala()]).await;
     client.check();
-    client.goes_on().await;
-    twin.kill_node(&kiki()).await; // as its guard does
-    twin.heal();
-    twin.boot(&kiki()).await;
-    until_good(&twin, &["kiki", "lala"]).await;
+    client.await_progress().await;
+    cluster.kill_node(&kiki()).await; // as its guard does
+    cluster.heal();
+    cluster.boot(&kiki()).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
     client.check();
-    twin.assert_one_owner_at_a_time();
+    cluster.assert_one_owner_at_a_time();
 }
 
 /// A volume is closed when its group stops, and reopened without a resync.
 #[tokio::test(start_paused = true)]
 async fn a_stopped_group_closes_its_volume() {
-    let twin = form(mirrored(2 + 1, 2, |_| {})).await;
-    twin.until_online("web", &[kiki()]).await;
-    until_good(&twin, &["kiki", "lala"]).await;
-    let at_first = twin.disks().resynced(); // all of it, if one server was there before the other
-    propose(&twin, &lala(), Command::StopGroup { group: "web".into(), force: false }).await;
-    twin.until("it is closed", |state| {
-        volume(state).is_some_and(|volume| volume.owner.is_none())
-            && state.groups[&"web".into()].ownership.value.owner.is_none()
-    })
-    .await;
-    assert!(twin.disks().devices(VOLUME).is_empty());
-    propose(&twin, &lala(), Command::StartGroup { group: "web".into(), on: None }).await;
-    twin.until_online("web", &servers(&["kiki", "lala"])).await;
-    assert_eq!(twin.disks().resynced(), at_first, "nothing is copied");
+    let cluster = form(mirrored(2 + 1, 2, |_| {})).await;
+    cluster.until_online("web", &[kiki()]).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
+    let at_first = cluster.disks().resynced(); // all of it, if one server was there before the other
+    propose(&cluster, &lala(), Command::StopGroup { group: "web".into(), force: false }).await;
+    cluster
+        .until("it is closed", |state| {
+            volume(state).is_some_and(|volume| volume.owner.is_none())
+                && state.groups[&"web".into()].ownership.value.owner.is_none()
+        })
+        .await;
+    assert!(cluster.disks().devices(VOLUME).is_empty());
+    propose(&cluster, &lala(), Command::StartGroup { group: "web".into(), on: None }).await;
+    cluster.until_online("web", &servers(&["kiki", "lala"])).await;
+    assert_eq!(cluster.disks().resynced(), at_first, "nothing is copied");
 }

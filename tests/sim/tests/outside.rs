@@ -23,61 +23,62 @@ fn watched(kind: MonitorKind) -> ClusterConfig {
 }
 
 async fn form(config: ClusterConfig) -> TestCluster {
-    let twin = TestCluster::form(config).await;
-    twin.until_whole().await;
-    twin.until_online("web", &servers(&["kiki"])).await;
-    twin
+    let cluster = TestCluster::form(config).await;
+    cluster.until_whole().await;
+    cluster.until_online("web", &servers(&["kiki"])).await;
+    cluster
 }
 
-async fn all_find(twin: &TestCluster, state: MonitorState) {
+async fn all_find(cluster: &TestCluster, state: MonitorState) {
     let finds = |registry: &State, server: &str| {
         let reports = &registry.monitors[&"router".into()].reports;
         reports.get(&server.into()).map(|report| report.value.state)
     };
-    twin.until(&format!("the router is {state}"), |registry| {
-        ALL.iter().all(|server| finds(registry, server) == Some(state))
-    })
-    .await;
+    cluster
+        .until(&format!("the router is {state}"), |registry| {
+            ALL.iter().all(|server| finds(registry, server) == Some(state))
+        })
+        .await;
 }
 
-async fn looks_on(twin: &TestCluster, server: &str) {
-    let machine = twin.machine(&server.into());
+async fn await_more_probes(cluster: &TestCluster, server: &str) {
+    let machine = cluster.machine(&server.into());
     let before = machine.looked(ROUTERS[0]);
-    twin.until("it has looked some more times", |_| machine.looked(ROUTERS[0]) > before + 5).await;
+    cluster.until("it has looked some more times", |_| machine.looked(ROUTERS[0]) > before + 5).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_router_that_restarts_moves_nothing() {
     let kind = MonitorKind::Ip { addresses: vec![ROUTERS[0].parse().unwrap()] };
-    let twin = form(watched(kind)).await;
-    all_find(&twin, MonitorState::Normal).await;
+    let cluster = form(watched(kind)).await;
+    all_find(&cluster, MonitorState::Normal).await;
     for server in ALL {
-        twin.machine(&server.into()).answers(ROUTERS[0].parse().unwrap(), false);
+        cluster.machine(&server.into()).answers(ROUTERS[0].parse().unwrap(), false);
     }
-    all_find(&twin, MonitorState::Error).await;
-    looks_on(&twin, "kiki").await;
+    all_find(&cluster, MonitorState::Error).await;
+    await_more_probes(&cluster, "kiki").await;
     // When the target returns, the first server to get a reply is not preferred for that.
     for server in ["lala", "mimi", "kiki"] {
-        twin.machine(&server.into()).answers(ROUTERS[0].parse().unwrap(), true);
+        cluster.machine(&server.into()).answers(ROUTERS[0].parse().unwrap(), true);
     }
-    all_find(&twin, MonitorState::Normal).await;
-    looks_on(&twin, "kiki").await;
-    assert_eq!(twin.machine(&"kiki".into()).log().len(), 1, "started, and nothing since");
-    let registry = twin.node(&"kiki".into()).unwrap().state();
+    all_find(&cluster, MonitorState::Normal).await;
+    await_more_probes(&cluster, "kiki").await;
+    assert_eq!(cluster.machine(&"kiki".into()).log().len(), 1, "started, and nothing since");
+    let registry = cluster.node(&"kiki".into()).unwrap().state();
     assert_eq!(registry.groups[&"web".into()].failures.value, Failures::default(), "nothing is counted");
-    twin.assert_one_owner_at_a_time();
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn of_several_addresses_any_can_be_enough() {
     let addresses = ROUTERS.map(|router| router.parse().unwrap());
-    let twin = form(watched(MonitorKind::IpAny { addresses: addresses.into() })).await;
-    let kiki = twin.machine(&"kiki".into());
+    let cluster = form(watched(MonitorKind::IpAny { addresses: addresses.into() })).await;
+    let kiki = cluster.machine(&"kiki".into());
     kiki.answers(addresses[0], false);
-    looks_on(&twin, "kiki").await;
-    all_find(&twin, MonitorState::Normal).await;
+    await_more_probes(&cluster, "kiki").await;
+    all_find(&cluster, MonitorState::Normal).await;
     assert_eq!(kiki.log().len(), 1, "the other one answers");
     kiki.answers(addresses[1], false);
-    twin.until_online("web", &servers(&["lala", "mimi"])).await;
-    twin.assert_one_owner_at_a_time();
+    cluster.until_online("web", &servers(&["lala", "mimi"])).await;
+    cluster.assert_one_owner_at_a_time();
 }

@@ -75,9 +75,9 @@ fn new_seeds_pass_too() {
         let seed = (from + done as u64).to_string();
         let arguments = [&["--seed", &seed], SHAPES[done % SHAPES.len()]].concat();
         let output = simulate(&arguments);
-        let said = text(&output);
-        assert!(output.status.success(), "simulate {}:\n{said}", arguments.join(" "));
-        millis += said.split_whitespace().nth(2).and_then(|word| word.parse::<u64>().ok()).unwrap_or(0);
+        let printed = text(&output);
+        assert!(output.status.success(), "simulate {}:\n{printed}", arguments.join(" "));
+        millis += printed.split_whitespace().nth(2).and_then(|field| field.parse::<u64>().ok()).unwrap_or(0);
         done += 1;
     }
     let minutes = began.elapsed().as_secs_f64() / 60.0;

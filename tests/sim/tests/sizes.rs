@@ -38,9 +38,10 @@ fn numbers(servers: usize) -> Vec<ServerName> {
 }
 
 /// Idle traffic per second: of the leader, and of the busiest other server.
-async fn idle(twin: &TestCluster, servers: usize) -> [TrafficCounters; 2] {
-    let leader = twin.leader().unwrap();
-    let sent = || numbers(servers).into_iter().map(|server| (twin.sent(&server), server)).collect::<Vec<_>>();
+async fn idle(cluster: &TestCluster, servers: usize) -> [TrafficCounters; 2] {
+    let leader = cluster.leader().unwrap();
+    let sent =
+        || numbers(servers).into_iter().map(|server| (cluster.sent(&server), server)).collect::<Vec<_>>();
     let before = sent();
     tokio::time::sleep(IDLE).await;
     let mut most = [TrafficCounters::default(); 2];
@@ -59,75 +60,79 @@ async fn many_servers_join_are_lost_split_and_restarted_and_nothing_else_stops()
     let servers = size();
     let (all, mut steps) = (numbers(servers), Steps::begin());
     println!("{servers} servers");
-    let twin = TestCluster::form(fake::config(servers, Duration::from_secs(1))).await;
-    twin.until_online("web", &all).await;
-    twin.until_whole().await;
+    let cluster = TestCluster::form(fake::config(servers, Duration::from_secs(1))).await;
+    cluster.until_online("web", &all).await;
+    cluster.until_whole().await;
     steps.done("all have joined");
-    let home = twin.online("web").unwrap();
-    assert_eq!(twin.machine(&home).log().len(), 1, "it goes on while others join");
+    let home = cluster.online("web").unwrap();
+    assert_eq!(cluster.machine(&home).log().len(), 1, "it goes on while others join");
 
-    let [leader, other] = idle(&twin, servers).await;
+    let [leader, other] = idle(&cluster, servers).await;
     println!("idle, a second: the leader sends {leader:?}, any other at most {other:?}");
     steps.done("idle");
 
     // Lose the group's owner, then the leader.
     for who in ["the owner", "the leader"] {
-        let lost = if who == "the owner" { twin.online("web").unwrap() } else { twin.leader().unwrap() };
+        let lost =
+            if who == "the owner" { cluster.online("web").unwrap() } else { cluster.leader().unwrap() };
         steps = Steps::begin();
-        twin.kill_machine(&lost).await;
-        twin.until("it is known", |state| !state.presence(&lost).unwrap().up).await;
-        twin.until_online("web", &twin.others(&lost)).await;
+        cluster.kill_machine(&lost).await;
+        cluster.until("it is known", |state| !state.presence(&lost).unwrap().up).await;
+        cluster.until_online("web", &cluster.others(&lost)).await;
         steps.done(&format!("{who} is lost"));
-        twin.boot(&lost).await;
-        twin.until_whole().await;
+        cluster.boot(&lost).await;
+        cluster.until_whole().await;
         steps.done("it is back");
     }
 
     // Of the voters, three are on one side.
-    let voters: BTreeSet<ServerName> = voters(&twin);
+    let voters: BTreeSet<ServerName> = voters(&cluster);
     assert_eq!(voters.len(), 5, "{voters:?}");
     let few: Vec<ServerName> = voters.iter().take(2).cloned().collect();
     let without: Vec<ServerName> = all.iter().filter(|server| !voters.contains(*server)).cloned().collect();
     let side: Vec<ServerName> = few.into_iter().chain(without).take(servers / 2).collect();
     let rest: Vec<ServerName> = all.iter().filter(|server| !side.contains(server)).cloned().collect();
-    if twin.online("web").as_ref() != Some(&side[0]) {
-        twin.move_to("web", &side[0]).await;
+    if cluster.online("web").as_ref() != Some(&side[0]) {
+        cluster.move_to("web", &side[0]).await;
     }
     steps = Steps::begin();
-    twin.isolate(&side);
-    twin.until_online("web", &rest).await;
-    twin.until("half of all are gone", |state| side.iter().all(|server| !state.presence(server).unwrap().up))
+    cluster.isolate(&side);
+    cluster.until_online("web", &rest).await;
+    cluster
+        .until("half of all are gone", |state| side.iter().all(|server| !state.presence(server).unwrap().up))
         .await;
     steps.done("split into halves");
-    twin.heal();
+    cluster.heal();
     for server in &side {
-        twin.kill_node(server).await; // as its guard does when the lease ends, and starts another
-        twin.boot(server).await;
+        cluster.kill_node(server).await; // as its guard does when the lease ends, and starts another
+        cluster.boot(server).await;
     }
-    twin.until_whole().await;
+    cluster.until_whole().await;
     steps.done("healed");
 
     // A rolling restart of the nodes leaves resources running.
-    let starts = |twin: &TestCluster| all.iter().map(|server| twin.machine(server).starts()).sum::<usize>();
-    let before = starts(&twin);
+    let starts =
+        |cluster: &TestCluster| all.iter().map(|server| cluster.machine(server).starts()).sum::<usize>();
+    let before = starts(&cluster);
     for server in &all {
-        let old = twin.newest().presence(server).unwrap().incarnation;
-        twin.kill_node(server).await;
-        twin.boot(server).await;
-        twin.until("its node is back", |state| {
-            let presence = state.presence(server).unwrap();
-            presence.up && presence.incarnation > old
-        })
-        .await;
+        let old = cluster.newest().presence(server).unwrap().incarnation;
+        cluster.kill_node(server).await;
+        cluster.boot(server).await;
+        cluster
+            .until("its node is back", |state| {
+                let presence = state.presence(server).unwrap();
+                presence.up && presence.incarnation > old
+            })
+            .await;
     }
-    twin.until_whole().await;
+    cluster.until_whole().await;
     steps.done("every node is started anew");
-    assert_eq!(starts(&twin), before, "no service is started anew with its node");
-    twin.assert_one_owner_at_a_time();
+    assert_eq!(starts(&cluster), before, "no service is started anew with its node");
+    cluster.assert_one_owner_at_a_time();
 }
 
-fn voters(twin: &TestCluster) -> BTreeSet<ServerName> {
-    let leader = twin.node(&twin.leader().unwrap()).unwrap();
+fn voters(cluster: &TestCluster) -> BTreeSet<ServerName> {
+    let leader = cluster.node(&cluster.leader().unwrap()).unwrap();
     leader.status().raft.voters.iter().cloned().collect()
 }
 
@@ -161,20 +166,22 @@ async fn ten_thousand_resources_are_placed_and_go_elsewhere_when_their_server_is
     let servers = env::var_os("TASUKI_SERVERS").map_or(3, |_| size());
     let mut steps = Steps::begin();
     println!("{servers} servers, 10,000 resources");
-    let twin = TestCluster::form(ten_thousand_resources(servers)).await;
-    twin.until_whole().await;
-    twin.until("all groups run", all_online).await;
+    let cluster = TestCluster::form(ten_thousand_resources(servers)).await;
+    cluster.until_whole().await;
+    cluster.until("all groups run", all_online).await;
     steps.done("all have joined, and all run");
-    let before = twin.newest();
-    let lost = numbers(servers).into_iter().rfind(|server| Some(server) != twin.leader().as_ref()).unwrap();
+    let before = cluster.newest();
+    let lost =
+        numbers(servers).into_iter().rfind(|server| Some(server) != cluster.leader().as_ref()).unwrap();
     let groups = before.owned_by(&lost).count();
     assert!(groups > 0, "{lost} runs nothing");
     steps = Steps::begin();
-    twin.kill_machine(&lost).await;
-    twin.until("they run elsewhere", |state| state.owned_by(&lost).next().is_none() && all_online(state))
+    cluster.kill_machine(&lost).await;
+    cluster
+        .until("they run elsewhere", |state| state.owned_by(&lost).next().is_none() && all_online(state))
         .await;
     steps.done(&format!("a server with {groups} groups is lost"));
     let moved = |state: &State| state.groups.values().map(|entry| entry.ownership.value.epoch.0).sum::<u64>();
-    assert_eq!(moved(&twin.newest()) - moved(&before), groups as u64, "nothing else has moved");
-    twin.assert_one_owner_at_a_time();
+    assert_eq!(moved(&cluster.newest()) - moved(&before), groups as u64, "nothing else has moved");
+    cluster.assert_one_owner_at_a_time();
 }

@@ -53,10 +53,10 @@ fn normalise(tree: &str) -> String {
 }
 
 /// The trees of the server that runs the group, and of one that runs nothing.
-async fn pictures(twin: &TestCluster) -> String {
+async fn render_trees(cluster: &TestCluster) -> String {
     let mut text = String::new();
     for (server, what) in [("kiki", "runs the group web"), ("lala", "runs nothing")] {
-        let tree = twin.node(&server.into()).unwrap().tree().await;
+        let tree = cluster.node(&server.into()).unwrap().tree().await;
         text.push_str(&format!("# {server}, which {what}\n{}", normalise(&tree)));
     }
     text
@@ -72,17 +72,17 @@ async fn the_live_tree_is_the_drawn_one() {
     let disk = MirrorDiskConfig::of("/data".into(), "/meta".into());
     let disk = ResourceConfig::of(ResourceKind::MirrorDisk(disk));
     config.groups.get_mut(&"web".into()).unwrap().resources.insert("data".into(), disk);
-    let folder = tempfile::tempdir().unwrap();
-    let twin = TestCluster::form_in(folder.path(), config).await;
-    twin.until_whole().await;
-    twin.until_online("web", &servers(&["kiki"])).await;
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = TestCluster::form_in(dir.path(), config).await;
+    cluster.until_whole().await;
+    cluster.until_online("web", &servers(&["kiki"])).await;
     let expected = fs::read_to_string(golden()).unwrap_or_default();
     let began = Instant::now();
-    let mut found = pictures(&twin).await;
+    let mut found = render_trees(&cluster).await;
     // Other actors add links and agents shortly after the registry changes.
     while found != expected && began.elapsed() < Duration::from_secs(5) {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        found = pictures(&twin).await;
+        found = render_trees(&cluster).await;
     }
     if env::var_os("UPDATE").is_some() {
         fs::write(golden(), &found).unwrap();
@@ -92,18 +92,18 @@ async fn the_live_tree_is_the_drawn_one() {
 }
 
 /// The expected source file of an actor, from its position in the tree.
-fn file_of(folder: &str, name: &str, has_children: bool) -> String {
+fn file_of(dir: &str, name: &str, has_children: bool) -> String {
     if let Some((_, file)) = DYNAMIC.iter().find(|(start, _)| name.starts_with(start)) {
         return (*file).to_owned();
     }
     if let Some((_, file)) = ELSEWHERE.iter().find(|(other, _)| *other == name) {
         return (*file).to_owned();
     }
-    if has_children { format!("{folder}{name}/mod.rs") } else { format!("{folder}{name}_actor.rs") }
+    if has_children { format!("{dir}{name}/mod.rs") } else { format!("{dir}{name}_actor.rs") }
 }
 
-fn actor_files(folder: &Path, below: &str, found: &mut BTreeSet<String>) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn actor_files(dir: &Path, below: &str, found: &mut BTreeSet<String>) {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         if path.is_dir() {
@@ -125,11 +125,11 @@ fn the_directories_match_the_supervision_tree() {
     for (at, line) in lines.iter().enumerate() {
         let (level, name) = (depth(line) / 2, line.trim());
         above.truncate(level);
-        let folder: String = above.iter().skip(1).map(|name| format!("{name}/")).collect();
+        let dir: String = above.iter().skip(1).map(|name| format!("{name}/")).collect();
         // A supervisor that currently has no children still has a directory.
-        let is_folder = root.join(format!("{folder}{name}")).is_dir();
-        let has_children = is_folder || lines.get(at + 1).is_some_and(|next| depth(next) > depth(line));
-        let file = if level == 0 { "mod.rs".to_owned() } else { file_of(&folder, name, has_children) };
+        let is_dir = root.join(format!("{dir}{name}")).is_dir();
+        let has_children = is_dir || lines.get(at + 1).is_some_and(|next| depth(next) > depth(line));
+        let file = if level == 0 { "mod.rs".to_owned() } else { file_of(&dir, name, has_children) };
         assert!(root.join(&file).is_file(), "{name}: no file actors/src/ohas/{file}");
         used.insert(file);
         above.push(name);

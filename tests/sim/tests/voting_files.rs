@@ -15,9 +15,9 @@ async fn three(files: &[&str], disk_timeout: Duration) -> TestCluster {
     let mut config = config(3, DETECT);
     config.settings.votes.files = files.iter().map(PathBuf::from).collect();
     config.settings.votes.disk_timeout = disk_timeout;
-    let twin = TestCluster::form(config).await;
-    twin.until_whole().await;
-    twin
+    let cluster = TestCluster::form(config).await;
+    cluster.until_whole().await;
+    cluster
 }
 
 fn stood_down((_, what): &(Duration, MachineEvent)) -> Option<&str> {
@@ -39,40 +39,40 @@ async fn event(events: &mut Receiver<Event>, kind: &str) -> Event {
 
 #[tokio::test(start_paused = true)]
 async fn r21_a_server_that_only_the_disk_reaches_reads_its_eviction_before_its_lease_ends() {
-    let twin = three(&["/shared/vote"], SOON).await;
-    let leader = twin.leader().unwrap();
-    let victim = twin.others(&leader).pop().unwrap();
+    let cluster = three(&["/shared/vote"], SOON).await;
+    let leader = cluster.leader().unwrap();
+    let victim = cluster.others(&leader).pop().unwrap();
     let disk = "disk:/shared/vote".into();
-    let node = twin.node(&victim).unwrap();
+    let node = cluster.node(&victim).unwrap();
     until("the file is evidence", || {
         node.view().peers[&leader].paths.get(&disk).is_some_and(|path| path.is_heard())
     })
     .await;
-    twin.isolate(std::slice::from_ref(&victim));
+    cluster.isolate(std::slice::from_ref(&victim));
     let cut = Instant::now();
-    let why = || twin.machine(&victim).log().iter().find_map(stood_down).map(str::to_owned);
+    let why = || cluster.machine(&victim).log().iter().find_map(stood_down).map(str::to_owned);
     until("it stands down", || why().is_some()).await;
     let why = why().unwrap();
     println!("stood down {:?} after the cut: {why}", cut.elapsed());
     assert!(why.contains("has evicted this server"), "{why}");
     // Its next incarnation reports over the disk that nothing runs, so the takeover need not wait for the
     // lease.
-    twin.kill_node(&victim).await;
-    twin.boot(&victim).await;
-    twin.until("the victim is gone", |state| state.presence(&victim).is_some_and(|p| !p.up)).await;
+    cluster.kill_node(&victim).await;
+    cluster.boot(&victim).await;
+    cluster.until("the victim is gone", |state| state.presence(&victim).is_some_and(|p| !p.up)).await;
     println!("gone {:?} after the cut", cut.elapsed());
-    twin.heal();
-    twin.until_whole().await;
-    twin.assert_one_owner_at_a_time();
+    cluster.heal();
+    cluster.until_whole().await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_server_that_is_heard_on_a_network_is_not_evicted() {
-    let twin = three(&["/shared/vote"], SOON).await;
-    twin.cut_network("inter");
+    let cluster = three(&["/shared/vote"], SOON).await;
+    cluster.cut_network("inter");
     tokio::time::sleep(DETECT * 2).await; // nothing must happen, and that takes time to see
     for server in ["kiki", "lala", "mimi"] {
-        let log = twin.machine(&server.into()).log();
+        let log = cluster.machine(&server.into()).log();
         assert!(log.iter().find_map(stood_down).is_none(), "nobody is evicted: {server}: {log:?}");
     }
 }
@@ -80,26 +80,26 @@ async fn a_server_that_is_heard_on_a_network_is_not_evicted() {
 #[tokio::test(start_paused = true)]
 async fn files_that_fail_are_lost_after_the_disk_timeout_and_come_back() {
     let files = ["/shared/a", "/shared/b", "/shared/c"];
-    let twin = three(&files, Duration::from_millis(400)).await;
-    let kiki = twin.node(&ServerName::from("kiki")).unwrap();
+    let cluster = three(&files, Duration::from_millis(400)).await;
+    let kiki = cluster.node(&ServerName::from("kiki")).unwrap();
     let views = || kiki.voting_files();
     until("all files answer", || views().len() == 3 && views().iter().all(|file| file.is_online())).await;
     let mut events = kiki.events();
-    twin.break_file("/shared/a", true);
+    cluster.break_file("/shared/a", true);
     let began = Instant::now();
     assert!(event(&mut events, "voting-file-failed").await.object.contains("/shared/a"));
     assert!(event(&mut events, "voting-file-lost").await.text.contains("/shared/a"));
     assert!(began.elapsed() >= Duration::from_millis(300), "the disk time-out is a patience of its own");
-    twin.break_file("/shared/b", true);
+    cluster.break_file("/shared/b", true);
     let lost = event(&mut events, "voting-files-lost").await;
     assert!(lost.text.starts_with("TSK-1746: ") && lost.text.contains("/shared/b"), "{}", lost.text);
     let states: Vec<bool> = views().iter().map(|file| file.lost).collect();
     assert_eq!(states, [true, true, false]);
-    twin.break_file("/shared/a", false);
+    cluster.break_file("/shared/a", false);
     event(&mut events, "voting-files-back").await;
     // Three servers decide by majority. The files are only evidence, so their failure stops no server.
     for server in ["kiki", "lala", "mimi"] {
-        let log = twin.machine(&server.into()).log();
+        let log = cluster.machine(&server.into()).log();
         assert!(log.iter().find_map(stood_down).is_none(), "{server}: {log:?}");
     }
 }

@@ -25,31 +25,31 @@ fn pair() -> ClusterConfig {
 }
 
 async fn formed() -> TestCluster {
-    let twin = TestCluster::form(pair()).await;
-    twin.until_online("web", &servers(&["kiki", "lala"])).await;
+    let cluster = TestCluster::form(pair()).await;
+    cluster.until_online("web", &servers(&["kiki", "lala"])).await;
     until("three vote", || {
-        let status = twin.node(&"kiki".into()).unwrap().status();
+        let status = cluster.node(&"kiki".into()).unwrap().status();
         status.raft.voters.len() == 3
     })
     .await;
-    twin
+    cluster
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_witness_that_is_made_leader_hands_leadership_on_and_decides_nothing() {
-    let twin = formed().await;
-    let node = twin.node(&witness()).unwrap();
+    let cluster = formed().await;
+    let node = cluster.node(&witness()).unwrap();
     let mut events = node.events();
     for round in 0..3 {
         until("a server leads", || {
-            let leader = twin.leader();
+            let leader = cluster.leader();
             leader.is_some_and(|leader| {
-                leader != witness() && twin.node(&leader).unwrap().context().leading.borrow().is_some()
+                leader != witness() && cluster.node(&leader).unwrap().context().leading.borrow().is_some()
             })
         })
         .await;
-        let leader = twin.leader().unwrap();
-        let raft = twin.node(&leader).unwrap().context().raft.borrow().clone().unwrap();
+        let leader = cluster.leader().unwrap();
+        let raft = cluster.node(&leader).unwrap().context().raft.borrow().clone().unwrap();
         raft.transfer_leadership(RaftId(3)).await.unwrap();
         let handed_on = async {
             loop {
@@ -61,39 +61,39 @@ async fn a_witness_that_is_made_leader_hands_leadership_on_and_decides_nothing()
         };
         in_time(&format!("round {round}: the witness led"), handed_on).await;
     }
-    until("a server leads again", || twin.leader().is_some_and(|leader| leader != witness())).await;
+    until("a server leads again", || cluster.leader().is_some_and(|leader| leader != witness())).await;
     assert!(node.context().lease.borrow().is_none() && node.status().incarnation == Incarnation(0));
-    twin.until_online("web", &servers(&["kiki", "lala"])).await;
-    twin.assert_one_owner_at_a_time();
+    cluster.until_online("web", &servers(&["kiki", "lala"])).await;
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn r20_of_two_servers_with_a_voting_witness_one_may_be_lost_or_the_witness() {
-    let twin = formed().await;
-    twin.kill_node(&witness()).await;
-    let online = || tasuki_sim::fake::online_on(&twin.node(&"kiki".into()).unwrap().state(), "web");
+    let cluster = formed().await;
+    cluster.kill_node(&witness()).await;
+    let online = || tasuki_sim::fake::online_on(&cluster.node(&"kiki".into()).unwrap().state(), "web");
     until("kiki knows who runs the group", || online().is_some()).await;
     let owner = online().unwrap();
     tokio::time::sleep(DETECT * 2).await; // long enough for everything that must not happen
-    twin.until_online("web", std::slice::from_ref(&owner)).await;
-    twin.boot(&witness()).await;
+    cluster.until_online("web", std::slice::from_ref(&owner)).await;
+    cluster.boot(&witness()).await;
     let caught_up = || {
-        let applied = |server: &str| twin.node(&server.into()).unwrap().status().raft.applied;
+        let applied = |server: &str| cluster.node(&server.into()).unwrap().status().raft.applied;
         applied("mimi") >= applied("kiki").max(applied("lala"))
     };
     until("the witness has caught up", caught_up).await;
-    twin.kill_machine(&owner).await;
+    cluster.kill_machine(&owner).await;
     let other: Vec<ServerName> =
         servers(&["kiki", "lala"]).into_iter().filter(|server| *server != owner).collect();
-    twin.until_online("web", &other).await;
-    assert_ne!(twin.leader(), Some(witness()));
-    twin.assert_one_owner_at_a_time();
+    cluster.until_online("web", &other).await;
+    assert_ne!(cluster.leader(), Some(witness()));
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_witness_has_nothing_that_could_hold_a_lease_or_run_a_group() {
-    let twin = formed().await;
-    let tree = twin.node(&witness()).unwrap().tree().await;
+    let cluster = formed().await;
+    let tree = cluster.node(&witness()).unwrap().tree().await;
     let expected = "ohas\n  events\n    event\n  registry\n    raft\n    handover\n    announce\n  sync\n    links\n      \
                     link kiki over inter\n      link kiki over public\n      link lala over inter\n      \
                     link lala over public\n    links_keeper\n    gossip\n    beats\n";

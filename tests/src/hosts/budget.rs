@@ -29,14 +29,14 @@ pub fn split(round: &Round, events: &[EventRecord]) -> Option<[f64; PARTS.len()]
         events.iter().filter(fits).map(|event| event.boot_ns).min()
     };
     let detected = first(round.struck, &|event| event.kind == "path-lost" && about_lost(event))?;
-    let judged = first(detected, &|event| event.kind == "server-judged" && about_lost(event))?;
-    let gone = first(judged, &|event| {
+    let declared_dead = first(detected, &|event| event.kind == "server-judged" && about_lost(event))?;
+    let gone = first(declared_dead, &|event| {
         event.revision.is_some() && event.text.contains(lost) && event.text.contains("gone")
     })?;
     let owned =
         first(gone, &|event| event.revision.is_some() && event.text.contains(&format!("owns {GROUP}")))?;
     let online = first(owned, &|event| event.kind == "group-online" && event.object == group)?;
-    let marks = [round.struck, detected, judged, gone, owned, online, round.back];
+    let marks = [round.struck, detected, declared_dead, gone, owned, online, round.back];
     let mut parts = [0.0; PARTS.len()];
     for (part, pair) in parts.iter_mut().zip(marks.windows(2)) {
         *part = milliseconds(pair[1]) - milliseconds(pair[0]);

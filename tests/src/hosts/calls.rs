@@ -22,7 +22,7 @@ use tonic::{
 };
 
 /// The timeout of every call.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before a broken event stream is reopened.
 const AGAIN: Duration = Duration::from_millis(50);
 
@@ -122,7 +122,7 @@ impl Calls {
 
     fn call<T>(&self, work: impl Future<Output = Result<tonic::Response<T>, Status>>) -> io::Result<T> {
         self.runtime.block_on(async {
-            match tokio::time::timeout(PATIENCE, work).await {
+            match tokio::time::timeout(CALL_TIMEOUT, work).await {
                 Ok(Ok(answer)) => Ok(answer.into_inner()),
                 Ok(Err(status)) => Err(io::Error::other(status.message().to_owned())),
                 Err(_) => Err(io::Error::other("no answer in time")),

@@ -100,8 +100,8 @@ pub fn writes(cluster: &Cluster, server: usize, count: usize) -> io::Result<(Tim
     Ok((Times::new(registry), Times::new(appends(cluster.lab().folder(), count)?)))
 }
 
-fn appends(folder: &Path, count: usize) -> io::Result<Vec<Duration>> {
-    let mut file = File::create(folder.join("appended"))?;
+fn appends(dir: &Path, count: usize) -> io::Result<Vec<Duration>> {
+    let mut file = File::create(dir.join("appended"))?;
     let mut times = Vec::with_capacity(count);
     for _ in 0..count {
         let began = Instant::now();

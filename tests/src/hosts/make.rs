@@ -83,7 +83,7 @@ pub fn program() -> io::Result<PathBuf> {
     }
     // target/debug/deps/NAME-HASH or target/debug/NAME
     let exe = std::env::current_exe()?;
-    let found = exe.ancestors().skip(1).take(2).map(|folder| folder.join("tasuki")).find(|it| it.is_file());
+    let found = exe.ancestors().skip(1).take(2).map(|dir| dir.join("tasuki")).find(|it| it.is_file());
     found.ok_or_else(|| io::Error::other("the program is not built; run `cargo build -p tasuki` first"))
 }
 

@@ -28,11 +28,11 @@ impl MirroredCluster {
     /// Why this host cannot run a mirrored disk, if it cannot.
     #[must_use]
     pub fn impossible() -> Option<String> {
-        let lacks = |path: &str| (!Path::new(path).exists()).then(|| format!("this machine has no {path}"));
+        let missing = |path: &str| (!Path::new(path).exists()).then(|| format!("this machine has no {path}"));
         let mkfs = Command::new("mkfs.ext4").arg("-V").output().is_err();
         Lab::impossible()
-            .or_else(|| lacks("/dev/fuse"))
-            .or_else(|| lacks("/dev/loop-control"))
+            .or_else(|| missing("/dev/fuse"))
+            .or_else(|| missing("/dev/loop-control"))
             .or_else(|| mkfs.then(|| "mkfs.ext4 is missing".to_owned()))
     }
 
@@ -58,11 +58,11 @@ impl MirroredCluster {
         let areas = tempfile::Builder::new().prefix("tasuki-areas-").tempdir()?;
         // Services run as their own users.
         fs::set_permissions(areas.path(), fs::Permissions::from_mode(0o755))?;
-        let place = |server: &str, what: &str| areas.path().join(server).join(what).display().to_string();
+        let area_path = |server: &str, what: &str| areas.path().join(server).join(what).display().to_string();
         let mut own = Vec::new();
         for server in &NAMES[..2] {
             fs::create_dir_all(areas.path().join(server))?;
-            let (data, metadata) = (place(server, "data"), place(server, "meta"));
+            let (data, metadata) = (area_path(server, "data"), area_path(server, "meta"));
             own.push(format!("{server} = {{ data = \"{data}\", metadata = \"{metadata}\" }}"));
         }
         prepare(areas.path())?;
@@ -83,8 +83,8 @@ mount = "{mount}"
 {keys}
 on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
 "#,
-            data = place(NAMES[0], "data"),
-            metadata = place(NAMES[0], "meta"),
+            data = area_path(NAMES[0], "data"),
+            metadata = area_path(NAMES[0], "meta"),
             own = own.join(", "),
             mount = mount.display(),
         );
@@ -102,9 +102,9 @@ on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
     /// The disk's status from one server.
     pub fn disk_on(&self, server: usize) -> io::Result<Value> {
         let shown = self.cluster.tasuki(server, &["mirror", "status", DISK, "--json"])?;
-        let said = || String::from_utf8_lossy(&shown.stderr).into_owned();
+        let stderr = || String::from_utf8_lossy(&shown.stderr).into_owned();
         let all: Value = serde_json::from_slice(&shown.stdout)
-            .map_err(|error| io::Error::other(format!("{error}: {}", said())))?;
+            .map_err(|error| io::Error::other(format!("{error}: {}", stderr())))?;
         all.get(0).cloned().ok_or_else(|| io::Error::other("there is no such disk"))
     }
 
@@ -125,8 +125,8 @@ on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
     }
 
     /// Runs a `tasuki` command on a server; returns whether it succeeded, and its output.
-    pub fn said(&self, server: usize, words: &[&str]) -> io::Result<(bool, String)> {
-        let done = self.cluster.tasuki(server, words)?;
+    pub fn said(&self, server: usize, args: &[&str]) -> io::Result<(bool, String)> {
+        let done = self.cluster.tasuki(server, args)?;
         let text = [done.stdout, done.stderr].concat();
         Ok((done.status.success(), String::from_utf8_lossy(&text).into_owned()))
     }

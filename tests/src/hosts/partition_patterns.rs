@@ -70,10 +70,10 @@ impl PartitionPattern {
         for (one, other) in [(0, 2), (0, 3), (1, 3), (1, 4), (2, 4)] {
             ring.cut(one, other);
         }
-        let only = |name: &str, one: usize, hears: usize| {
-            let mut picture = Self::of(5, name, Outcome::Aside(1));
-            (0..5).filter(|it| ![one, hears].contains(it)).for_each(|other| picture.cut(one, other));
-            picture
+        let only = |name: &str, one: usize, reachable: usize| {
+            let mut pattern = Self::of(5, name, Outcome::Aside(1));
+            (0..5).filter(|it| ![one, reachable].contains(it)).for_each(|other| pattern.cut(one, other));
+            pattern
         };
         vec![
             Self::split("L B C D | E"),
@@ -121,28 +121,28 @@ impl PartitionPattern {
         let servers = parts.iter().map(Vec::len).sum();
         let winner = parts.iter().find(|part| part.len() * 2 > servers);
         let outcome = winner.map_or(Outcome::Nobody, |part| Outcome::Wins(part.clone()));
-        let mut picture = Self::of(servers, drawing, outcome);
+        let mut pattern = Self::of(servers, drawing, outcome);
         for (n, part) in parts.iter().enumerate() {
             for other in &parts[n + 1..] {
-                part.iter().for_each(|one| other.iter().for_each(|it| picture.cut(*one, *it)));
+                part.iter().for_each(|one| other.iter().for_each(|it| pattern.cut(*one, *it)));
             }
         }
-        picture
+        pattern
     }
 
     /// Two servers cannot reach each other; all others reach both.
     fn chain(servers: usize, one: usize, other: usize) -> Self {
         let name = format!("{} -/- {}", LETTERS[one], LETTERS[other]);
-        let mut picture = Self::of(servers, &name, Outcome::Aside(1));
-        picture.cut(one, other);
-        picture
+        let mut pattern = Self::of(servers, &name, Outcome::Aside(1));
+        pattern.cut(one, other);
+        pattern
     }
 
     fn one_way(servers: usize, from: usize, to: usize) -> Self {
         let name = format!("{} -/-> {}", LETTERS[from], LETTERS[to]);
-        let mut picture = Self::of(servers, &name, Outcome::Aside(1));
-        picture.unheard.push(DropRule { from, to, frames: Frames::All });
-        picture
+        let mut pattern = Self::of(servers, &name, Outcome::Aside(1));
+        pattern.unheard.push(DropRule { from, to, frames: Frames::All });
+        pattern
     }
 
     /// All frames from one server are lost.
@@ -157,11 +157,11 @@ impl PartitionPattern {
 
     /// Some frames to or from one server are lost on every network.
     fn filtered(servers: usize, one: usize, inward: bool, frames: Frames, what: &str) -> Self {
-        let mut picture = Self::of(servers, &format!("{} {what}", LETTERS[one]), Outcome::Aside(1));
+        let mut pattern = Self::of(servers, &format!("{} {what}", LETTERS[one]), Outcome::Aside(1));
         let others = (0..servers).filter(|other| *other != one);
         let cut = |other| if inward { (other, one) } else { (one, other) };
-        picture.unheard.extend(others.map(cut).map(|(from, to)| DropRule { from, to, frames }));
-        picture
+        pattern.unheard.extend(others.map(cut).map(|(from, to)| DropRule { from, to, frames }));
+        pattern
     }
 
     /// A stray firewall rule on one server blocks inbound or outbound heartbeats or calls.
@@ -209,9 +209,9 @@ mod tests {
 
     #[test]
     fn a_split_cuts_every_pair_across_its_parts_in_both_directions() {
-        let picture = PartitionPattern::split("L B | C D E");
-        assert_eq!(picture.unheard.len(), 2 * 2 * 3);
-        assert_eq!(picture.outcome, Outcome::Wins(vec![2, 3, 4]));
+        let pattern = PartitionPattern::split("L B | C D E");
+        assert_eq!(pattern.unheard.len(), 2 * 2 * 3);
+        assert_eq!(pattern.outcome, Outcome::Wins(vec![2, 3, 4]));
         assert_eq!(PartitionPattern::split("L B | C D | E").outcome, Outcome::Nobody);
         assert_eq!(PartitionPattern::split("L | B | C").servers, 3);
     }

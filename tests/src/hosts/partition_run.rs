@@ -18,7 +18,7 @@ use super::{
 use crate::network::presence::{Presence, PresenceProbe, TrackedGroup, control_group};
 
 /// The interval at which servers are sampled.
-const LOOK: Duration = Duration::from_millis(4);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(4);
 /// The interval at which each node is asked for the leader.
 const ASK: Duration = Duration::from_millis(150);
 /// The observation time before and after the partition.
@@ -51,28 +51,28 @@ pub struct PartitionResult {
 impl Cluster {
     /// Partitions the cluster, waits for the expected outcome, heals it and waits for full recovery. If an
     /// invariant is violated, the error includes the nodes' last log lines.
-    pub fn fall_apart(&self, picture: &PartitionPattern) -> io::Result<PartitionResult> {
-        let done = self.part_and_mend(picture).and_then(|parted| match parted.broken() {
+    pub fn fall_apart(&self, pattern: &PartitionPattern) -> io::Result<PartitionResult> {
+        let done = self.partition_and_heal(pattern).and_then(|parted| match parted.broken() {
             None => Ok(parted),
             Some(what) => Err(io::Error::other(format!("{parted}\n{what}"))),
         });
         done.map_err(|error| {
             // A cluster left partitioned would fail every later case.
             let _either_way_it_is_reported = self.lab().part(&[]);
-            io::Error::other(format!("{picture}: {error}\n{}", self.last_words(60)))
+            io::Error::other(format!("{pattern}: {error}\n{}", self.last_words(60)))
         })
     }
 
-    fn part_and_mend(&self, picture: &PartitionPattern) -> io::Result<PartitionResult> {
+    fn partition_and_heal(&self, pattern: &PartitionPattern) -> io::Result<PartitionResult> {
         self.await_whole()?;
         let order = self.leader_first()?;
-        let probe = PresenceProbe::start(self.lab(), self.sought(), LOOK);
+        let probe = PresenceProbe::start(self.lab(), self.sought(), SAMPLE_INTERVAL);
         let leaders = Leaders::watch(self);
         std::thread::sleep(CALM);
-        self.lab().part(&picture.placed(&order))?;
+        self.lab().part(&pattern.placed(&order))?;
         let cut = Instant::now();
         let detect = self.make().detect;
-        match &picture.outcome {
+        match &pattern.outcome {
             Outcome::Wins(winners) => {
                 let winners: Vec<usize> = winners.iter().map(|position| order[*position]).collect();
                 await_true("everything on the winning side", || Ok(self.all_run_on(&winners)))?;
@@ -110,7 +110,7 @@ impl Cluster {
         let healed = mending.elapsed();
         std::thread::sleep(CALM);
         let (presence, leaders) = (probe.finish(), leaders.finish());
-        Ok(self.judge(picture, &order, &presence, &leaders, (cut, mending), healed))
+        Ok(self.evaluate(pattern, &order, &presence, &leaders, (cut, mending), healed))
     }
 
     /// The servers in the order of a pattern's positions.
@@ -149,9 +149,9 @@ impl Cluster {
         })
     }
 
-    fn judge(
+    fn evaluate(
         &self,
-        picture: &PartitionPattern,
+        pattern: &PartitionPattern,
         order: &[usize],
         presence: &Presence,
         leaders: &[(u64, String)],
@@ -174,14 +174,14 @@ impl Cluster {
                 gap = Some(gap.map_or(between, |known: f64| known.min(between)));
             }
         }
-        let shaken = match &picture.outcome {
+        let shaken = match &pattern.outcome {
             Outcome::Wins(winners) => {
                 winners.iter().map(|it| order[*it]).filter(|it| interrupted.contains(it)).collect()
             }
             Outcome::One | Outcome::Nobody | Outcome::Aside(_) => BTreeSet::new(),
         };
         PartitionResult {
-            picture: picture.clone(),
+            picture: pattern.clone(),
             stopped: stopped.map(|at| at.saturating_duration_since(cut)),
             started: started.map(|at| at.saturating_duration_since(cut)),
             gap,

@@ -28,7 +28,7 @@ use crate::network::Lab;
 const CLIENTS: &str = "4";
 /// Transactions per second: enough to keep some in flight at all times without saturating the host.
 const RATE: &str = "150";
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The script of `deploy/lab`. Its last line, which records acknowledged commits, is replaced here.
 const SCRIPT: &str = include_str!("../../../deploy/lab/pgbench.sql");
@@ -54,14 +54,14 @@ pub struct ConsistencyReport {
 
 impl Bench {
     /// Creates the tables at `address` and starts the workload. `seed` selects the transactions; files go to
-    /// `folder`.
-    pub fn start(lab: Arc<Lab>, address: &str, folder: &Path, seed: u64) -> io::Result<Self> {
+    /// `dir`.
+    pub fn start(lab: Arc<Lab>, address: &str, dir: &Path, seed: u64) -> io::Result<Self> {
         // A server that lost power sends no reset, so TCP must time out quickly.
         let database = format!(
             "host={address} user=postgres dbname=postgres connect_timeout=2 tcp_user_timeout=1000 \
              keepalives_idle=1 keepalives_interval=1 keepalives_count=2"
         );
-        let (script, kept) = (folder.join("transaction.sql"), folder.join("acknowledged"));
+        let (script, kept) = (dir.join("transaction.sql"), dir.join("acknowledged"));
         File::create(&kept)?;
         // A client reaches the last line only if its END was acknowledged; a disconnected one has exited.
         let wrote = format!("\\shell echo :number >>{}\n", kept.display());
@@ -73,8 +73,8 @@ impl Bench {
         let tables = bench.program("pgbench", &["--initialize", "--quiet", "--scale", "1"]).output()?;
         succeeded("pgbench --initialize", &tables)?;
         bench.ask("CREATE TABLE bench_numbers (number bigint PRIMARY KEY)")?;
-        let (own, said) = (bench.again(), folder.join("pgbench.said"));
-        bench.thread = Some(thread::spawn(move || own.run(&script, &said, seed)));
+        let (own, log_path) = (bench.again(), dir.join("pgbench.said"));
+        bench.thread = Some(thread::spawn(move || own.run(&script, &log_path, seed)));
         Ok(bench)
     }
 
@@ -86,34 +86,34 @@ impl Bench {
 
     /// A PostgreSQL tool on the client machine, with the database as its last argument.
     #[must_use]
-    pub fn program(&self, name: impl AsRef<OsStr>, words: &[&str]) -> Command {
+    pub fn program(&self, name: impl AsRef<OsStr>, args: &[&str]) -> Command {
         let mut command = self.lab.client().command(name);
-        command.args(words).arg(&self.database).stdin(Stdio::null());
+        command.args(args).arg(&self.database).stdin(Stdio::null());
         command
     }
 
     /// Runs a query; returns one line per row.
     pub fn ask(&self, question: &str) -> io::Result<String> {
-        let words = ["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", question];
-        let answer = self.program("psql", &words).output()?;
+        let args = ["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", question];
+        let answer = self.program("psql", &args).output()?;
         succeeded(question, &answer)?;
         Ok(String::from_utf8_lossy(&answer.stdout).into_owned())
     }
 
     /// Restarts pgbench whenever it is disconnected.
-    fn run(self, script: &Path, said: &Path, seed: u64) -> io::Result<()> {
+    fn run(self, script: &Path, log: &Path, seed: u64) -> io::Result<()> {
         for run in 0.. {
             // The same seed would repeat the transaction numbers.
             let seed = format!("--random-seed={}", (seed + run) & 0xffff_ffff);
             let script = script.display().to_string();
-            let words = ["-n", "-c", CLIENTS, "-j", CLIENTS, "-R", RATE, "-T", "86400", &seed, "-f", &script];
-            let said = File::create(said)?;
-            let mut child = self.program("pgbench", &words).stdout(said.try_clone()?).stderr(said).spawn()?;
+            let args = ["-n", "-c", CLIENTS, "-j", CLIENTS, "-R", RATE, "-T", "86400", &seed, "-f", &script];
+            let log = File::create(log)?;
+            let mut child = self.program("pgbench", &args).stdout(log.try_clone()?).stderr(log).spawn()?;
             while child.try_wait()?.is_none() {
                 if self.stop.load(Ordering::Relaxed) {
                     return end_with_children(&mut child);
                 }
-                thread::sleep(LOOK);
+                thread::sleep(POLL_INTERVAL);
             }
             if self.stop.load(Ordering::Relaxed) {
                 break;
@@ -142,7 +142,7 @@ impl Bench {
             } else if began.elapsed() > limit {
                 return Err(io::Error::other(format!("no {more} more commits within {limit:?}")));
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -182,10 +182,10 @@ impl Drop for Bench {
 
 /// Turns a failed command's output into an error.
 pub fn succeeded(what: &str, output: &Output) -> io::Result<()> {
-    let said = || [&*output.stdout, &*output.stderr].concat();
+    let printed = || [&*output.stdout, &*output.stderr].concat();
     match output.status.success() {
         true => Ok(()),
-        false => Err(io::Error::other(format!("{what}: {}", String::from_utf8_lossy(&said())))),
+        false => Err(io::Error::other(format!("{what}: {}", String::from_utf8_lossy(&printed())))),
     }
 }
 
@@ -193,7 +193,7 @@ pub fn succeeded(what: &str, output: &Output) -> io::Result<()> {
 fn end_with_children(child: &mut Child) -> io::Result<()> {
     let pid = child.id();
     let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
-    for one in children.split_whitespace().filter_map(|word| word.parse().ok()) {
+    for one in children.split_whitespace().filter_map(|field| field.parse().ok()) {
         let _gone = kill(Pid::from_raw(one), Signal::SIGKILL);
     }
     let _gone = child.kill();

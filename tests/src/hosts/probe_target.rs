@@ -18,7 +18,7 @@ type Looks = BTreeMap<String, Vec<Instant>>;
 /// The server runs until the creating process exits.
 pub struct ProbeTarget {
     port: u16,
-    looks: Arc<Mutex<Looks>>,
+    probes: Arc<Mutex<Looks>>,
 }
 
 impl ProbeTarget {
@@ -28,15 +28,15 @@ impl ProbeTarget {
             .lab()
             .with_machine(server, |machine| machine.on_network(|| TcpListener::bind("127.0.0.1:0")))???;
         let port = listener.local_addr()?.port();
-        let looks: Arc<Mutex<Looks>> = Arc::default();
-        let noted = looks.clone();
+        let probes: Arc<Mutex<Looks>> = Arc::default();
+        let noted = probes.clone();
         thread::spawn(move || {
-            for look in listener.incoming().flatten() {
+            for stream in listener.incoming().flatten() {
                 // A connection without a request is not recorded.
-                let _ = serve(look, &noted);
+                let _ = serve(stream, &noted);
             }
         });
-        Ok(Self { port, looks })
+        Ok(Self { port, probes })
     }
 
     /// Configuration sections for `count` monitors that probe it from one server.
@@ -58,34 +58,34 @@ impl ProbeTarget {
 
     /// Clears the recorded probes.
     pub fn forget(&self) {
-        self.looks().clear();
+        self.lock_probes().clear();
     }
 
     /// The number of monitors that probed more than once, and their delays beyond the interval.
     #[must_use]
     pub fn late(&self, interval: Duration) -> (usize, Times) {
-        let looks = self.looks();
-        let several: Vec<_> = looks.values().filter(|times| times.len() > 1).collect();
+        let probes = self.lock_probes();
+        let several: Vec<_> = probes.values().filter(|times| times.len() > 1).collect();
         let gaps = several.iter().flat_map(|times| times.windows(2).map(|pair| pair[1] - pair[0]));
         let late = gaps.map(|gap| gap.saturating_sub(interval)).collect();
         (several.len(), Times::new(late))
     }
 
-    fn looks(&self) -> std::sync::MutexGuard<'_, Looks> {
-        self.looks.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_probes(&self) -> std::sync::MutexGuard<'_, Looks> {
+        self.probes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn serve(mut look: TcpStream, looks: &Mutex<Looks>) -> io::Result<()> {
-    let mut lines = BufReader::new(look.try_clone()?).lines();
+fn serve(mut stream: TcpStream, probes: &Mutex<Looks>) -> io::Result<()> {
+    let mut lines = BufReader::new(stream.try_clone()?).lines();
     let asked = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
-    looks.lock().unwrap_or_else(PoisonError::into_inner).entry(asked).or_default().push(Instant::now());
+    probes.lock().unwrap_or_else(PoisonError::into_inner).entry(asked).or_default().push(Instant::now());
     for line in lines {
         if line?.is_empty() {
             break;
         }
     }
-    look.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+    stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 }
 
 // Former names.

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The probe's sampling interval.
-const LOOK: Duration = Duration::from_millis(3);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(3);
 /// The observation time before the fault and after recovery.
 const CALM: Duration = Duration::from_millis(200);
 
@@ -96,7 +96,7 @@ impl Cluster {
         // Failure counts from earlier rounds must not accumulate.
         self.calls().reset_group(&self.data(active), GROUP)?;
         let members = self.incarnations()?;
-        let probe = HolderProbe::start(self.lab(), self.address(), LOOK);
+        let probe = HolderProbe::start(self.lab(), self.address(), SAMPLE_INTERVAL);
         let client = Client::start(self.lab().client(), self.target(), Pace::default())?;
         let came = |what: &str, sample: Option<crate::client::Sample>| {
             let answer = sample.and_then(|sample| Some((sample.outcome.ok()?, sample.ended)));

@@ -19,9 +19,9 @@ pub const WITNESS: &str = "ruru";
 /// A witness that has joined a cluster. It is stopped on drop.
 pub struct Witness<'a> {
     cluster: &'a Cluster,
-    folder: PathBuf,
+    dir: PathBuf,
     version: Version,
-    keeper: Option<Child>,
+    child: Option<Child>,
 }
 
 impl<'a> Witness<'a> {
@@ -33,7 +33,7 @@ impl<'a> Witness<'a> {
 
     /// Joins the witness and starts it.
     pub fn join(cluster: &'a Cluster) -> io::Result<Self> {
-        let folder = cluster.lab().folder().join(WITNESS);
+        let dir = cluster.lab().folder().join(WITNESS);
         let token = cluster.calls().token(&cluster.data(0), WITNESS)?;
         let member = Network::Public.address(0).to_string();
         let joined = cluster
@@ -41,12 +41,12 @@ impl<'a> Witness<'a> {
             .client()
             .command(&cluster.make().program)
             .args(["witness", "join", &member, "--token", &token, "--name", WITNESS, "--data"])
-            .arg(&folder)
+            .arg(&dir)
             .output()?;
         if !joined.status.success() {
             return Err(io::Error::other(format!("{joined:?}")));
         }
-        let mut witness = Self { cluster, folder, version: Version::of(cluster.make()), keeper: None };
+        let mut witness = Self { cluster, dir, version: Version::of(cluster.make()), child: None };
         witness.start()?;
         Ok(witness)
     }
@@ -54,14 +54,14 @@ impl<'a> Witness<'a> {
     pub fn start(&mut self) -> io::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(self.log())?;
         let mut command = self.cluster.lab().client().command(&self.version.program);
-        command.envs(self.version.environment()).args(["witness", "--data"]).arg(&self.folder);
+        command.envs(self.version.environment()).args(["witness", "--data"]).arg(&self.dir);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        self.keeper = Some(command.spawn()?);
+        self.child = Some(command.spawn()?);
         Ok(())
     }
 
     fn log(&self) -> PathBuf {
-        self.folder.with_extension("log")
+        self.dir.with_extension("log")
     }
 
     /// Sets the version that it runs from its next start.
@@ -72,11 +72,11 @@ impl<'a> Witness<'a> {
     /// Kills it, as a power loss would.
     pub fn kill(&mut self) -> io::Result<()> {
         let processes = self.cluster.lab().client().processes()?;
-        for process in processes.iter().filter(|process| process.words.iter().any(|word| word == "witness")) {
+        for process in processes.iter().filter(|process| process.words.iter().any(|arg| arg == "witness")) {
             process.signal(Signal::SIGKILL)?;
         }
-        if let Some(mut keeper) = self.keeper.take() {
-            keeper.wait()?;
+        if let Some(mut child) = self.child.take() {
+            child.wait()?;
         }
         Ok(())
     }

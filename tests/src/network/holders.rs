@@ -35,7 +35,7 @@ impl HolderProbe {
             while !until.load(Ordering::Relaxed) {
                 let round = Instant::now();
                 for server in 0..lab.size() {
-                    holders.look(&lab, server, address);
+                    holders.take_sample(&lab, server, address);
                 }
                 std::thread::sleep(every.saturating_sub(round.elapsed()));
             }
@@ -79,7 +79,7 @@ pub struct Holders {
     runs: Vec<Run>,
     /// Samples that failed although the server was on; they count as "absent".
     failed: u32,
-    looks: u64,
+    samples: u64,
 }
 
 /// A change of holder.
@@ -118,7 +118,7 @@ impl Holders {
     /// The number of samples, and of those that failed on a running server.
     #[must_use]
     pub fn looks(&self) -> (u64, u32) {
-        (self.looks, self.failed)
+        (self.samples, self.failed)
     }
 
     /// Every change of holder, in order.
@@ -148,11 +148,11 @@ impl Holders {
         pairs.sum()
     }
 
-    fn look(&mut self, lab: &Lab, server: usize, address: IpAddr) {
+    fn take_sample(&mut self, lab: &Lab, server: usize, address: IpAddr) {
         let before = Instant::now();
         let found = match init_of(lab, server) {
             Some(init) => {
-                self.looks += 1;
+                self.samples += 1;
                 has_address(init, address).unwrap_or_else(|_| {
                     // It may have lost its power just now.
                     self.failed += u32::from(init_of(lab, server) == Some(init));
@@ -215,10 +215,10 @@ pub(crate) fn addresses_of(init: i32) -> io::Result<Vec<IpAddr>> {
 mod tests {
     use super::*;
 
-    fn seen(looks: &[(&str, bool, u64)]) -> Holders {
+    fn seen(samples: &[(&str, bool, u64)]) -> Holders {
         let start = Instant::now();
         let mut holders = Holders::default();
-        for (server, found, at) in looks {
+        for (server, found, at) in samples {
             let at = start + Duration::from_millis(*at);
             holders.note(server, *found, at, at + Duration::from_millis(1));
         }

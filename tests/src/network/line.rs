@@ -22,8 +22,8 @@ impl Drop for LinkDelay {
 }
 
 impl Lab {
-    /// Delays a server's traffic by `each_way` in both directions. Needs Python.
-    pub fn move_away(&self, server: usize, each_way: Duration) -> io::Result<LinkDelay> {
+    /// Delays a server's traffic by `one_way_delay` in both directions. Needs Python.
+    pub fn move_away(&self, server: usize, one_way_delay: Duration) -> io::Result<LinkDelay> {
         let power = self.power(server);
         if power.machine.is_none() {
             return Err(self.is_off(server));
@@ -37,7 +37,7 @@ impl Lab {
             ))?;
             let mut passes_frames = in_network(&self.hub, "python3")
                 .args(["-c", include_str!("delay.py"), &port, &format!("f{port}")])
-                .arg(each_way.as_millis().to_string())
+                .arg(one_way_delay.as_millis().to_string())
                 .stdout(Stdio::piped())
                 .spawn()?;
             let output = passes_frames.stdout.take();

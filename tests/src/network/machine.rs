@@ -104,7 +104,7 @@ impl Machine {
         for pid in pids()? {
             let same =
                 fs::read_link(format!("/proc/{pid}/ns/pid")).is_ok_and(|namespace| namespace == inside);
-            let own = pid == self.init || parent_of(pid) == Some(self.init) && is_keeper(pid);
+            let own = pid == self.init || parent_of(pid) == Some(self.init) && is_exit_watcher(pid);
             if same && !own {
                 found.extend(Process::read(pid));
             }
@@ -155,8 +155,8 @@ pub struct Process {
 impl Process {
     fn read(pid: i32) -> Option<Self> {
         let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-        let words = line.split(|byte| *byte == 0).filter(|word| !word.is_empty());
-        let words = words.map(|word| String::from_utf8_lossy(word).into_owned()).collect();
+        let words = line.split(|byte| *byte == 0).filter(|arg| !arg.is_empty());
+        let words = words.map(|arg| String::from_utf8_lossy(arg).into_owned()).collect();
         let ended = stat_fields(pid)?.first().is_some_and(|state| state == "Z");
         Some(Self { pid, words, ended })
     }
@@ -191,6 +191,6 @@ fn stat_fields(pid: i32) -> Option<Vec<String>> {
 }
 
 /// Whether this is the process that detects the test's exit.
-fn is_keeper(pid: i32) -> bool {
+fn is_exit_watcher(pid: i32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line == b"cat\0")
 }

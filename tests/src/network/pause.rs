@@ -25,8 +25,8 @@ impl Lab {
         let own = root.join(format!("tasuki-lab-{name}"));
         fs::create_dir_all(&own)?;
         let pause = Pause { own, resources };
-        for word in ["guard", "node"] {
-            for process in self.processes(server, &["tasuki", word])? {
+        for subcommand in ["guard", "node"] {
+            for process in self.processes(server, &["tasuki", subcommand])? {
                 fs::write(pause.own.join("cgroup.procs"), process.pid.to_string())?;
             }
         }

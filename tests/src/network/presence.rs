@@ -84,7 +84,7 @@ impl PresenceProbe {
             while !until.load(Ordering::Relaxed) {
                 let round = Instant::now();
                 for server in 0..lab.size() {
-                    look(&mut presence, &lab, server, &sought);
+                    take_sample(&mut presence, &lab, server, &sought);
                 }
                 std::thread::sleep(every.saturating_sub(round.elapsed()));
             }
@@ -111,7 +111,7 @@ impl Drop for PresenceProbe {
     }
 }
 
-fn look(presence: &mut Presence, lab: &Lab, server: usize, sought: &[TrackedGroup]) {
+fn take_sample(presence: &mut Presence, lab: &Lab, server: usize, sought: &[TrackedGroup]) {
     let before = Instant::now();
     // Discard a failed sample.
     let found = init_of(lab, server).map_or(Some(Vec::new()), |init| addresses_of(init).ok());
@@ -139,8 +139,8 @@ fn has_process(lab: &Lab, server: usize, sought: &TrackedGroup) -> bool {
 /// The root of a guard's cgroups, if it has any.
 #[must_use]
 pub fn control_group(lab: &Lab, server: usize) -> Option<PathBuf> {
-    let folder = fs::metadata(lab.data_dir(server)).ok()?;
-    let name = format!("tasuki/{:x}-{:x}", folder.dev(), folder.ino());
+    let dir = fs::metadata(lab.data_dir(server)).ok()?;
+    let name = format!("tasuki/{:x}-{:x}", dir.dev(), dir.ino());
     let roots = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"].map(PathBuf::from);
     roots.into_iter().map(|root| root.join(&name)).find(|path| path.join("cgroup.procs").exists())
 }

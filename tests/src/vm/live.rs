@@ -17,7 +17,7 @@ use super::{Kit, Machine, watch::LIMIT};
 #[derive(Debug)]
 pub struct VmImage {
     kit: Kit,
-    _folder: TempDir,
+    _dir: TempDir,
     first: PathBuf,
     disks: Vec<PathBuf>,
     more: Vec<String>,
@@ -28,7 +28,7 @@ pub struct VmImage {
 pub struct RunningVm {
     name: String,
     child: Child,
-    orders: ChildStdin,
+    stdin: ChildStdin,
     console: Arc<Console>,
     reader: Option<JoinHandle<()>>,
 }
@@ -48,12 +48,12 @@ impl Console {
 impl Kit {
     /// Packs one of two linked machines, whose sockets are in `plugs`. Its file `me` contains its number.
     pub fn packed(&self, machine: &Machine, number: usize, plugs: &Path) -> Result<VmImage, String> {
-        let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
+        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
         let mut machine = machine.clone();
         machine.files.push(("me".to_owned(), format!("{number}\n")));
-        let first = self.pack(&machine, folder.path())?;
-        let more = super::pair::cable(plugs, number);
-        Ok(VmImage { kit: self.clone(), _folder: folder, first, disks: machine.disks, more })
+        let first = self.pack(&machine, dir.path())?;
+        let more = super::pair::link_args(plugs, number);
+        Ok(VmImage { kit: self.clone(), _dir: dir, first, disks: machine.disks, more })
     }
 }
 
@@ -62,21 +62,21 @@ impl VmImage {
     pub fn boot(&self, name: &str) -> Result<RunningVm, String> {
         let mut qemu = self.kit.command(&self.first, &self.disks, &self.more);
         let mut child = qemu.stdin(Stdio::piped()).spawn().map_err(|error| error.to_string())?;
-        let (Some(orders), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
+        let (Some(stdin), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
             return Err("QEMU has no console".into());
         };
         let console = Arc::new(Console::default());
-        let told = console.clone();
+        let sink = console.clone();
         let reader = thread::spawn(move || {
             for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
                 let line = String::from_utf8_lossy(&line).trim_end().to_owned();
-                told.lines().0.push(line);
-                told.more.notify_all();
+                sink.lines().0.push(line);
+                sink.more.notify_all();
             }
-            told.lines().1 = true;
-            told.more.notify_all();
+            sink.lines().1 = true;
+            sink.more.notify_all();
         });
-        Ok(RunningVm { name: name.to_owned(), child, orders, console, reader: Some(reader) })
+        Ok(RunningVm { name: name.to_owned(), child, stdin, console, reader: Some(reader) })
     }
 }
 
@@ -102,9 +102,9 @@ impl RunningVm {
     }
 
     /// Sends a command to the machine.
-    pub fn order(&mut self, words: &str) -> io::Result<()> {
-        writeln!(self.orders, "{words}")?;
-        self.orders.flush()
+    pub fn order(&mut self, command: &str) -> io::Result<()> {
+        writeln!(self.stdin, "{command}")?;
+        self.stdin.flush()
     }
 
     /// Cuts the power and returns the console output.

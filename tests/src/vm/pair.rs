@@ -13,12 +13,12 @@ use super::{
 };
 
 /// QEMU's arguments for one end of the link, whose sockets are in `plugs`.
-pub(super) fn cable(plugs: &Path, number: usize) -> Vec<String> {
+pub(super) fn link_args(plugs: &Path, number: usize) -> Vec<String> {
     let plug = |number: usize| plugs.join(format!("plug-{number}")).display().to_string();
     let (mine, other) = (plug(number), plug(1 - number));
-    let cable = format!("dgram,id=n,local.type=unix,local.path={mine},remote.type=unix,remote.path={other}");
+    let netdev = format!("dgram,id=n,local.type=unix,local.path={mine},remote.type=unix,remote.path={other}");
     let card = format!("virtio-net-pci,netdev=n,mac=52:54:00:00:00:0{number}");
-    vec!["-netdev".to_owned(), cable, "-device".to_owned(), card]
+    vec!["-netdev".to_owned(), netdev, "-device".to_owned(), card]
 }
 
 impl Kit {
@@ -30,11 +30,11 @@ impl Kit {
         programs: &[PathBuf],
         disks: &[PathBuf],
     ) -> Result<[VmRecording; 2], String> {
-        let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
+        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
         let began = Instant::now();
         let over = AtomicBool::new(false);
         let machine = |number: usize| {
-            let own = folder.path().join(number.to_string());
+            let own = dir.path().join(number.to_string());
             std::fs::create_dir(&own).map_err(|error| error.to_string())?;
             let machine = Machine {
                 scenario: scenario.to_owned(),
@@ -44,7 +44,7 @@ impl Kit {
                 cut: None,
             };
             let first = self.pack(&machine, &own)?;
-            Ok::<_, String>((first, cable(folder.path(), number)))
+            Ok::<_, String>((first, link_args(dir.path(), number)))
         };
         let made = [machine(0)?, machine(1)?];
         let boot = |number: usize| {

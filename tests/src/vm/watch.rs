@@ -14,7 +14,7 @@ use std::{
 /// A longer run means that the machine or the host is broken.
 pub(super) const LIMIT: Duration = Duration::from_secs(150);
 /// The interval between checks for cancellation.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How a machine ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(super) fn watch(
     limit: Duration,
     cut: Option<&(String, usize)>,
     over: &AtomicBool,
-    tell: &mut dyn FnMut(Duration, &str),
+    on_line: &mut dyn FnMut(Duration, &str),
 ) -> Result<VmRecording, String> {
     let console = machine.stdout.take().ok_or("QEMU has no console")?;
     let (sender, console_lines) = mpsc::channel();
@@ -79,13 +79,13 @@ pub(super) fn watch(
         if began.elapsed() > limit {
             break None;
         }
-        match console_lines.recv_timeout(LOOK) {
+        match console_lines.recv_timeout(POLL_INTERVAL) {
             Ok((at, line)) => {
                 let end = line.starts_with("MARK end of the scenario");
                 if cut.is_some_and(|(begin, _)| line.starts_with(begin)) {
                     until_cut = until_cut.map(|left| left.saturating_sub(1));
                 }
-                tell(at, &line);
+                on_line(at, &line);
                 lines.push((at, line));
                 if until_cut == Some(0) {
                     break Some(VmExit::Cut);

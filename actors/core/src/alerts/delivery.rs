@@ -11,7 +11,7 @@ pub const GATHER: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 /// A delivery that fails for this long raises an alert itself.
-const SAY_AFTER: Duration = Duration::from_secs(60);
+const REPORT_FAILURE_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -38,8 +38,8 @@ pub struct DeliveryQueue {
     due: Option<Timestamp>,
     is_sending: bool,
     /// The time of the first failure, and the number of failures since.
-    fails: Option<(Timestamp, u32)>,
-    has_said: bool,
+    failures: Option<(Timestamp, u32)>,
+    failure_reported: bool,
 }
 
 impl DeliveryQueue {
@@ -61,13 +61,13 @@ impl DeliveryQueue {
                 None
             }
             Event::Failed(why) => {
-                let (since, before) = self.fails.unwrap_or((now, 0));
+                let (since, before) = self.failures.unwrap_or((now, 0));
                 let pause = FIRST_PAUSE.saturating_mul(1 << before.min(10)).min(LONGEST_PAUSE);
-                (self.is_sending, self.due, self.fails) =
+                (self.is_sending, self.due, self.failures) =
                     (false, Some(now + pause), Some((since, before + 1)));
-                let says = !self.has_said && now.since(since) >= SAY_AFTER;
-                self.has_said |= says;
-                says.then_some(Action::SayTrouble(why))
+                let should_report = !self.failure_reported && now.since(since) >= REPORT_FAILURE_AFTER;
+                self.failure_reported |= should_report;
+                should_report.then_some(Action::SayTrouble(why))
             }
         }
     }

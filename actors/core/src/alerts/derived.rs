@@ -34,7 +34,7 @@ struct Finding {
 pub fn noted(state: &State, change: &Change) -> Vec<Alert> {
     let mut found = Vec::new();
     for key in &change.keys {
-        look(state, change, key, &mut found);
+        collect_findings(state, change, key, &mut found);
     }
     // A final failure raises one alert, not two.
     if found.iter().any(|finding| finding.kind == "group-failed" && finding.text.is_ok()) {
@@ -49,14 +49,14 @@ pub fn noted(state: &State, change: &Change) -> Vec<Alert> {
             return None;
         }
         let text = finding.text.unwrap_or_else(|over| over);
-        Some(made(kind, change.at, finding.server, finding.object, &text, over))
+        Some(build_alert(kind, change.at, finding.server, finding.object, &text, over))
     };
     found.into_iter().filter_map(alert).collect()
 }
 
-fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
+fn collect_findings(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
     let is_now = |modified: Revision| modified == change.revision;
-    let mut say = |kind, server: &ServerName, object: String, text| {
+    let mut emit = |kind, server: &ServerName, object: String, text| {
         found.push(Finding { kind, server: server.clone(), object, text });
     };
     match key {
@@ -71,11 +71,11 @@ fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
                 left if left.is_empty() => Err(format!("{server} has stopped its leftover resources")),
                 left => Ok(format!("{server} could not stop {left}")),
             };
-            say("leftover", server, object.clone(), left);
+            emit("leftover", server, object.clone(), left);
             match &presence.down_because {
-                _ if presence.up => say("server-lost", server, object, Err(format!("{server} is back"))),
+                _ if presence.up => emit("server-lost", server, object, Err(format!("{server} is back"))),
                 None | Some(Reason::SaidSo) => {}
-                Some(why) => say("server-lost", server, object, Ok(format!("{server} is lost: {why}"))),
+                Some(why) => emit("server-lost", server, object, Ok(format!("{server} is lost: {why}"))),
             }
         }
         Key::Ownership(group) => {
@@ -87,7 +87,7 @@ fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
                 && assigned.event == StartEvent::Failover
             {
                 let text = format!("{group} fails over to {owner}: {}", assigned.reason);
-                say("group-failover", owner, format!("group/{group}"), Ok(text));
+                emit("group-failover", owner, format!("group/{group}"), Ok(text));
             }
         }
         Key::Report(group) => {
@@ -107,13 +107,13 @@ fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
                 GroupState::Offline => Err(format!("{group} is offline")),
                 GroupState::OnlinePending | GroupState::OfflinePending | GroupState::Unknown => return,
             };
-            say("group-failed", &report.server, format!("group/{group}"), text);
+            emit("group-failed", &report.server, format!("group/{group}"), text);
         }
         // The text comes from the failure itself.
         Key::Failures(group) => {
             if let (Some(reason), Author::Server(server)) = (&change.reason, &change.author) {
                 let text = format!("{}: {reason}", change.what);
-                say("resource-failed", server, format!("group/{group}"), Ok(text));
+                emit("resource-failed", server, format!("group/{group}"), Ok(text));
             }
         }
         Key::MonitorReports(monitor) => {
@@ -128,7 +128,7 @@ fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
                     MonitorState::Unused => Err(format!("{monitor} does not look on {server} any more")),
                     MonitorState::Caution | MonitorState::Unknown => continue,
                 };
-                say("monitor-error", server, format!("monitor/{monitor}/{server}"), text);
+                emit("monitor-error", server, format!("monitor/{monitor}/{server}"), text);
             }
         }
         Key::Fencing(server) => {
@@ -148,7 +148,7 @@ fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
                 FencingState::Lifted => Err(format!("{server} is let in again")),
                 FencingState::Requested => return,
             };
-            say("fence-failed", server, format!("server/{server}"), text);
+            emit("fence-failed", server, format!("server/{server}"), text);
         }
         Key::Volume(volume) => {
             let Some(item) = state.volumes.get(volume).filter(|item| is_now(item.modified)) else { return };
@@ -159,7 +159,7 @@ fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
                 } else {
                     Ok(format!("the copy of {volume} on {server} is not up to date"))
                 };
-                say("copy-behind", server, format!("volume/{volume}/{server}"), text);
+                emit("copy-behind", server, format!("volume/{volume}/{server}"), text);
             }
         }
         _ => {}
@@ -182,11 +182,18 @@ pub fn of_event(
         }
         Source::Server { .. } | Source::Registry { .. } => None,
     };
-    Some((made(kind, at, me.clone(), object.to_owned(), text, over), other))
+    Some((build_alert(kind, at, me.clone(), object.to_owned(), text, over), other))
 }
 
-fn made(kind: &Kind, at: WallTime, server: ServerName, object: String, text: &str, over: bool) -> Alert {
-    let (code, text) = coded(text).unwrap_or((kind.code, text));
+fn build_alert(
+    kind: &Kind,
+    at: WallTime,
+    server: ServerName,
+    object: String,
+    text: &str,
+    over: bool,
+) -> Alert {
+    let (code, text) = split_error_code(text).unwrap_or((kind.code, text));
     Alert {
         id: 0,
         at,
@@ -202,7 +209,7 @@ fn made(kind: &Kind, at: WallTime, server: ServerName, object: String, text: &st
 }
 
 /// Splits a leading error code off a text such as `TSK-1808: …`.
-fn coded(text: &str) -> Option<(&str, &str)> {
+fn split_error_code(text: &str) -> Option<(&str, &str)> {
     let (code, rest) = text.split_once(": ")?;
     let digits = code.strip_prefix("TSK-")?;
     (digits.len() == 4 && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some((code, rest))
@@ -224,8 +231,8 @@ impl Alert {
     /// Whether both report the same occurrence.
     #[must_use]
     pub fn is_same_as(&self, other: &Self) -> bool {
-        let said = |alert: &Self| (alert.at, alert.over);
-        said(self) == said(other)
+        let identity = |alert: &Self| (alert.at, alert.over);
+        identity(self) == identity(other)
             && (&self.server, &self.kind, &self.object, &self.text)
                 == (&other.server, &other.kind, &other.object, &other.text)
     }

@@ -42,19 +42,24 @@ pub enum AlertReporter {
     Leader,
 }
 
-const fn change(word: &'static str, severity: Severity, code: &'static str) -> Kind {
+const fn registry_event(word: &'static str, severity: Severity, code: &'static str) -> Kind {
     Kind { word, severity, code, is_told: true, source: Source::Registry { lasts: false } }
 }
 
-const fn state(word: &'static str, severity: Severity, code: &'static str, is_told: bool) -> Kind {
+const fn registry_condition(
+    word: &'static str,
+    severity: Severity,
+    code: &'static str,
+    is_told: bool,
+) -> Kind {
     Kind { word, severity, code, is_told, source: Source::Registry { lasts: true } }
 }
 
-const fn once(word: &'static str, severity: Severity, code: &'static str, is_told: bool) -> Kind {
+const fn server_event(word: &'static str, severity: Severity, code: &'static str, is_told: bool) -> Kind {
     Kind { word, severity, code, is_told, source: Source::Server { ends: None, by: AlertReporter::Each } }
 }
 
-const fn until(
+const fn server_condition(
     word: &'static str,
     end: &'static str,
     by: AlertReporter,
@@ -64,44 +69,44 @@ const fn until(
     Kind { word, severity, code, is_told: true, source: Source::Server { ends: Some(end), by } }
 }
 
-const fn path(word: &'static str, end: &'static str, code: &'static str) -> Kind {
+const fn path_condition(word: &'static str, end: &'static str, code: &'static str) -> Kind {
     let source = Source::Server { ends: Some(end), by: AlertReporter::EachOfAnother };
     Kind { word, severity: Warning, code, is_told: false, source }
 }
 
 pub const KINDS: &[Kind] = &[
-    state("server-lost", Error, "TSK-1901", true),
-    change("group-failover", Warning, "TSK-1902"),
-    state("group-failed", Error, "TSK-1903", true),
-    change("resource-failed", Warning, "TSK-1904"),
-    state("monitor-error", Error, "TSK-1905", true),
-    state("copy-behind", Warning, "TSK-1906", false),
-    state("fence-failed", Error, "TSK-1736", true),
-    state("leftover", Error, "TSK-1506", true),
-    path("path-lost", "path-normal", "TSK-1907"),
-    path("path-one-way", "path-both-ways", "TSK-1791"),
-    path("path-far", "path-near", "TSK-1792"),
-    path("detect-too-tight", "detect-fits", "TSK-1790"),
-    until("tie-break-trouble", "tie-break-fine", AlertReporter::Leader, Error, "TSK-1781"),
-    until("fence-try-failed", "fence-confirmed", AlertReporter::Leader, Warning, "TSK-1736"),
-    until("backup-failed", "backup-made", AlertReporter::Each, Warning, "TSK-1787"),
-    until("not-told", "told-again", AlertReporter::Leader, Warning, "TSK-1908"),
-    once("not-moving", Error, "TSK-1509", true),
-    once("program-too-old", Error, "TSK-1841", true),
-    once("clone-refused", Error, "TSK-1793", true),
-    once("clock-warning", Warning, "TSK-1214", false),
-    once("final-action-withheld", Warning, "TSK-1903", true),
-    once("recover-failed", Warning, "TSK-1305", false),
-    once("fence-not-lifted", Warning, "TSK-1735", true),
-    once("mirror-not-open", Error, "TSK-1808", true),
-    once("mirror-device-lost", Error, "TSK-1839", true),
-    once("mirror-ended", Warning, "TSK-1870", false),
-    once("mirror-not-saved", Warning, "TSK-1860", false),
+    registry_condition("server-lost", Error, "TSK-1901", true),
+    registry_event("group-failover", Warning, "TSK-1902"),
+    registry_condition("group-failed", Error, "TSK-1903", true),
+    registry_event("resource-failed", Warning, "TSK-1904"),
+    registry_condition("monitor-error", Error, "TSK-1905", true),
+    registry_condition("copy-behind", Warning, "TSK-1906", false),
+    registry_condition("fence-failed", Error, "TSK-1736", true),
+    registry_condition("leftover", Error, "TSK-1506", true),
+    path_condition("path-lost", "path-normal", "TSK-1907"),
+    path_condition("path-one-way", "path-both-ways", "TSK-1791"),
+    path_condition("path-far", "path-near", "TSK-1792"),
+    path_condition("detect-too-tight", "detect-fits", "TSK-1790"),
+    server_condition("tie-break-trouble", "tie-break-fine", AlertReporter::Leader, Error, "TSK-1781"),
+    server_condition("fence-try-failed", "fence-confirmed", AlertReporter::Leader, Warning, "TSK-1736"),
+    server_condition("backup-failed", "backup-made", AlertReporter::Each, Warning, "TSK-1787"),
+    server_condition("not-told", "told-again", AlertReporter::Leader, Warning, "TSK-1908"),
+    server_event("not-moving", Error, "TSK-1509", true),
+    server_event("program-too-old", Error, "TSK-1841", true),
+    server_event("clone-refused", Error, "TSK-1793", true),
+    server_event("clock-warning", Warning, "TSK-1214", false),
+    server_event("final-action-withheld", Warning, "TSK-1903", true),
+    server_event("recover-failed", Warning, "TSK-1305", false),
+    server_event("fence-not-lifted", Warning, "TSK-1735", true),
+    server_event("mirror-not-open", Error, "TSK-1808", true),
+    server_event("mirror-device-lost", Error, "TSK-1839", true),
+    server_event("mirror-ended", Warning, "TSK-1870", false),
+    server_event("mirror-not-saved", Warning, "TSK-1860", false),
 ];
 
 #[must_use]
-pub fn kind(word: &str) -> Option<&'static Kind> {
-    KINDS.iter().find(|kind| kind.word == word)
+pub fn kind(name: &str) -> Option<&'static Kind> {
+    KINDS.iter().find(|kind| kind.word == name)
 }
 
 /// The kind that a server's event raises or resolves, and whether it resolves it.

@@ -22,7 +22,7 @@ use crate::{
 /// The most alerts in one message.
 const MOST: usize = 50;
 /// The delivery timeout of each channel.
-const PATIENCE: [(NotifyChannel, Duration); 3] = [
+const DELIVERY_TIMEOUTS: [(NotifyChannel, Duration); 3] = [
     (NotifyChannel::Mail, Duration::from_secs(60)),
     (NotifyChannel::Webhook, Duration::from_secs(30)),
     (NotifyChannel::Programs, Duration::from_secs(30)),
@@ -53,8 +53,8 @@ impl NotifyFilter {
 #[must_use]
 pub fn next(state: &State, outlet: NotifyChannel) -> Option<Message> {
     let settings = &state.settings.as_ref()?.value;
-    let (wanted, told) = (settings.notify.wanted(outlet)?, *state.alerts.told.get(&outlet)?);
-    let new = state.alerts.kept.iter().filter(|alert| alert.id > told && wanted.has(alert));
+    let (wanted, last_delivered) = (settings.notify.wanted(outlet)?, *state.alerts.told.get(&outlet)?);
+    let new = state.alerts.kept.iter().filter(|alert| alert.id > last_delivered && wanted.has(alert));
     let most = if outlet == NotifyChannel::Programs { 1 } else { MOST };
     let alerts: Vec<Arc<Alert>> = new.take(most).cloned().collect();
     (!alerts.is_empty()).then(|| Message::of(&settings.name, alerts))
@@ -101,62 +101,74 @@ impl Message {
     pub fn orders(&self, settings: &ClusterSettings, outlet: NotifyChannel, json: &str) -> Vec<ProbeRequest> {
         let notify = &settings.notify;
         match outlet {
-            NotifyChannel::Mail => notify.mail.iter().map(|mail| self.mail(mail)).collect(),
-            NotifyChannel::Webhook => notify.webhook.iter().map(|webhook| request(webhook, json)).collect(),
+            NotifyChannel::Mail => notify.mail.iter().map(|mail| self.mail_request(mail)).collect(),
+            NotifyChannel::Webhook => {
+                notify.webhook.iter().map(|webhook| webhook_request(webhook, json)).collect()
+            }
             NotifyChannel::Programs => {
-                notify.programs.iter().flat_map(|programs| self.programs(programs)).collect()
+                notify.programs.iter().flat_map(|programs| self.program_requests(programs)).collect()
             }
         }
     }
 
-    fn mail(&self, mail: &MailNotice) -> ProbeRequest {
+    fn mail_request(&self, mail_request: &MailNotice) -> ProbeRequest {
         let first = self.alerts.first();
         let mut values = vec![
-            text("address", &mail.server),
-            flag("tls", mail.tls != MailTls::Never),
-            flag("starttls", mail.tls == MailTls::Starttls),
-            text("from", &mail.from),
-            text("to", &mail.to.join(" ")),
-            text("subject", &format!("[{}] {}", self.cluster, self.text)),
-            text("text", &self.lines()),
+            text_value("address", &mail_request.server),
+            flag_value("tls", mail_request.tls != MailTls::Never),
+            flag_value("starttls", mail_request.tls == MailTls::Starttls),
+            text_value("from", &mail_request.from),
+            text_value("to", &mail_request.to.join(" ")),
+            text_value("subject", &format!("[{}] {}", self.cluster, self.text)),
+            text_value("text", &self.mail_body()),
             // A resent mail has the same date and id, so duplicates can be recognised.
-            text("date", &self.alerts.last().map_or_else(String::new, |alert| alert.at.to_string())),
-            text("id", &format!("{}.{}", self.to(), first.map_or(0, |alert| alert.at.0))),
+            text_value("date", &self.alerts.last().map_or_else(String::new, |alert| alert.at.to_string())),
+            text_value("id", &format!("{}.{}", self.to(), first.map_or(0, |alert| alert.at.0))),
         ];
-        let usual = match mail.tls {
+        let usual = match mail_request.tls {
             MailTls::Starttls => 587,
             MailTls::Always => 465,
             MailTls::Never => 25,
         };
-        values.push(("port", Value::Integer(mail.port.unwrap_or(usual).into())));
-        values.extend(mail.ca.as_deref().filter(|_| mail.tls != MailTls::Never).map(|ca| place("ca", ca)));
-        values.extend(mail.user.as_deref().map(|user| text("user", user)));
-        values.extend(mail.password_file.as_deref().map(|file| place("password_file", file)));
-        order(NotifyChannel::Mail, "mail", values, None)
+        values.push(("port", Value::Integer(mail_request.port.unwrap_or(usual).into())));
+        values.extend(
+            mail_request
+                .ca
+                .as_deref()
+                .filter(|_| mail_request.tls != MailTls::Never)
+                .map(|ca| path_value("ca", ca)),
+        );
+        values.extend(mail_request.user.as_deref().map(|user| text_value("user", user)));
+        values.extend(mail_request.password_file.as_deref().map(|file| path_value("password_file", file)));
+        delivery_request(NotifyChannel::Mail, "mail", values, None)
     }
 
-    fn programs(&self, programs: &ProgramNotice) -> Vec<ProbeRequest> {
-        let nobody = [String::new()];
-        let recipients = if programs.recipients.is_empty() { &nobody[..] } else { &programs.recipients };
-        let mut orders = Vec::new();
+    fn program_requests(&self, program_requests: &ProgramNotice) -> Vec<ProbeRequest> {
+        let no_recipient = [String::new()];
+        let recipients = if program_requests.recipients.is_empty() {
+            &no_recipient[..]
+        } else {
+            &program_requests.recipients
+        };
+        let mut requests = Vec::new();
         for alert in &self.alerts {
-            for program in &programs.run {
-                orders.extend(recipients.iter().map(|recipient| {
+            for program in &program_requests.run {
+                requests.extend(recipients.iter().map(|recipient| {
                     let program = Program {
                         command: vec![program.display().to_string()],
-                        user: programs.user.clone(),
+                        user: program_requests.user.clone(),
                         environment: environment(&self.cluster, alert, recipient),
                         ..Program::default()
                     };
-                    order(NotifyChannel::Programs, "exec", Vec::new(), Some(program))
+                    delivery_request(NotifyChannel::Programs, "exec", Vec::new(), Some(program))
                 }));
             }
         }
-        orders
+        requests
     }
 
     /// The body of the mail.
-    fn lines(&self) -> String {
+    fn mail_body(&self) -> String {
         let mut lines = String::new();
         for alert in &self.alerts {
             let level = if alert.over { "over" } else { alert.severity.word() };
@@ -174,28 +186,28 @@ impl Message {
     }
 }
 
-fn request(webhook: &WebhookNotice, json: &str) -> ProbeRequest {
-    let mut values = vec![text("body", json), text("status", "200-299")];
-    values.extend(webhook.url.as_deref().map(|url| text("url", url)));
+fn webhook_request(webhook: &WebhookNotice, json: &str) -> ProbeRequest {
+    let mut values = vec![text_value("body", json), text_value("status", "200-299")];
+    values.extend(webhook.url.as_deref().map(|url| text_value("url", url)));
     // Read like a password file: only the node needs access to it.
-    values.extend(webhook.url_file.as_deref().map(|file| place("password_file", file)));
-    values.extend(webhook.ca.as_deref().map(|ca| place("ca", ca)));
-    order(NotifyChannel::Webhook, "post", values, None)
+    values.extend(webhook.url_file.as_deref().map(|file| path_value("password_file", file)));
+    values.extend(webhook.ca.as_deref().map(|ca| path_value("ca", ca)));
+    delivery_request(NotifyChannel::Webhook, "post", values, None)
 }
 
-fn text(name: &'static str, value: &str) -> (&'static str, Value) {
+fn text_value(name: &'static str, value: &str) -> (&'static str, Value) {
     (name, Value::String(value.to_owned()))
 }
 
-fn place(name: &'static str, value: &Path) -> (&'static str, Value) {
-    text(name, &value.display().to_string())
+fn path_value(name: &'static str, value: &Path) -> (&'static str, Value) {
+    text_value(name, &value.display().to_string())
 }
 
-fn flag(name: &'static str, value: bool) -> (&'static str, Value) {
+fn flag_value(name: &'static str, value: bool) -> (&'static str, Value) {
     (name, Value::Boolean(value))
 }
 
-fn order(
+fn delivery_request(
     outlet: NotifyChannel,
     name: &str,
     values: Vec<(&str, Value)>,
@@ -203,7 +215,8 @@ fn order(
 ) -> ProbeRequest {
     let values = values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     let what = TypedConfig { name: name.into(), values, per_server: BTreeMap::new() };
-    let limit = PATIENCE.iter().find(|(of, _)| *of == outlet).map_or(Duration::ZERO, |(_, limit)| *limit);
+    let limit =
+        DELIVERY_TIMEOUTS.iter().find(|(of, _)| *of == outlet).map_or(Duration::ZERO, |(_, limit)| *limit);
     ProbeRequest { what, program, limit, for_lease: false }
 }
 

@@ -24,34 +24,35 @@ fn every_kind_and_every_end_has_a_word_of_its_own() {
         Source::Server { ends, .. } => ends,
         Source::Registry { .. } => None,
     });
-    let words: Vec<&str> = KINDS.iter().map(|kind| kind.word).chain(ends).collect();
-    assert_eq!(words.iter().collect::<BTreeSet<_>>().len(), words.len());
+    let names: Vec<&str> = KINDS.iter().map(|kind| kind.word).chain(ends).collect();
+    assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
     assert!(of_event("path-normal").is_some_and(|(kind, over)| kind.word == "path-lost" && over));
     assert_eq!(of_event("server-lost"), None, "every server knows that");
 }
 
 #[test]
 fn simultaneous_alerts_are_batched() {
-    let mut courier = DeliveryQueue::default();
-    let mut look = |waits, at| courier.on(Event::Looked { waits }, GATHER, after(at));
-    assert_eq!(look(false, 0), None);
-    assert_eq!((look(true, 1), look(true, 10), look(true, 11)), (None, None, Some(Action::Send)));
-    assert_eq!(look(true, 12), None, "it is being sent");
-    courier.on(Event::Sent, GATHER, after(13));
-    assert_eq!(courier.on(Event::Looked { waits: true }, GATHER, after(14)), None, "the next one waits too");
+    let mut queue = DeliveryQueue::default();
+    let mut poll = |waits, at| queue.on(Event::Looked { waits }, GATHER, after(at));
+    assert_eq!(poll(false, 0), None);
+    assert_eq!((poll(true, 1), poll(true, 10), poll(true, 11)), (None, None, Some(Action::Send)));
+    assert_eq!(poll(true, 12), None, "it is being sent");
+    queue.on(Event::Sent, GATHER, after(13));
+    assert_eq!(queue.on(Event::Looked { waits: true }, GATHER, after(14)), None, "the next one waits too");
 }
 
 #[test]
 fn failed_delivery_backs_off_and_is_reported_once() {
-    let (mut courier, mut tries, mut said) = (DeliveryQueue::default(), Vec::new(), Vec::new());
+    let (mut queue, mut tries, mut reported_at) = (DeliveryQueue::default(), Vec::new(), Vec::new());
     for at in 0..2000 {
-        if courier.on(Event::Looked { waits: true }, Duration::ZERO, after(at)) == Some(Action::Send) {
+        if queue.on(Event::Looked { waits: true }, Duration::ZERO, after(at)) == Some(Action::Send) {
             tries.push(at);
-            said.extend(courier.on(Event::Failed("refused".into()), Duration::ZERO, after(at)).map(|_| at));
+            reported_at
+                .extend(queue.on(Event::Failed("refused".into()), Duration::ZERO, after(at)).map(|_| at));
         }
     }
     assert_eq!(tries, [0, 10, 30, 70, 150, 310, 610, 910, 1210, 1510, 1810]);
-    assert_eq!(said, [70]);
+    assert_eq!(reported_at, [70]);
 }
 
 #[test]

@@ -34,25 +34,25 @@ enum PasswordPosition {
 
 /// A command joined by spaces, with its passwords masked.
 #[must_use]
-pub fn without_secrets<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
-    shown(words).join(" ")
+pub fn without_secrets<'a>(args: impl IntoIterator<Item = &'a str>) -> String {
+    mask_arguments(args).join(" ")
 }
 
 /// Masks the passwords of a command in place.
 pub fn hide_passwords(command: &mut Vec<String>) {
-    *command = shown(command.iter().map(String::as_str));
+    *command = mask_arguments(command.iter().map(String::as_str));
 }
 
 /// Whether a command's passwords have been masked, so that it cannot work.
 #[must_use]
 pub fn lacks_passwords(command: &[String]) -> bool {
-    let anew: Vec<String> = command.iter().map(|word| word.replace(HIDDEN, "x")).collect();
-    anew != command && shown(anew.iter().map(String::as_str)) == command
+    let unmasked: Vec<String> = command.iter().map(|arg| arg.replace(HIDDEN, "x")).collect();
+    unmasked != command && mask_arguments(unmasked.iter().map(String::as_str)) == command
 }
 
-fn shown<'a>(words: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+fn mask_arguments<'a>(args: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut reader = Reader::default();
-    words.into_iter().map(|word| reader.mask_argument(word)).collect()
+    args.into_iter().map(|arg| reader.mask_argument(arg)).collect()
 }
 
 /// Scans a command word by word.
@@ -61,74 +61,74 @@ struct Reader<'a> {
     /// The program that the options belong to.
     program: &'a str,
     /// Set if the previous word announced a password.
-    next: Option<PasswordPosition>,
+    pending_password: Option<PasswordPosition>,
     /// The quote that ends the password being skipped in a script.
-    quoted: Option<char>,
+    open_quote: Option<char>,
     /// The previous word was a shell's `-c`.
     begins_script: bool,
 }
 
 impl<'a> Reader<'a> {
-    fn mask_argument(&mut self, word: &'a str) -> String {
-        let begins_script = word.starts_with('-') && word.ends_with('c');
-        let told = std::mem::replace(&mut self.begins_script, begins_script);
-        let is_secret = self.next.is_some() || assigned(word).is_some() && !told;
-        if is_secret || !word.contains(char::is_whitespace) {
-            return self.token(word);
+    fn mask_argument(&mut self, arg: &'a str) -> String {
+        let begins_script = arg.starts_with('-') && arg.ends_with('c');
+        let is_script = std::mem::replace(&mut self.begins_script, begins_script);
+        let is_secret = self.pending_password.is_some() || assigned_secret_name(arg).is_some() && !is_script;
+        if is_secret || !arg.contains(char::is_whitespace) {
+            return self.mask_token(arg);
         }
-        let shown = word.split_inclusive(char::is_whitespace).map(|part| {
+        let shown = arg.split_inclusive(char::is_whitespace).map(|part| {
             let token = part.trim_end();
-            self.part(token) + &part[token.len()..]
+            self.mask_script_token(token) + &part[token.len()..]
         });
         let shown = shown.collect();
-        (self.next, self.quoted) = (None, None);
+        (self.pending_password, self.open_quote) = (None, None);
         shown
     }
 
     /// Masks one word of a shell script, in which a quoted password may span words.
-    fn part(&mut self, token: &'a str) -> String {
-        if let Some(quote) = self.quoted {
+    fn mask_script_token(&mut self, token: &'a str) -> String {
+        if let Some(quote) = self.open_quote {
             if token.ends_with(quote) {
-                self.quoted = None;
+                self.open_quote = None;
             }
             return String::new();
         }
-        let shown = self.token(token);
+        let shown = self.mask_token(token);
         let hidden_from = shown.find(HIDDEN).and_then(|at| token.get(at..));
         let quote =
             hidden_from.and_then(|secret| secret.chars().next()).filter(|first| "'\"".contains(*first));
-        self.quoted = quote.filter(|quote| token.matches(*quote).count() == 1);
+        self.open_quote = quote.filter(|quote| token.matches(*quote).count() == 1);
         shown
     }
 
-    fn token(&mut self, token: &'a str) -> String {
-        if token.is_empty() {
+    fn mask_token(&mut self, mask_token: &'a str) -> String {
+        if mask_token.is_empty() {
             return String::new();
         }
-        match self.next.take() {
+        match self.pending_password.take() {
             Some(PasswordPosition::AfterName) => {
-                return match token.split_once(':') {
+                return match mask_token.split_once(':') {
                     Some((name, _)) => format!("{name}:{HIDDEN}"),
-                    None => token.to_owned(),
+                    None => mask_token.to_owned(),
                 };
             }
-            Some(follows) if !token.starts_with('-') => {
+            Some(follows) if !mask_token.starts_with('-') => {
                 self.end_options_after(follows);
                 return HIDDEN.to_owned();
             }
             _ => {}
         }
-        if let Some(name) = assigned(token) {
+        if let Some(name) = assigned_secret_name(mask_token) {
             return format!("{name}={HIDDEN}");
         }
-        if token.starts_with('-') {
-            return self.option(token);
+        if mask_token.starts_with('-') {
+            return self.mask_option(mask_token);
         }
-        let name = token.rsplit('/').next().unwrap_or(token);
-        if WITH_SLASH.contains(&name) || SHORT.iter().any(|(program, ..)| is_called(name, program)) {
+        let name = mask_token.rsplit('/').next().unwrap_or(mask_token);
+        if WITH_SLASH.contains(&name) || SHORT.iter().any(|(program, ..)| matches_program(name, program)) {
             self.program = name;
         }
-        in_address(token, WITH_SLASH.contains(&self.program))
+        mask_address(mask_token, WITH_SLASH.contains(&self.program))
     }
 
     /// After the password of `sshpass`, further options belong to the command that it runs.
@@ -138,12 +138,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn option(&mut self, token: &'a str) -> String {
-        let mut of_program = SHORT.iter().filter(|(program, ..)| is_called(self.program, program));
+    fn mask_option(&mut self, token: &'a str) -> String {
+        let mut of_program = SHORT.iter().filter(|(program, ..)| matches_program(self.program, program));
         if let Some((_, option, follows)) = of_program.find(|(_, option, _)| token.starts_with(option)) {
             let attached = matches!(follows, PasswordPosition::Attached | PasswordPosition::Either);
             match &token[option.len()..] {
-                "" if *follows != PasswordPosition::Attached => self.next = Some(*follows),
+                "" if *follows != PasswordPosition::Attached => self.pending_password = Some(*follows),
                 "" => {}
                 _ if attached => {
                     self.end_options_after(*follows);
@@ -154,33 +154,33 @@ impl<'a> Reader<'a> {
         }
         let name = token.trim_start_matches('-');
         if !token.contains('=') && name.len() > 3 && names_secret(name) {
-            self.next = Some(PasswordPosition::Next);
+            self.pending_password = Some(PasswordPosition::Next);
         }
-        in_address(token, false)
+        mask_address(token, false)
     }
 }
 
-fn is_called(name: &str, program: &str) -> bool {
+fn matches_program(name: &str, program: &str) -> bool {
     program.strip_suffix('*').map_or(name == program, |beginning| name.starts_with(beginning))
 }
 
 /// Whether an option or variable of this name holds a secret itself, rather than its location.
 fn names_secret(name: &str) -> bool {
     let lower = name.to_lowercase();
-    let is_place =
+    let is_location =
         ["file", "path", "dir", "command", "prompt", "stdin", "fd"].iter().any(|end| lower.ends_with(end));
-    is_secret(&lower) && !is_place
+    is_secret(&lower) && !is_location
 }
 
 /// The name in an assignment of a secret, as in `--password=…` and `PGPASSWORD=…`.
-fn assigned(word: &str) -> Option<&str> {
-    let (name, value) = word.split_once('=')?;
+fn assigned_secret_name(arg: &str) -> Option<&str> {
+    let (name, value) = arg.split_once('=')?;
     let is_name = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
     (is_name && !value.is_empty() && names_secret(name.trim_start_matches('-'))).then_some(name)
 }
 
 /// Masks `user:secret@host`, with or without `scheme://`; with `with_slash`, also `user/secret@host`.
-fn in_address(token: &str, with_slash: bool) -> String {
+fn mask_address(token: &str, with_slash: bool) -> String {
     let begin = token.find("://").map_or(0, |at| at + 3);
     let rest = &token[begin..];
     let end = if begin == 0 { rest.len() } else { rest.find('/').unwrap_or(rest.len()) };
@@ -249,7 +249,7 @@ mod tests {
         ];
         let wrong: Vec<_> = cases
             .iter()
-            .map(|(words, shown)| (without_secrets(words.iter().copied()), *shown))
+            .map(|(args, shown)| (without_secrets(args.iter().copied()), *shown))
             .filter(|(is, should)| is != should)
             .collect();
         assert!(wrong.is_empty(), "{wrong:#?}");
@@ -257,9 +257,9 @@ mod tests {
 
     #[test]
     fn a_command_whose_passwords_are_hidden_is_known_as_such() {
-        let command = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
-        for words in [&["app", "--password=hunter2"][..], &["sh", "-c", "PGPASSWORD=hunter2 psql"]] {
-            let mut command = command(words);
+        let command = |args: &[&str]| args.iter().map(|arg| (*arg).to_owned()).collect::<Vec<_>>();
+        for args in [&["app", "--password=hunter2"][..], &["sh", "-c", "PGPASSWORD=hunter2 psql"]] {
+            let mut command = command(args);
             assert!(!lacks_passwords(&command));
             hide_passwords(&mut command);
             assert!(lacks_passwords(&command), "{command:?}");

@@ -178,7 +178,7 @@ impl Fault {
 pub fn parse_start(text: &str) -> Result<Vec<SpannedDependency<StartDependency>>, SyntaxError> {
     let mut found = Vec::new();
     for item in Reader::new(text, Side::Start).items()? {
-        let has = |word| item.modifiers.contains(&word);
+        let has = |modifier| item.modifiers.contains(&modifier);
         let (intermediate, global) = (has("intermediate"), has("global"));
         let kind = match item.kind {
             Kind::Hard => StartKind::Hard { intermediate, global },
@@ -199,7 +199,7 @@ pub fn parse_start(text: &str) -> Result<Vec<SpannedDependency<StartDependency>>
 pub fn parse_stop(text: &str) -> Result<Vec<SpannedDependency<StopDependency>>, SyntaxError> {
     let mut found = Vec::new();
     for item in Reader::new(text, Side::Stop).items()? {
-        let has = |word| item.modifiers.contains(&word);
+        let has = |modifier| item.modifiers.contains(&modifier);
         let value = StopDependency {
             intermediate: has("intermediate"),
             global: has("global"),
@@ -213,7 +213,7 @@ pub fn parse_stop(text: &str) -> Result<Vec<SpannedDependency<StopDependency>>, 
 
 /// Sorts start dependencies into canonical order and removes duplicates.
 pub fn normalise_start(dependencies: &mut Vec<StartDependency>) {
-    dependencies.sort_by(|a, b| (a.kind.head(), &a.on, a.kind).cmp(&(b.kind.head(), &b.on, b.kind)));
+    dependencies.sort_by(|a, b| (a.kind.sort_key(), &a.on, a.kind).cmp(&(b.kind.sort_key(), &b.on, b.kind)));
     dependencies.dedup();
 }
 
@@ -228,7 +228,7 @@ pub fn normalise_stop(dependencies: &mut Vec<StopDependency>) {
 pub fn start_line(dependencies: &[StartDependency]) -> String {
     let mut sorted = dependencies.to_vec();
     normalise_start(&mut sorted);
-    let lists = sorted.chunk_by(|a, b| a.kind.head() == b.kind.head()).map(|list| {
+    let lists = sorted.chunk_by(|a, b| a.kind.sort_key() == b.kind.sort_key()).map(|list| {
         let names: Vec<String> = list.iter().map(StartDependency::inner).collect();
         format!("{}({})", list[0].kind.word(), names.join(","))
     });
@@ -325,10 +325,10 @@ impl StartKind {
     }
 
     /// The sort key of a kind.
-    fn head(&self) -> (usize, &'static str) {
+    fn sort_key(&self) -> (usize, &'static str) {
         let word = self.word();
-        let place = START_KINDS.iter().position(|kind| word.split(':').next() == Some(kind));
-        (place.unwrap_or(START_KINDS.len()), word)
+        let position = START_KINDS.iter().position(|kind| word.split(':').next() == Some(kind));
+        (position.unwrap_or(START_KINDS.len()), word)
     }
 }
 
@@ -344,7 +344,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn read(word: &str, side: Side) -> Option<Self> {
+    fn parse(word: &str, side: Side) -> Option<Self> {
         match (word, side) {
             ("hard", _) => Some(Self::Hard),
             ("weak", Side::Start) => Some(Self::Weak),
@@ -355,7 +355,7 @@ impl Kind {
         }
     }
 
-    fn word(self) -> &'static str {
+    fn keyword(self) -> &'static str {
         match self {
             Self::Hard => "hard",
             Self::Weak => "weak",
@@ -412,7 +412,7 @@ impl<'a> Reader<'a> {
             self.skip_space();
             let Some(next) = self.peek() else { return Ok(items) };
             if matches!(next, '(' | ')' | ',' | ':') {
-                return Err(self.wrong(self.at..self.at + next.len_utf8(), Fault::Stray(next)));
+                return Err(self.error(self.at..self.at + next.len_utf8(), Fault::Stray(next)));
             }
             let (kind, marked) = self.kind()?;
             self.list(kind, marked, &mut items)?;
@@ -423,10 +423,10 @@ impl<'a> Reader<'a> {
     fn kind(&mut self) -> Result<(Kind, bool), SyntaxError> {
         let (word, span) = self.word();
         if word == "exclusion" {
-            return Err(self.wrong(span, Fault::Exclusion));
+            return Err(self.error(span, Fault::Exclusion));
         }
         let unknown = Fault::Kind { word: word.to_owned(), of: self.side };
-        let kind = Kind::read(word, self.side).ok_or_else(|| self.wrong(span.clone(), unknown))?;
+        let kind = Kind::parse(word, self.side).ok_or_else(|| self.error(span.clone(), unknown))?;
         let mut marked = false;
         while self.eat(':') {
             let (word, span) = self.word();
@@ -435,17 +435,17 @@ impl<'a> Reader<'a> {
                 let fault = match inside {
                     Some(inside) => Fault::OtherSide {
                         word: inside,
-                        kind: kind.word(),
-                        right: format!("{}({inside}:NAME)", kind.word()),
+                        kind: kind.keyword(),
+                        right: format!("{}({inside}:NAME)", kind.keyword()),
                     },
                     None => {
-                        Fault::Modifier { word: word.to_owned(), kind: kind.word(), allowed: kind.marks() }
+                        Fault::Modifier { word: word.to_owned(), kind: kind.keyword(), allowed: kind.marks() }
                     }
                 };
-                return Err(self.wrong(span, fault));
+                return Err(self.error(span, fault));
             };
             if marked {
-                return Err(self.wrong(span, Fault::Twice(mark)));
+                return Err(self.error(span, Fault::Twice(mark)));
             }
             marked = true;
         }
@@ -455,7 +455,7 @@ impl<'a> Reader<'a> {
             return Ok((kind, marked));
         }
         let end = span.start + head.len();
-        Err(self.wrong(end..end, Fault::NoOpening(head)))
+        Err(self.error(end..end, Fault::NoOpening(head)))
     }
 
     /// `a,global:b)`
@@ -472,8 +472,8 @@ impl<'a> Reader<'a> {
                     self.at += 1;
                     return Ok(());
                 }
-                Some(other @ ('(' | ':')) => return Err(self.wrong(here..here + 1, Fault::Stray(other))),
-                _ => return Err(self.wrong(end..end, Fault::NoClosing)),
+                Some(other @ ('(' | ':')) => return Err(self.error(here..here + 1, Fault::Stray(other))),
+                _ => return Err(self.error(end..end, Fault::NoClosing)),
             }
         }
     }
@@ -486,29 +486,29 @@ impl<'a> Reader<'a> {
             words.push(self.word());
         }
         let Some((name, name_span)) = words.pop() else {
-            return Err(self.wrong(start..start, Fault::NoName));
+            return Err(self.error(start..start, Fault::NoName));
         };
         let last = words.len().saturating_sub(1);
         let of_type = words.last().is_some_and(|(word, _)| *word == "type");
         let mut modifiers = Vec::new();
-        for (place, (word, span)) in words.into_iter().enumerate() {
+        for (index, (word, span)) in words.into_iter().enumerate() {
             if word == "type" {
-                if place == last {
+                if index == last {
                     continue;
                 }
-                return Err(self.wrong(span, Fault::TypeNotLast));
+                return Err(self.error(span, Fault::TypeNotLast));
             }
             let modifier = self.modifier(kind, word, &span)?;
             if modifiers.contains(&modifier) {
-                return Err(self.wrong(span, Fault::Twice(modifier)));
+                return Err(self.error(span, Fault::Twice(modifier)));
             }
             modifiers.push(modifier);
         }
         if name.is_empty() {
-            return Err(self.wrong(name_span, Fault::NoName));
+            return Err(self.error(name_span, Fault::NoName));
         }
         if let Some(bad) = name.chars().find(|c| matches!(c, '#' | '"' | '\'' | '=')) {
-            return Err(self.wrong(name_span, Fault::BadName { word: name.to_owned(), bad }));
+            return Err(self.error(name_span, Fault::BadName { word: name.to_owned(), bad }));
         }
         let on = if of_type {
             DependencyTarget::Type(TypeName::from(name))
@@ -527,12 +527,12 @@ impl<'a> Reader<'a> {
         let fault = match mark {
             Some(mark) => Fault::OtherSide {
                 word: mark,
-                kind: kind.word(),
-                right: format!("{}:{mark}(NAME)", kind.word()),
+                kind: kind.keyword(),
+                right: format!("{}:{mark}(NAME)", kind.keyword()),
             },
-            None => Fault::Modifier { word: word.to_owned(), kind: kind.word(), allowed },
+            None => Fault::Modifier { word: word.to_owned(), kind: kind.keyword(), allowed },
         };
-        Err(self.wrong(span.clone(), fault))
+        Err(self.error(span.clone(), fault))
     }
 
     fn word(&mut self) -> (&'a str, Range<usize>) {
@@ -558,7 +558,7 @@ impl<'a> Reader<'a> {
         self.at += rest.len() - rest.trim_start().len();
     }
 
-    fn wrong(&self, span: Range<usize>, fault: Fault) -> SyntaxError {
+    fn error(&self, span: Range<usize>, fault: Fault) -> SyntaxError {
         SyntaxError { span, fault }
     }
 }

@@ -54,8 +54,8 @@ pub const HIDDEN: &str = "***";
 #[must_use]
 pub fn is_secret(name: &str) -> bool {
     let name = name.to_lowercase();
-    let words = ["pass", "secret", "token", "community", "credential", "private_key", "api_key", "apikey"];
-    words.iter().any(|word| name.contains(word)) && !name.ends_with("_script")
+    let markers = ["pass", "secret", "token", "community", "credential", "private_key", "api_key", "apikey"];
+    markers.iter().any(|marker| name.contains(marker)) && !name.ends_with("_script")
 }
 
 impl FenceConfig {

@@ -78,7 +78,7 @@ pub fn problems(config: &ClusterConfig) -> Vec<GraphProblem> {
     for node in &graph.nodes {
         graph.check_names(node, types_known, &mut problems);
         graph.check_contradictions(node, &mut problems);
-        graph.check_return(node, &mut problems);
+        graph.check_pullup(node, &mut problems);
     }
     graph.check_servers(&mut problems);
     cycle::check(&graph, &mut problems);
@@ -205,7 +205,7 @@ impl<'a> Graph<'a> {
             apart && self.members_of(&d.on) == [node.at]
         };
         let starts = node.start.iter().enumerate().filter(|(_, d)| !first(d));
-        let starts = starts.map(|(index, d)| (Side::Start, index, &d.on, d.waits()));
+        let starts = starts.map(|(index, d)| (Side::Start, index, &d.on, d.is_hard()));
         let stops = node.stop.iter().enumerate().map(|(index, d)| (Side::Stop, index, &d.on, false));
         for (side, index, on, waits) in starts.chain(stops) {
             let fault = match on {
@@ -258,11 +258,11 @@ impl<'a> Graph<'a> {
         for (index, dependency) in node.start.iter().enumerate() {
             let earlier = &node.start[..index];
             let same = |other: &&StartDependency| other.on == dependency.on;
-            let twice = earlier.iter().filter(same).find(|other| other.kind.is_like(&dependency.kind));
+            let twice = earlier.iter().filter(same).find(|other| other.kind.is_same_kind(&dependency.kind));
             let apart = |kind: StartKind| matches!(kind, StartKind::Dispersion { .. });
             let against = earlier.iter().filter(same).find(|other| {
-                apart(other.kind) && dependency.kind.is_together()
-                    || apart(dependency.kind) && other.kind.is_together()
+                apart(other.kind) && dependency.kind.is_colocating()
+                    || apart(dependency.kind) && other.kind.is_colocating()
             });
             let fault = match (twice, against) {
                 (Some(other), _) => {
@@ -288,7 +288,7 @@ impl<'a> Graph<'a> {
     }
 
     /// Warns about a stop dependency without a pullup: the resource would not start again.
-    fn check_return(&self, node: &Node<'_>, problems: &mut Vec<GraphProblem>) {
+    fn check_pullup(&self, node: &Node<'_>, problems: &mut Vec<GraphProblem>) {
         let at = node.at;
         for (index, dependency) in node.stop.iter().enumerate() {
             let pulled = |other: &StartDependency| {
@@ -314,7 +314,8 @@ impl<'a> Graph<'a> {
     /// Checks that local hard dependencies have a server in common. Each narrows the servers of its
     /// dependants in turn, so this iterates to a fixed point.
     fn check_servers(&self, problems: &mut Vec<GraphProblem>) {
-        let mut left: Vec<BTreeSet<&ServerName>> = self.nodes.iter().map(|node| self.allowed(node)).collect();
+        let mut left: Vec<BTreeSet<&ServerName>> =
+            self.nodes.iter().map(|node| self.allowed_servers(node)).collect();
         let order = cycle::order(self); // dependencies first, so one pass is usually enough
         loop {
             let mut changed = false;
@@ -363,7 +364,7 @@ impl<'a> Graph<'a> {
     }
 
     /// The servers that both a node's list and its pools allow.
-    fn allowed(&self, node: &Node<'a>) -> BTreeSet<&'a ServerName> {
+    fn allowed_servers(&self, node: &Node<'a>) -> BTreeSet<&'a ServerName> {
         if node.pools.is_empty() {
             return node.servers.clone();
         }
@@ -392,17 +393,17 @@ impl<'a> Graph<'a> {
             return format!(
                 "{} runs in {}, {} in {}",
                 node.owner,
-                words(node.pools.iter().map(PoolName::as_str)),
+                quoted_list(node.pools.iter().map(PoolName::as_str)),
                 target.owner,
-                words(target.pools.iter().map(PoolName::as_str)),
+                quoted_list(target.pools.iter().map(PoolName::as_str)),
             );
         }
         format!(
             "{} may run on {}, {} on {}",
             node.owner,
-            words(self.allowed(node).into_iter().map(ServerName::as_str)),
+            quoted_list(self.allowed_servers(node).into_iter().map(ServerName::as_str)),
             target.owner,
-            words(self.allowed(target).into_iter().map(ServerName::as_str)),
+            quoted_list(self.allowed_servers(target).into_iter().map(ServerName::as_str)),
         )
     }
 }
@@ -415,19 +416,19 @@ impl Node<'_> {
 
 impl StartDependency {
     /// Whether R1 does not start without R2.
-    fn waits(&self) -> bool {
+    fn is_hard(&self) -> bool {
         matches!(self.kind, StartKind::Hard { .. })
     }
 }
 
 impl StartKind {
     /// The same kind, whatever its modifiers.
-    fn is_like(&self, other: &Self) -> bool {
+    fn is_same_kind(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
 
     /// Whether it wants R1 on R2's server.
-    fn is_together(&self) -> bool {
+    fn is_colocating(&self) -> bool {
         match self {
             Self::Hard { global, .. } | Self::Weak { global, .. } | Self::Pullup { global, .. } => !global,
             Self::Attraction { .. } => true,
@@ -442,7 +443,7 @@ fn type_of(resource: &ResourceConfig) -> TypeName {
 }
 
 /// "`a`, `b`"
-fn words<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+fn quoted_list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
     if names.is_empty() { "no server".to_owned() } else { names.join(", ") }
 }

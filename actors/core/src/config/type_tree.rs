@@ -173,7 +173,7 @@ impl TypeTree {
     }
 
     fn check_attributes(&self, name: &TypeName, config: &TypeConfig, errors: &mut Vec<TypeError>) {
-        let line = self.built_in_line(&self.ancestry(name));
+        let line = self.built_in_ancestors(&self.ancestry(name));
         let inherited = config.base.clone();
         for (attribute, given) in &config.attributes {
             let fault = self.attribute_fault(&inherited, &line, attribute, given);
@@ -303,7 +303,7 @@ impl TypeTree {
     }
 
     /// The built-in types among these.
-    fn built_in_line(&self, ancestry: &[&str]) -> Vec<&'static ResourceType> {
+    fn built_in_ancestors(&self, ancestry: &[&str]) -> Vec<&'static ResourceType> {
         let built_in = |name: &&&str| self.is_built_in(&TypeName::from(**name));
         ancestry.iter().filter(built_in).filter_map(|name| types::find(name)).collect()
     }
@@ -311,7 +311,7 @@ impl TypeTree {
     /// The type itself if it is built in, or else its nearest built-in ancestor.
     #[must_use]
     pub fn root_of(&self, name: &TypeName) -> Option<&'static ResourceType> {
-        self.built_in_line(&self.ancestry(name)).first().copied()
+        self.built_in_ancestors(&self.ancestry(name)).first().copied()
     }
 
     /// Every attribute of a type, inherited ones too, in the order of their names.
@@ -337,7 +337,7 @@ impl TypeTree {
 
     /// Resolves an attribute, applying the overrides from the root down.
     fn inherited(&self, ancestry: &[&str], name: &str) -> Option<Attribute> {
-        let line = self.built_in_line(ancestry);
+        let line = self.built_in_ancestors(ancestry);
         let mut found = types::attribute_of(&line, name).map(|(of, attribute)| Attribute::of(of, attribute));
         for type_name in ancestry.iter().rev().map(|name| TypeName::from(*name)) {
             let Some(config) = self.types.get(&type_name).and_then(|node| node.own.get(name)) else {
@@ -355,7 +355,7 @@ impl TypeTree {
     #[must_use]
     pub fn presets(&self, type_name: &TypeName) -> BTreeMap<String, Value> {
         let ancestry = self.ancestry(type_name);
-        let line = self.built_in_line(&ancestry);
+        let line = self.built_in_ancestors(&ancestry);
         let changed = self.own_names(&ancestry).filter(|name| types::attribute_of(&line, name).is_some());
         let attributes = changed.filter_map(|name| self.inherited(&ancestry, name));
         attributes.filter_map(|attribute| Some((attribute.name, attribute.default?))).collect()
@@ -390,7 +390,7 @@ impl TypeTree {
             given.iter().filter_map(|(name, value)| self.check_value(type_name, name, value).err()).collect();
         let mut values = BTreeMap::new();
         let ancestry = self.ancestry(type_name);
-        let line = self.built_in_line(&ancestry);
+        let line = self.built_in_ancestors(&ancestry);
         let own = self.own_names(&ancestry).filter(|name| types::attribute_of(&line, name).is_none());
         let own: BTreeSet<&str> = own.collect();
         for attribute in own.into_iter().filter_map(|name| self.inherited(&ancestry, name)) {

@@ -49,7 +49,7 @@ pub fn changes(
             let change = match runs.resources.get(name) {
                 None => ResourceChange::Starts,
                 Some(before)
-                    if here(&before.kind, server) == here(&resource.kind, server)
+                    if for_server(&before.kind, server) == for_server(&resource.kind, server)
                         && before.attributes == resource.attributes =>
                 {
                     return None;
@@ -90,14 +90,15 @@ pub fn reloadable(
         if before.attributes != after.attributes {
             return None;
         }
-        let parameters = changed_parameters(&here(&before.kind, server), &here(&after.kind, server))?;
+        let parameters =
+            changed_parameters(&for_server(&before.kind, server), &for_server(&after.kind, server))?;
         Some((name, parameters))
     });
     asked.collect()
 }
 
 /// A resource's configuration for one server, without the overrides for others.
-fn here(kind: &ResourceKind, server: &ServerName) -> ResourceKind {
+fn for_server(kind: &ResourceKind, server: &ServerName) -> ResourceKind {
     let mut kind = kind.on(server);
     if let ResourceKind::FloatingIp(address) = &mut kind {
         address.per_server.clear();

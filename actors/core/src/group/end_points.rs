@@ -33,16 +33,16 @@ impl EndPointsFile {
     #[must_use]
     pub fn of(resource: &ResourceConfig) -> Option<Self> {
         let is_program = matches!(resource.kind, ResourceKind::Exec(_));
-        is_program.then(|| Self::among(|name| resource.attributes.get(&name.to_uppercase())))?
+        is_program.then(|| Self::from_lookup(|name| resource.attributes.get(&name.to_uppercase())))?
     }
 
     /// The same settings, read from the environment of the resource's programs.
     #[must_use]
     pub fn told(environment: &BTreeMap<String, String>) -> Option<Self> {
-        Self::among(|name| environment.get(&attribute(name)))
+        Self::from_lookup(|name| environment.get(&attribute(name)))
     }
 
-    fn among<'a>(value: impl Fn(&str) -> Option<&'a String>) -> Option<Self> {
+    fn from_lookup<'a>(value: impl Fn(&str) -> Option<&'a String>) -> Option<Self> {
         let (template, file) = (value(TEMPLATE)?.clone(), value(FILE)?.clone());
         Some(Self { template, file, reload: value(RELOAD).cloned() })
     }
@@ -105,7 +105,7 @@ pub fn fill(template: &str, environment: &BTreeMap<String, String>) -> Result<St
     };
     let mut filled = String::with_capacity(template.len());
     for (number, line) in (1..).zip(template.split_inclusive('\n')) {
-        let pieces = pieces(line).ok_or(TemplateFault::Open(number))?;
+        let pieces = split_placeholders(line).ok_or(TemplateFault::Open(number))?;
         let names: BTreeSet<&str> = pieces.iter().filter_map(|(_, name)| *name).collect();
         let is_known = |name: &str| {
             PER_ADDRESS.contains(&name) || [SOCKET, "server"].contains(&name) || own(name).is_some()
@@ -114,7 +114,7 @@ pub fn fill(template: &str, environment: &BTreeMap<String, String>) -> Result<St
             return Err(TemplateFault::Unknown {
                 line: number,
                 name: (*name).into(),
-                known: known(environment),
+                known: known_placeholders(environment),
             });
         }
         let mut write = |address: Option<IpAddr>| {
@@ -150,7 +150,7 @@ pub fn check(template: &str, name: &ResourceName, resource: &ResourceConfig) -> 
 }
 
 /// Splits a line into pairs of text and the placeholder after it; `None` if a placeholder is not closed.
-fn pieces(line: &str) -> Option<Vec<(&str, Option<&str>)>> {
+fn split_placeholders(line: &str) -> Option<Vec<(&str, Option<&str>)>> {
     let (mut pieces, mut rest) = (Vec::new(), line);
     while let Some((text, after)) = rest.split_once("{{") {
         let (name, after) = after.split_once("}}")?;
@@ -161,7 +161,7 @@ fn pieces(line: &str) -> Option<Vec<(&str, Option<&str>)>> {
     Some(pieces)
 }
 
-fn known(environment: &BTreeMap<String, String>) -> String {
+fn known_placeholders(environment: &BTreeMap<String, String>) -> String {
     let own = environment.keys().filter_map(|name| name.strip_prefix(&attribute(""))).map(str::to_lowercase);
     let hidden = [TEMPLATE, FILE, RELOAD, "type", "cardinality_id"];
     let own = own.filter(|name| !hidden.contains(&name.as_str()));
@@ -213,31 +213,32 @@ mod tests {
         assert!(fault("{{PORT}}").starts_with("line 1 has `{{PORT}}`"));
     }
 
-    fn door(attributes: &[(&str, &str)]) -> GroupConfig {
-        let mut door = ResourceConfig::of(ResourceKind::Exec(ExecConfig::of(Vec::new())));
-        door.attributes = attributes.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-        GroupConfig { resources: [("door".into(), door)].into(), ..GroupConfig::default() }
+    fn listener_group(attributes: &[(&str, &str)]) -> GroupConfig {
+        let mut listener = ResourceConfig::of(ResourceKind::Exec(ExecConfig::of(Vec::new())));
+        listener.attributes =
+            attributes.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+        GroupConfig { resources: [("door".into(), listener)].into(), ..GroupConfig::default() }
     }
 
     #[test]
     fn only_what_has_such_a_file_learns_while_it_runs() {
         let file = [("END_POINTS_TEMPLATE", "/t"), ("END_POINTS_FILE", "/f")];
-        let with = |extra: &[(&str, &str)]| door(&[&file[..], extra].concat());
+        let with = |extra: &[(&str, &str)]| listener_group(&[&file[..], extra].concat());
         let learns = |runs: &GroupConfig, new: &GroupConfig| learning(runs, new).into_values().next();
         let before = with(&[("PORT", "1")]);
         assert_eq!(learns(&before, &before), None);
         assert_eq!(learns(&before, &with(&[("PORT", "2")])), Some(false));
         assert_eq!(learns(&before, &with(&[("PORT", "2"), ("END_POINTS_RELOAD", "x")])), Some(true));
         assert_eq!(learns(&before, &with(&[("PORT", "1"), ("END_POINTS_RELOAD", "x")])), None);
-        assert_eq!(learns(&door(&[("PORT", "1")]), &door(&[("PORT", "2")])), None);
-        let elsewhere = door(&[file[0], ("END_POINTS_FILE", "/g"), ("PORT", "2")]);
+        assert_eq!(learns(&listener_group(&[("PORT", "1")]), &listener_group(&[("PORT", "2")])), None);
+        let elsewhere = listener_group(&[file[0], ("END_POINTS_FILE", "/g"), ("PORT", "2")]);
         assert_eq!(learns(&before, &elsewhere), None, "it reads the old file");
     }
 
     #[test]
     fn a_template_is_checked_before_anything_runs() {
-        let door = door(&[("PORT", "1")]).resources.remove(&"door".into()).unwrap();
-        let check = |template: &str| check(template, &"door".into(), &door).is_ok();
+        let listener = listener_group(&[("PORT", "1")]).resources.remove(&"door".into()).unwrap();
+        let check = |template: &str| check(template, &"door".into(), &listener).is_ok();
         assert!(check("{{name}} {{end_point}} {{socket}} {{server}}") && !check("{{host}}"));
     }
 }

@@ -46,7 +46,7 @@ pub struct CallContext<'a> {
 
 #[must_use]
 pub fn variables(situation: &CallContext<'_>) -> BTreeMap<String, String> {
-    let place = situation.config.servers.iter().position(|s| s == situation.server);
+    let position = situation.config.servers.iter().position(|s| s == situation.server);
     let event = match situation.event {
         _ if situation.returned => "RECOVER",
         StartEvent::Start => "START",
@@ -76,8 +76,8 @@ pub fn variables(situation: &CallContext<'_>) -> BTreeMap<String, String> {
     }
     set("CLP_EVENT", event.into());
     set("CLP_DISK", "SUCCESS".into()); // a disk that is not there fails the resource before this one
-    set("CLP_SERVER", if place == Some(0) { "HOME" } else { "OTHER" }.into());
-    set("CLP_PRIORITY", place.map_or(0, |place| place + 1).to_string());
+    set("CLP_SERVER", if position == Some(0) { "HOME" } else { "OTHER" }.into());
+    set("CLP_PRIORITY", position.map_or(0, |position| position + 1).to_string());
     set("CLP_GROUPNAME", situation.group.to_string());
     set("CLP_RESOURCENAME", situation.resource.to_string());
     set("CLP_OSNAME", "Linux".into());
@@ -96,7 +96,7 @@ pub fn variables(situation: &CallContext<'_>) -> BTreeMap<String, String> {
         set("CLP_SERVER_PREV", previous.to_string());
     }
     let restart = if situation.with_group { "GROUPRESTART" } else { "RESOURCERESTART" };
-    let factor = situation.stopping.map(factor);
+    let factor = situation.stopping.map(clp_factor);
     if let Some(factor) = factor.or(situation.restarting.then_some(restart)) {
         set("CLP_FACTOR", factor.into());
         let last = match situation.after {
@@ -119,9 +119,9 @@ pub fn address_list(addresses: &[IpAddr]) -> String {
 /// down.
 fn end_points(situation: &CallContext<'_>) -> Vec<String> {
     let attributes = situation.config.resources.get(situation.resource).map(|resource| &resource.attributes);
-    let told = |name: &str| attributes.and_then(|attributes| attributes.get(name));
-    let Some(port) = told("PORT").and_then(|port| port.parse::<u16>().ok()) else { return Vec::new() };
-    let socket = told("SOCKET").map(|path| format!("unix:{path}"));
+    let lookup = |name: &str| attributes.and_then(|attributes| attributes.get(name));
+    let Some(port) = lookup("PORT").and_then(|port| port.parse::<u16>().ok()) else { return Vec::new() };
+    let socket = lookup("SOCKET").map(|path| format!("unix:{path}"));
     let tcp = situation.addresses.iter().map(|address| format!("tcp:{}", SocketAddr::new(*address, port)));
     socket.into_iter().chain(tcp).collect()
 }
@@ -134,7 +134,7 @@ pub(super) fn attribute(name: &str) -> String {
 
 /// The value of `CLP_FACTOR`. Reasons that CLUSTERPRO lacks, such as dependencies and server pools, map to an
 /// ordinary stop, and failures map to a failover.
-fn factor(why: &Reason) -> &'static str {
+fn clp_factor(why: &Reason) -> &'static str {
     match why {
         Reason::ClusterStopping => "CLUSTERSHUTDOWN",
         Reason::ServerLeaving { .. } => "SERVERSHUTDOWN",
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
     use crate::config::{Automatic, ExecConfig, InstanceOf, ResourceConfig, Startup};
 
-    fn told(server: &str, event: StartEvent, stopping: Option<&Reason>) -> BTreeMap<String, String> {
+    fn env_for(server: &str, event: StartEvent, stopping: Option<&Reason>) -> BTreeMap<String, String> {
         let config = GroupConfig {
             comment: String::new(),
             servers: vec!["kiki".into(), "lala".into()],
@@ -237,18 +237,18 @@ mod tests {
 
     #[test]
     fn attributes_arrive_by_the_names_that_action_scripts_know() {
-        let told = instance(&[("svc_name", "orders"), ("port-no", "1521")], false);
-        assert_eq!((told["_CRS_SVC_NAME"].as_str(), told["_CRS_PORT_NO"].as_str()), ("orders", "1521"));
-        assert_eq!((told["_CRS_NAME"].as_str(), told["_CRS_CARDINALITY_ID"].as_str()), ("svc", "2"));
-        assert_eq!(told["_CRS_TYPE"], "oracle.service");
-        assert!(!told.contains_key("CLP_FACTOR"));
+        let env = instance(&[("svc_name", "orders"), ("port-no", "1521")], false);
+        assert_eq!((env["_CRS_SVC_NAME"].as_str(), env["_CRS_PORT_NO"].as_str()), ("orders", "1521"));
+        assert_eq!((env["_CRS_NAME"].as_str(), env["_CRS_CARDINALITY_ID"].as_str()), ("svc", "2"));
+        assert_eq!(env["_CRS_TYPE"], "oracle.service");
+        assert!(!env.contains_key("CLP_FACTOR"));
     }
 
     #[test]
     fn no_attribute_overrides_tasuki_variables() {
-        let told = instance(&[("name", "other"), ("type", "other"), ("cardinality_id", "9")], false);
-        assert_eq!((told["_CRS_NAME"].as_str(), told["_CRS_CARDINALITY_ID"].as_str()), ("svc", "2"));
-        assert_eq!(told["_CRS_TYPE"], "oracle.service");
+        let env = instance(&[("name", "other"), ("type", "other"), ("cardinality_id", "9")], false);
+        assert_eq!((env["_CRS_NAME"].as_str(), env["_CRS_CARDINALITY_ID"].as_str()), ("svc", "2"));
+        assert_eq!(env["_CRS_TYPE"], "oracle.service");
     }
 
     #[test]
@@ -257,7 +257,7 @@ mod tests {
     }
 
     /// The environment of `db` on lala, after `change` is applied to a default context.
-    fn told_at(change: impl FnOnce(&mut CallContext<'_>)) -> BTreeMap<String, String> {
+    fn env_with(change: impl FnOnce(&mut CallContext<'_>)) -> BTreeMap<String, String> {
         let config = GroupConfig { servers: vec!["kiki".into(), "lala".into()], ..GroupConfig::default() };
         let (group, resource, server) = ("web".into(), "db".into(), "lala".into());
         let mut situation = CallContext {
@@ -281,22 +281,22 @@ mod tests {
 
     #[test]
     fn a_stop_script_knows_what_becomes_of_the_machine() {
-        for (after, word) in [
+        for (after, expected) in [
             (AfterStop::Nothing, "NONE"),
             (AfterStop::Reboot, "REBOOT"),
             (AfterStop::Reset, "REBOOT"),
             (AfterStop::PowerOff, "HALT"),
         ] {
-            let told = told_at(|of| (of.after, of.stopping) = (after, Some(&Reason::ClusterStopping)));
-            assert_eq!(told["CLP_LASTACTION"], word);
+            let env = env_with(|of| (of.after, of.stopping) = (after, Some(&Reason::ClusterStopping)));
+            assert_eq!(env["CLP_LASTACTION"], expected);
         }
-        assert!(!told_at(|of| of.after = AfterStop::Reboot).contains_key("CLP_LASTACTION"), "at a start");
+        assert!(!env_with(|of| of.after = AfterStop::Reboot).contains_key("CLP_LASTACTION"), "at a start");
     }
 
     #[test]
     fn a_restart_of_the_whole_group_has_its_own_word() {
-        let told = told_at(|of| (of.restarting, of.with_group) = (true, true));
-        assert_eq!(told["CLP_FACTOR"], "GROUPRESTART");
+        let env = env_with(|of| (of.restarting, of.with_group) = (true, true));
+        assert_eq!(env["CLP_FACTOR"], "GROUPRESTART");
     }
 
     #[test]
@@ -307,11 +307,11 @@ mod tests {
         listener.attributes = own.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let config = GroupConfig { resources: [("db".into(), listener)].into(), ..GroupConfig::default() };
         let addresses = vec![IpAddr::from([10, 1, 0, 91]), IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, 0x85])];
-        let told = told_at(|of| of.addresses.clone_from(&addresses));
-        assert_eq!(told["TASUKI_ADDRESSES"], "10.1.0.91 fd00::85");
-        assert!(!told.contains_key("TASUKI_END_POINTS"), "it has no port");
+        let env = env_with(|of| of.addresses.clone_from(&addresses));
+        assert_eq!(env["TASUKI_ADDRESSES"], "10.1.0.91 fd00::85");
+        assert!(!env.contains_key("TASUKI_END_POINTS"), "it has no port");
         let (group, resource, server) = ("lsnr#1".into(), "db".into(), "lala".into());
-        let told = variables(&CallContext {
+        let env = variables(&CallContext {
             group: &group,
             config: &config,
             resource: &resource,
@@ -327,19 +327,19 @@ mod tests {
             addresses,
         });
         let points = "unix:/run/lsnr.sock tcp:10.1.0.91:1521 tcp:[fd00::85]:1521";
-        assert_eq!(told["TASUKI_END_POINTS"], points);
+        assert_eq!(env["TASUKI_END_POINTS"], points);
     }
 
     #[test]
     fn a_server_that_is_back_recovers() {
-        let told = told_at(|of| of.returned = true);
-        assert_eq!((told["CLP_EVENT"].as_str(), told["CLP_SERVER"].as_str()), ("RECOVER", "OTHER"));
+        let env = env_with(|of| of.returned = true);
+        assert_eq!((env["CLP_EVENT"].as_str(), env["CLP_SERVER"].as_str()), ("RECOVER", "OTHER"));
     }
 
     #[test]
     fn every_stop_has_the_word_of_its_kind() {
         let (server, resource) = (|| ServerName::from("kiki"), || ResourceName::from("db"));
-        for (why, word) in [
+        for (why, expected) in [
             (Reason::ClusterStopping, "CLUSTERSHUTDOWN"),
             (Reason::ServerLeaving { server: server() }, "SERVERSHUTDOWN"),
             (Reason::OperatorStopped { by: "me".into() }, "GROUPSTOP"),
@@ -350,23 +350,23 @@ mod tests {
             (Reason::ResourceFailed { resource: resource(), server: server() }, "GROUPFAILOVER"),
             (Reason::MonitorFound { monitor: "m".into(), server: server() }, "GROUPFAILOVER"),
         ] {
-            assert_eq!(told("kiki", StartEvent::Start, Some(&why))["CLP_FACTOR"], word, "{why}");
+            assert_eq!(env_for("kiki", StartEvent::Start, Some(&why))["CLP_FACTOR"], expected, "{why}");
         }
     }
 
     #[test]
     fn at_home_after_a_start() {
-        let told = told("kiki", StartEvent::Start, None);
-        assert_eq!(told["CLP_EVENT"], "START");
-        assert_eq!((told["CLP_SERVER"].as_str(), told["CLP_PRIORITY"].as_str()), ("HOME", "1"));
-        assert!(!told.contains_key("CLP_SERVER_PREV") && !told.contains_key("CLP_FACTOR"));
+        let env = env_for("kiki", StartEvent::Start, None);
+        assert_eq!(env["CLP_EVENT"], "START");
+        assert_eq!((env["CLP_SERVER"].as_str(), env["CLP_PRIORITY"].as_str()), ("HOME", "1"));
+        assert!(!env.contains_key("CLP_SERVER_PREV") && !env.contains_key("CLP_FACTOR"));
     }
 
     #[test]
     fn elsewhere_after_a_failover_and_the_stop_sees_the_event_of_its_start() {
         let moved = Reason::OperatorMoved { by: "me".into() };
-        let told = told("lala", StartEvent::Failover, Some(&moved));
-        assert_eq!((told["CLP_EVENT"].as_str(), told["CLP_SERVER"].as_str()), ("FAILOVER", "OTHER"));
-        assert_eq!((told["CLP_SERVER_PREV"].as_str(), told["CLP_FACTOR"].as_str()), ("kiki", "GROUPMOVE"));
+        let env = env_for("lala", StartEvent::Failover, Some(&moved));
+        assert_eq!((env["CLP_EVENT"].as_str(), env["CLP_SERVER"].as_str()), ("FAILOVER", "OTHER"));
+        assert_eq!((env["CLP_SERVER_PREV"].as_str(), env["CLP_FACTOR"].as_str()), ("kiki", "GROUPMOVE"));
     }
 }

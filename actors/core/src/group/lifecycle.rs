@@ -55,16 +55,16 @@ struct MonitorRecovery {
     /// Restarts used here.
     restarts: u32,
     /// The registry has counters to reset once the targets are stable.
-    counted: bool,
+    has_counters: bool,
     /// It has reported a failure, and no recovery since.
-    bad: bool,
+    failing: bool,
     /// The resources that it recovers. Empty until its first failure, which means all of them.
     targets: Vec<ResourceName>,
     /// A persistent failure (detail, restart limit) that arrived during another operation and is handled
     /// after it.
-    waits: Option<(String, u32)>,
+    deferred: Option<(String, u32)>,
     /// The time of its last failure or recovery.
-    last: Timestamp,
+    last_change: Timestamp,
 }
 
 /// One group on its owner.
@@ -84,9 +84,9 @@ pub struct Lifecycle {
     restart: BTreeSet<ResourceName>,
     failed: Option<FailedResource>,
     /// The time of the next attempt after retries were used up.
-    again: Option<Timestamp>,
+    retry_at: Option<Timestamp>,
     /// The missing prerequisite that was reported last.
-    told: Option<(ResourceName, String)>,
+    reported_missing: Option<(ResourceName, String)>,
 }
 
 impl Lifecycle {
@@ -102,8 +102,8 @@ impl Lifecycle {
             let count = by.get(server)?;
             let findings = MonitorRecovery {
                 restarts: count.retries,
-                counted: true,
-                last: now,
+                has_counters: true,
+                last_change: now,
                 ..MonitorRecovery::default()
             };
             Some((name.clone(), findings))
@@ -119,8 +119,8 @@ impl Lifecycle {
             monitors,
             restart: BTreeSet::new(),
             failed: None,
-            again: None,
-            told: None,
+            retry_at: None,
+            reported_missing: None,
         }
     }
 
@@ -174,7 +174,7 @@ impl Lifecycle {
     /// The time of the next automatic attempt; `None` if the group has not failed, or has failed permanently.
     #[must_use]
     pub fn next_try(&self) -> Option<Timestamp> {
-        self.again.filter(|_| self.failed.is_some())
+        self.retry_at.filter(|_| self.failed.is_some())
     }
 
     /// The next timer: a resource's retry, or the deadline for its first successful check.
@@ -198,7 +198,7 @@ impl Lifecycle {
     /// Whether a monitor is restarting the whole group.
     #[must_use]
     pub fn restarts_whole_group(&self) -> bool {
-        let whole = |found: &MonitorRecovery| found.bad && found.targets.len() == self.resources.len();
+        let whole = |found: &MonitorRecovery| found.failing && found.targets.len() == self.resources.len();
         self.resources.len() > 1 && !self.restart.is_empty() && self.monitors.values().any(whole)
     }
 
@@ -224,7 +224,7 @@ impl Lifecycle {
         let mut actions = Vec::new();
         match event {
             Event::Begin { running } if self.phase == Phase::Waiting => {
-                let up: Vec<_> = running.iter().map(|name| (name, self.in_service(name))).collect();
+                let up: Vec<_> = running.iter().map(|name| (name, self.running_state(name))).collect();
                 for resource in self.resources.values_mut() {
                     (resource.state, resource.since) = (ResourceState::Offline, now);
                 }
@@ -233,22 +233,22 @@ impl Lifecycle {
                     (resource.state, resource.detail) = (state, detail);
                 }
                 self.phase = Phase::Up;
-                self.restart = self.on_lost_disks();
+                self.restart = self.affected_by_lost_disks();
             }
             Event::Configured(config) if self.phase == Phase::Up => {
-                if !self.configured(*config, now, &mut actions) {
+                if !self.reconfigure(*config, now, &mut actions) {
                     return Vec::new();
                 }
             }
             Event::Reloaded(name, kind) => {
-                self.reloaded(&name, &kind);
+                self.on_reloaded(&name, &kind);
                 return Vec::new();
             }
             Event::OtherAddresses(name) => {
                 let learns = self.is_wanted_up(&name) && !self.restart.contains(&name);
                 return if learns { vec![Action::Reload(name)] } else { Vec::new() };
             }
-            Event::LearnsByAStart(name) if self.is_wanted_up(&name) => self.learns_by_a_start(&name),
+            Event::LearnsByAStart(name) if self.is_wanted_up(&name) => self.restart_to_reload(&name),
             Event::Release if matches!(self.phase, Phase::Up | Phase::Waiting) => {
                 // If released before `Begin`, the resources' states are unknown, so all are stopped. A stop
                 // that failed during a monitor's restart is retried.
@@ -260,29 +260,29 @@ impl Lifecycle {
                 }
                 self.phase = Phase::Down;
                 self.restart.clear();
-                (self.failed, self.again) = (None, None);
+                (self.failed, self.retry_at) = (None, None);
             }
-            Event::Started(name) if self.is(&name, ResourceState::OnlinePending) => {
-                self.started(&name, now);
+            Event::Started(name) if self.is_in_state(&name, ResourceState::OnlinePending) => {
+                self.on_started(&name, now);
             }
-            Event::Stopped(name) if self.is(&name, ResourceState::OfflinePending) => {
-                self.set(&name, ResourceState::Offline, "", now);
+            Event::Stopped(name) if self.is_in_state(&name, ResourceState::OfflinePending) => {
+                self.set_state(&name, ResourceState::Offline, "", now);
             }
-            Event::StartFailed(name, why) if self.is(&name, ResourceState::OnlinePending) => {
-                self.start_failed(&name, FailureKind::Start, why, now, &mut actions);
+            Event::StartFailed(name, why) if self.is_in_state(&name, ResourceState::OnlinePending) => {
+                self.on_start_failed(&name, FailureKind::Start, why, now, &mut actions);
             }
-            Event::Unfit(name, why) if self.is(&name, ResourceState::OnlinePending) => {
-                self.spend_retries(&name);
-                self.start_failed(&name, FailureKind::Start, why, now, &mut actions);
+            Event::Unfit(name, why) if self.is_in_state(&name, ResourceState::OnlinePending) => {
+                self.exhaust_retries(&name);
+                self.on_start_failed(&name, FailureKind::Start, why, now, &mut actions);
             }
-            Event::Misconfigured(name, why) if self.is(&name, ResourceState::OnlinePending) => {
-                self.start_failed(&name, FailureKind::Misconfigured, why, now, &mut actions);
+            Event::Misconfigured(name, why) if self.is_in_state(&name, ResourceState::OnlinePending) => {
+                self.on_start_failed(&name, FailureKind::Misconfigured, why, now, &mut actions);
             }
             Event::Ended(name, why) if self.settles(&name) => {
-                self.start_failed(&name, FailureKind::Start, why, now, &mut actions);
+                self.on_start_failed(&name, FailureKind::Start, why, now, &mut actions);
             }
             Event::Checked(name, state, detail) if self.settles(&name) && self.phase == Phase::Up => {
-                if !self.settling(&name, &state, detail, now) {
+                if !self.on_startup_check(&name, &state, detail, now) {
                     return Vec::new();
                 }
             }
@@ -290,26 +290,28 @@ impl Lifecycle {
                 if self.is_wanted_up(&name) =>
             {
                 if self.restart.contains(&name) {
-                    self.set(&name, ResourceState::OnlineFailure, why, now); // stopped in its turn anyway
+                    self.set_state(&name, ResourceState::OnlineFailure, why, now); // stopped in its turn anyway
                 } else {
-                    self.start_failed(&name, FailureKind::Ended, why, now, &mut actions);
+                    self.on_start_failed(&name, FailureKind::Ended, why, now, &mut actions);
                 }
             }
             Event::Checked(name, state, detail) if self.is_wanted_up(&name) => {
-                if !self.checked(&name, &state, detail, now) {
+                if !self.on_checked(&name, &state, detail, now) {
                     return Vec::new();
                 }
             }
             Event::Missing(name, what) => {
-                if !self.misses(&name, what) {
+                if !self.set_missing_prerequisite(&name, what) {
                     return Vec::new();
                 }
             }
             Event::Found { monitor, resources, why, restarts, stands } if self.phase == Phase::Up => {
-                let new = !self.monitors.get(&monitor).is_some_and(|findings| findings.bad);
+                let new = !self.monitors.get(&monitor).is_some_and(|findings| findings.failing);
                 if !self.on_monitor_failed(&monitor, &resources, &why, restarts, now, &mut actions) {
                     let findings = self.monitors.get_mut(&monitor).filter(|_| stands && new);
-                    findings.into_iter().for_each(|findings| findings.waits = Some((why.clone(), restarts)));
+                    findings
+                        .into_iter()
+                        .for_each(|findings| findings.deferred = Some((why.clone(), restarts)));
                     return Vec::new();
                 }
             }
@@ -319,19 +321,19 @@ impl Lifecycle {
                 }
             }
             Event::Reset => {
-                self.reset();
+                self.reset_counters();
                 // An operator's reset retries a failed group at once.
                 if self.failed.is_none() {
                     return Vec::new();
                 }
-                self.try_again(now);
+                self.retry_failed(now);
             }
-            Event::StopFailed(name, why) if self.is(&name, ResourceState::OfflinePending) => {
-                self.stop_failed(&name, why, now, &mut actions);
+            Event::StopFailed(name, why) if self.is_in_state(&name, ResourceState::OfflinePending) => {
+                self.on_stop_failed(&name, why, now, &mut actions);
             }
             Event::Tick => {
-                actions = self.steady(now);
-                if !self.try_what_is_due(now, &mut actions) {
+                actions = self.reset_stable_counters(now);
+                if !self.run_due_timers(now, &mut actions) {
                     return actions;
                 }
             }
@@ -339,15 +341,15 @@ impl Lifecycle {
         }
         match self.phase {
             Phase::Up => {
-                self.found_meanwhile(now, &mut actions);
+                self.handle_deferred_failures(now, &mut actions);
                 self.restart_next(now, &mut actions);
-                self.forget_what_left();
+                self.prune_removed();
                 self.start_next(now, &mut actions);
             }
             Phase::Down => self.stop_next(now, &mut actions),
             Phase::Waiting | Phase::Released => {}
         }
-        self.as_configured(&actions);
+        self.refresh_config_for_starts(&actions);
         actions.push(Action::Report);
         self.report_missing_prerequisite(&mut actions);
         if self.phase == Phase::Down && self.resources.values().all(|r| r.state == ResourceState::Offline) {
@@ -357,11 +359,17 @@ impl Lifecycle {
         actions
     }
 
-    fn is(&self, name: &ResourceName, state: ResourceState) -> bool {
+    fn is_in_state(&self, name: &ResourceName, state: ResourceState) -> bool {
         self.resources.get(name).is_some_and(|r| r.state == state)
     }
 
-    fn set(&mut self, name: &ResourceName, state: ResourceState, detail: impl Into<String>, now: Timestamp) {
+    fn set_state(
+        &mut self,
+        name: &ResourceName,
+        state: ResourceState,
+        detail: impl Into<String>,
+        now: Timestamp,
+    ) {
         if let Some(resource) = self.resources.get_mut(name) {
             resource.set(state, detail, now);
         }

@@ -42,7 +42,7 @@ impl Operation {
     }
 
     /// Whether it starts or stops the instance itself, which then gets no notification of it.
-    fn is_whole(self) -> bool {
+    fn is_start_or_stop(self) -> bool {
         matches!(self, Self::Start | Self::Stop)
     }
 }
@@ -117,7 +117,7 @@ impl State {
     #[must_use]
     pub fn changes_role(&self, resource: &str, server: &ServerName) -> bool {
         let mut changes = self.role_changes(resource).into_iter();
-        changes.any(|change| !change.operation.is_whole() && change.server == *server)
+        changes.any(|change| !change.operation.is_start_or_stop() && change.server == *server)
     }
 
     /// Whether all running instances have acknowledged the pre-notification of a change.
@@ -131,7 +131,7 @@ impl State {
         let (up, _) = self.roles(resource);
         let is_there = |server: &ServerName| self.presence(server).is_some_and(|presence| presence.up);
         let mut concerned =
-            up.into_iter().filter(|server| !change.operation.is_whole() || **server != change.server);
+            up.into_iter().filter(|server| !change.operation.is_start_or_stop() || **server != change.server);
         concerned.all(|server| !is_there(server) || has_heard(server))
     }
 
@@ -217,33 +217,37 @@ impl State {
             .filter(|instance| !instance.is_role)
             .map(|instance| (instance.server, instance.number.saturating_sub(1)))
             .collect();
-        let list = |words: Vec<String>| if words.is_empty() { " ".to_owned() } else { words.join(" ") };
-        let mut told = BTreeMap::new();
-        let mut tell = |name: &str, servers: Vec<&ServerName>| {
+        let list = |items: Vec<String>| if items.is_empty() { " ".to_owned() } else { items.join(" ") };
+        let mut variables = BTreeMap::new();
+        let mut set_list = |name: &str, servers: Vec<&ServerName>| {
             let instance = |server: &&ServerName| {
                 format!("{resource}:{}", numbers.get(*server).copied().unwrap_or_default())
             };
-            told.insert(format!("{name}_resource"), list(servers.iter().map(instance).collect()));
-            told.insert(format!("{name}_uname"), list(servers.iter().map(ToString::to_string).collect()));
+            variables.insert(format!("{name}_resource"), list(servers.iter().map(instance).collect()));
+            variables
+                .insert(format!("{name}_uname"), list(servers.iter().map(ToString::to_string).collect()));
         };
         for one in Operation::ALL {
-            tell(
+            set_list(
                 one.word(),
                 plan.iter().filter(|(same, _)| *same == one).map(|(_, server)| *server).collect(),
             );
         }
         let others: Vec<&ServerName> = up.difference(promoted).copied().collect();
         let promoted: Vec<&ServerName> = promoted.iter().copied().collect();
-        tell("active", up.iter().copied().collect());
-        tell("inactive", numbers.keys().copied().filter(|server| !up.contains(server)).collect());
+        set_list("active", up.iter().copied().collect());
+        set_list("inactive", numbers.keys().copied().filter(|server| !up.contains(server)).collect());
         for (name, servers) in
             [("master", &promoted), ("promoted", &promoted), ("slave", &others), ("unpromoted", &others)]
         {
-            tell(name, servers.clone());
+            set_list(name, servers.clone());
         }
-        told.insert("type".to_owned(), when.to_owned());
-        told.insert("operation".to_owned(), operation.word().to_owned());
-        told.into_iter().map(|(name, value)| (format!("OCF_RESKEY_CRM_meta_notify_{name}"), value)).collect()
+        variables.insert("type".to_owned(), when.to_owned());
+        variables.insert("operation".to_owned(), operation.word().to_owned());
+        variables
+            .into_iter()
+            .map(|(name, value)| (format!("OCF_RESKEY_CRM_meta_notify_{name}"), value))
+            .collect()
     }
 
     /// Whether a change has taken effect.
@@ -272,13 +276,13 @@ pub enum Notice {
 /// The notifications that one instance's agent has received.
 #[derive(Clone, Debug, Default)]
 pub struct NotificationState {
-    before: BTreeSet<RoleChange>,
+    pending: BTreeSet<RoleChange>,
     /// The promoted server that it was last notified of.
-    follows: Option<ServerName>,
+    known_primary: Option<ServerName>,
     /// The server that was demoted, until another is promoted.
     demoted: Option<ServerName>,
     /// The servers whose promotion has failed since then.
-    refused: BTreeSet<ServerName>,
+    failed_promotions: BTreeSet<ServerName>,
 }
 
 impl NotificationState {
@@ -286,18 +290,18 @@ impl NotificationState {
     #[must_use]
     pub fn next(&self, state: &State, resource: &str, server: &ServerName) -> Option<Notice> {
         let now = state.role_changes(resource);
-        if let Some(over) = self.before.iter().find(|one| !now.contains(*one)) {
+        if let Some(over) = self.pending.iter().find(|one| !now.contains(*one)) {
             let done = state.is_done(resource, over);
             return Some(if done { Notice::After(over.clone()) } else { Notice::Over(over.clone()) });
         }
-        let own = |one: &RoleChange| one.operation.is_whole() && one.server == *server;
-        if let Some(new) = now.into_iter().find(|one| !self.before.contains(one) && !own(one)) {
+        let own = |one: &RoleChange| one.operation.is_start_or_stop() && one.server == *server;
+        if let Some(new) = now.into_iter().find(|one| !self.pending.contains(one) && !own(one)) {
             return Some(Notice::Before(new));
         }
         // Also notify an instance that was down at the time of the promotion.
         let promoted =
             state.instances(resource).find(|one| one.is_role && one.state == ResourceState::Online)?;
-        (self.follows.as_ref() != Some(promoted.server)).then(|| {
+        (self.known_primary.as_ref() != Some(promoted.server)).then(|| {
             let (server, epoch) = (promoted.server.clone(), promoted.epoch);
             Notice::After(RoleChange { operation: Operation::Promote, server, epoch })
         })
@@ -306,24 +310,24 @@ impl NotificationState {
     /// Records a notification as delivered or skipped. Returns whether the acknowledgement note has changed.
     pub fn heard(&mut self, notice: &Notice) -> bool {
         match notice {
-            Notice::Before(change) => return self.before.insert(change.clone()),
+            Notice::Before(change) => return self.pending.insert(change.clone()),
             Notice::After(change) if change.operation == Operation::Promote => {
-                (self.follows, self.demoted) = (Some(change.server.clone()), None);
+                (self.known_primary, self.demoted) = (Some(change.server.clone()), None);
             }
             Notice::After(change) if change.operation != Operation::Start => {
                 // A failed promotion is also followed by a demotion, which is no switchover.
-                let had_role = self.follows.take_if(|follows| *follows == change.server);
+                let had_role = self.known_primary.take_if(|follows| *follows == change.server);
                 if had_role.is_some() && change.operation == Operation::Demote {
-                    (self.demoted, self.refused) = (had_role, BTreeSet::new());
+                    (self.demoted, self.failed_promotions) = (had_role, BTreeSet::new());
                 }
             }
             Notice::Over(change) if change.operation == Operation::Promote => {
-                self.refused.insert(change.server.clone());
+                self.failed_promotions.insert(change.server.clone());
             }
             Notice::After(_) | Notice::Over(_) => {}
         }
         let (Notice::Before(change) | Notice::After(change) | Notice::Over(change)) = notice;
-        self.before.remove(change)
+        self.pending.remove(change)
     }
 
     /// The server from which a promotion on `to` takes over the role. An agent may refuse a switchover if it
@@ -331,13 +335,13 @@ impl NotificationState {
     /// and counts as lost.
     #[must_use]
     pub fn hands_over(&self, to: &ServerName) -> Option<&ServerName> {
-        self.demoted.as_ref().filter(|_| !self.refused.contains(to))
+        self.demoted.as_ref().filter(|_| !self.failed_promotions.contains(to))
     }
 
     /// The value of the acknowledgement note; `None` if no change is pending.
     #[must_use]
     pub fn noted(&self) -> Option<String> {
-        let all: Vec<String> = self.before.iter().map(ToString::to_string).collect();
+        let all: Vec<String> = self.pending.iter().map(ToString::to_string).collect();
         (!all.is_empty()).then(|| all.join(", "))
     }
 }

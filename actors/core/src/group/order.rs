@@ -98,8 +98,8 @@ impl GroupOrder {
         let mut done = BTreeSet::new();
         for start in self.needs.keys() {
             let mut path = Vec::new();
-            if let Some(circle) = self.walk(start, &mut path, &mut done) {
-                return Some(circle);
+            if let Some(cycle) = self.walk(start, &mut path, &mut done) {
+                return Some(cycle);
             }
         }
         None
@@ -112,9 +112,9 @@ impl GroupOrder {
         done: &mut BTreeSet<ResourceName>,
     ) -> Option<Vec<ResourceName>> {
         if let Some(from) = path.iter().position(|seen| seen == at) {
-            let mut circle = path[from..].to_vec();
-            circle.push(at.clone());
-            return Some(circle);
+            let mut cycle = path[from..].to_vec();
+            cycle.push(at.clone());
+            return Some(cycle);
         }
         if !done.insert(at.clone()) {
             return None;
@@ -123,9 +123,9 @@ impl GroupOrder {
         for next in self.needs(at) {
             // `done` also holds nodes on the current path, so check the path first.
             if path.contains(next) || !done.contains(next) {
-                let circle = self.walk(next, path, done);
-                if circle.is_some() {
-                    return circle;
+                let cycle = self.walk(next, path, done);
+                if cycle.is_some() {
+                    return cycle;
                 }
             }
         }
@@ -150,8 +150,8 @@ mod tests {
 
     #[test]
     fn a_cycle_is_shown_with_its_path() {
-        let circle = order(&[("a", &["b"]), ("b", &["c"]), ("c", &["b"])]).circle();
-        let names: Vec<String> = circle.into_iter().flatten().map(|n| n.to_string()).collect();
+        let cycle = order(&[("a", &["b"]), ("b", &["c"]), ("c", &["b"])]).circle();
+        let names: Vec<String> = cycle.into_iter().flatten().map(|n| n.to_string()).collect();
         assert_eq!(names, ["b", "c", "b"]);
     }
 

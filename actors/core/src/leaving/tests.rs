@@ -62,7 +62,7 @@ impl Story {
         story
     }
 
-    fn tell(&mut self, author: Author, command: Command) {
+    fn submit(&mut self, author: Author, command: Command) {
         let lineage = self.0.lineage.clone();
         let (at, read) = (WallTime(100), Vec::new());
         let proposal = Proposal { id: None, author, at, lineage, read, reason: None, command };
@@ -71,15 +71,15 @@ impl Story {
     }
 
     pub(crate) fn operator(&mut self, command: Command) {
-        self.tell(Author::Operator("mei".into()), command);
+        self.submit(Author::Operator("mei".into()), command);
     }
 
     pub(crate) fn leader(&mut self, command: Command) {
-        self.tell(Author::Leader("momo".into()), command);
+        self.submit(Author::Leader("momo".into()), command);
     }
 
     pub(crate) fn server(&mut self, name: &str, command: Command) {
-        self.tell(Author::Server(name.into()), command);
+        self.submit(Author::Server(name.into()), command);
     }
 
     fn start(&mut self, name: &str, incarnation: u64) {
@@ -215,7 +215,7 @@ fn a_server_that_left_over_a_failure_comes_back_and_one_that_was_shut_down_does_
     story.server("kiki", stopped);
     story.start("kiki", 2);
     assert_eq!(story.all(), [Leave::Stays; 3]);
-    story.tell(
+    story.submit(
         Author::Server("kiki".into()),
         Command::ServerLeave { server: "kiki".into(), after: AfterStop::Nothing },
     );

@@ -90,8 +90,8 @@ pub fn room(detect: Duration) -> Duration {
 /// The lowest value that the settings allow.
 #[must_use]
 pub fn allowed(settings: &ClusterSettings) -> Duration {
-    let said = settings.least_detect.unwrap_or(LEAST);
-    if settings.votes.tie_break == TieBreak::None { said } else { said.max(LEAST_WITH_TIE_BREAK) }
+    let configured = settings.least_detect.unwrap_or(LEAST);
+    if settings.votes.tie_break == TieBreak::None { configured } else { configured.max(LEAST_WITH_TIE_BREAK) }
 }
 
 /// The lowest value that this cluster can use now. Raft's shortest timeouts are fixed when it starts, so a
@@ -215,11 +215,11 @@ mod tests {
 
     #[test]
     fn a_calm_cluster_gets_to_the_least_value_step_by_step_and_stays_there() {
-        let (mut knob, mut set) = (DetectController::new(at(0)), DetectSetting::first(ms(1000)));
+        let (mut controller, mut set) = (DetectController::new(at(0)), DetectSetting::first(ms(1000)));
         let mut values = Vec::new();
         for second in 0..300 {
-            knob.late(late(12), at(second * 1000));
-            if let Some(next) = knob.decide(&set, LEAST, at(second * 1000)) {
+            controller.late(late(12), at(second * 1000));
+            if let Some(next) = controller.decide(&set, LEAST, at(second * 1000)) {
                 values.push((second, next.detect.as_millis()));
                 set = next;
             }
@@ -242,11 +242,11 @@ mod tests {
 
     #[test]
     fn it_goes_as_far_down_as_it_is_allowed_and_up_at_once_when_that_is_more() {
-        let (mut knob, mut set) = (DetectController::new(at(0)), DetectSetting::first(ms(500)));
+        let (mut controller, mut set) = (DetectController::new(at(0)), DetectSetting::first(ms(500)));
         let mut values = Vec::new();
         for second in 0..300 {
             let least = if second < 200 { ms(200) } else { ms(3000) };
-            if let Some(next) = knob.decide(&set, least, at(second * 1000)) {
+            if let Some(next) = controller.decide(&set, least, at(second * 1000)) {
                 values.push((second, next.detect.as_millis()));
                 set = next;
             }
@@ -256,43 +256,43 @@ mod tests {
 
     #[test]
     fn it_is_raised_at_once_and_lowered_after_a_longer_time_each_time() {
-        let (mut knob, set) = (
+        let (mut controller, set) = (
             DetectController::new(at(0)),
             DetectSetting { detect: ms(500), ..DetectSetting::first(ms(500)) },
         );
-        knob.late(late(124), at(10_000));
-        assert_eq!(knob.decide(&set, LEAST, at(10_000)), None, "the lease has 250 ms of room");
-        knob.late(late(130), at(10_100));
-        let raised = knob.decide(&set, LEAST, at(10_100)).expect("it is too tight");
+        controller.late(late(124), at(10_000));
+        assert_eq!(controller.decide(&set, LEAST, at(10_000)), None, "the lease has 250 ms of room");
+        controller.late(late(130), at(10_100));
+        let raised = controller.decide(&set, LEAST, at(10_100)).expect("it is too tight");
         assert_eq!((raised.detect, raised.calm), (ms(700), CALM_AGAIN));
         assert_eq!(raised.to_string(), "`detect` is 700 ms now: lala was 130 ms late with its lease");
-        assert_eq!(knob.decide(&raised, LEAST, at(10_100 + 599_999)), None);
-        let lower = knob.decide(&raised, LEAST, at(10_100 + 600_000)).expect("it was calm");
+        assert_eq!(controller.decide(&raised, LEAST, at(10_100 + 599_999)), None);
+        let lower = controller.decide(&raised, LEAST, at(10_100 + 600_000)).expect("it was calm");
         assert_eq!((lower.detect, lower.calm), (ms(500), CALM_AGAIN));
-        knob.late(late(900), at(700_000));
-        let raised = knob.decide(&lower, LEAST, at(700_000)).expect("a server was away for a moment");
+        controller.late(late(900), at(700_000));
+        let raised = controller.decide(&lower, LEAST, at(700_000)).expect("a server was away for a moment");
         assert_eq!((raised.detect, raised.calm), (ms(5000), CALM_AGAIN * 2));
     }
 
     #[test]
     fn one_that_would_be_tight_again_at_once_is_not_taken() {
-        let (mut knob, set) = (DetectController::new(at(0)), DetectSetting::first(ms(1000)));
+        let (mut controller, set) = (DetectController::new(at(0)), DetectSetting::first(ms(1000)));
         for second in 0..200 {
-            knob.late(late(80), at(second * 1000));
-            assert_eq!(knob.decide(&set, LEAST, at(second * 1000)), None, "{second}");
+            controller.late(late(80), at(second * 1000));
+            assert_eq!(controller.decide(&set, LEAST, at(second * 1000)), None, "{second}");
         }
     }
 
     #[test]
     fn right_after_a_change_nothing_is_late_yet_and_there_is_a_highest_value() {
-        let (mut knob, set) = (
+        let (mut controller, set) = (
             DetectController::new(at(0)),
             DetectSetting { detect: ms(10_000), ..DetectSetting::first(ms(500)) },
         );
-        knob.late(late(9000), at(2999));
-        assert_eq!(knob.decide(&set, LEAST, at(3000)), None);
-        knob.late(late(9000), at(3000));
-        assert_eq!(knob.decide(&set, LEAST, at(3000)), None, "there is no higher one");
+        controller.late(late(9000), at(2999));
+        assert_eq!(controller.decide(&set, LEAST, at(3000)), None);
+        controller.late(late(9000), at(3000));
+        assert_eq!(controller.decide(&set, LEAST, at(3000)), None, "there is no higher one");
     }
 
     #[test]

@@ -17,9 +17,9 @@ use crate::{ids::RaftId, time::Timestamp, timing::Timing};
 #[derive(Clone, Copy, Debug)]
 pub struct ElectionTimer {
     started: Timestamp,
-    led: Option<Timestamp>,
-    voted: Option<Timestamp>,
-    stood: Option<Timestamp>,
+    last_leader_contact: Option<Timestamp>,
+    last_vote: Option<Timestamp>,
+    last_candidacy: Option<Timestamp>,
 }
 
 /// The voters, as one of them sees them.
@@ -35,17 +35,17 @@ pub struct Electorate {
 }
 
 impl Electorate {
-    fn votes(&self, id: RaftId) -> bool {
+    fn is_voter(&self, id: RaftId) -> bool {
         self.configs.iter().any(|set| set.contains(&id))
     }
 
     /// Whether this server is the only voter.
     #[must_use]
     pub fn is_alone(&self) -> bool {
-        self.votes(self.me) && self.configs.iter().all(|set| set.len() == 1)
+        self.is_voter(self.me) && self.configs.iter().all(|set| set.len() == 1)
     }
 
-    fn hears_a_quorum(&self) -> bool {
+    fn reaches_quorum(&self) -> bool {
         let heard = |set: &BTreeSet<RaftId>| set.difference(&self.silent).count() * 2 > set.len();
         self.configs.iter().all(heard)
     }
@@ -56,67 +56,68 @@ impl Electorate {
 
     /// The number of steps before this server stands again. It differs for every voter, regardless of
     /// reachability.
-    fn again(&self) -> u32 {
+    fn retry_steps(&self) -> u32 {
         let all = self.all_voters();
         u32::try_from(all.len() + all.range(..self.me).count()).unwrap_or(u32::MAX)
     }
 
     /// The number of steps before this server's turn.
-    fn before_me(&self) -> u32 {
+    fn initial_steps(&self) -> u32 {
         let all = self.all_voters();
         let lower = all.range(..self.me).filter(|id| !self.silent.contains(id) && !self.others.contains(id));
-        let place = lower.count() + if self.hears_a_quorum() { 0 } else { all.len() };
-        u32::try_from(place).unwrap_or(u32::MAX)
+        let position = lower.count() + if self.reaches_quorum() { 0 } else { all.len() };
+        u32::try_from(position).unwrap_or(u32::MAX)
     }
 }
 
 impl ElectionTimer {
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
-        Self { started: now, led: None, voted: None, stood: None }
+        Self { started: now, last_leader_contact: None, last_vote: None, last_candidacy: None }
     }
 
     /// Records that this server followed a leader, or was the leader, at `at`.
     pub fn led(&mut self, at: Timestamp) {
-        self.led = self.led.max(Some(at));
+        self.last_leader_contact = self.last_leader_contact.max(Some(at));
     }
 
     /// The last contact with a leader.
     #[must_use]
     pub fn last_led(&self) -> Option<Timestamp> {
-        self.led
+        self.last_leader_contact
     }
 
     /// Records that this server granted its vote.
     pub fn voted(&mut self, now: Timestamp) {
-        self.voted = Some(now);
+        self.last_vote = Some(now);
     }
 
     /// Records that this server became a candidate.
     pub fn stands(&mut self, now: Timestamp) {
-        self.stood = Some(now);
+        self.last_candidacy = Some(now);
     }
 
     /// Whether it refuses votes because a leader is active. This ends half a step before the first
     /// candidate's turn.
     #[must_use]
     pub fn is_led(&self, timing: &Timing, now: Timestamp) -> bool {
-        self.led.is_some_and(|led| now.since(led) + timing.election_step() / 2 < timing.silence())
+        self.last_leader_contact
+            .is_some_and(|led| now.since(led) + timing.election_step() / 2 < timing.silence())
     }
 
     /// When to stand for election if nothing more is heard; `None` for a non-voter.
     #[must_use]
     pub fn turn(&self, electorate: &Electorate, timing: &Timing) -> Option<Timestamp> {
-        if !electorate.votes(electorate.me) {
+        if !electorate.is_voter(electorate.me) {
             return None;
         }
-        let (step, turns) = (timing.election_step(), electorate.before_me());
+        let (step, steps) = (timing.election_step(), electorate.initial_steps());
         // After a vote or a failed candidacy, leave the other candidates a full round.
-        let tried = self.voted.max(self.stood).map(|at| at + step * electorate.again());
-        let silent = match self.led {
-            Some(led) => led + timing.silence() + step * turns,
+        let tried = self.last_vote.max(self.last_candidacy).map(|at| at + step * electorate.retry_steps());
+        let silent = match self.last_leader_contact {
+            Some(led) => led + timing.silence() + step * steps,
             None if electorate.is_alone() => self.started,
-            None => self.started + timing.election_min + step * turns,
+            None => self.started + timing.election_min + step * steps,
         };
         Some(tried.map_or(silent, |tried| tried.max(silent)))
     }

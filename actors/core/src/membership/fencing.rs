@@ -63,7 +63,7 @@ pub struct FencingAttempt {
 #[derive(Clone, Debug)]
 struct Tries {
     device: FenceName,
-    left: u32,
+    remaining: u32,
 }
 
 impl FencingAttempt {
@@ -73,7 +73,7 @@ impl FencingAttempt {
     pub fn new(settings: &ClusterSettings, levels: &[Vec<FenceName>], lighter: bool) -> Self {
         let tries = |device: &FenceName| {
             let config = settings.fences.get(device)?;
-            Some(Tries { device: device.clone(), left: config.retries })
+            Some(Tries { device: device.clone(), remaining: config.retries })
         };
         let level = |level: &Vec<FenceName>| level.iter().map(tries).collect::<Option<Vec<_>>>();
         let levels: Vec<Vec<Tries>> =
@@ -102,8 +102,8 @@ impl FencingAttempt {
         };
         if confirmed {
             self.confirmed.push(tries.device.clone());
-        } else if tries.left > 0 {
-            tries.left -= 1;
+        } else if tries.remaining > 0 {
+            tries.remaining -= 1;
         } else {
             // Confirmations do not carry over to the next level.
             self.level += 1;

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Expiries older than this are forgotten.
-const LATELY: Duration = Duration::from_secs(600);
+const EXPIRY_WINDOW: Duration = Duration::from_secs(600);
 /// The number of expiries that carry no penalty.
 const FREE: u32 = 1;
 /// The first penalty; each further one is twice as long.
@@ -44,14 +44,14 @@ struct FlapHistory {
     incarnation: Incarnation,
     boot: Option<BootId>,
     /// It stopped cleanly, so its next incarnation does not count as a flap.
-    left: bool,
-    ends: VecDeque<Timestamp>,
+    stopped_cleanly: bool,
+    expiries: VecDeque<Timestamp>,
 }
 
 impl FlapDamping {
     /// Observes a server's current presence. Returns the penalty, if one begins.
     pub fn look(&mut self, server: &ServerName, presence: &Presence, now: Timestamp) -> Option<Duration> {
-        let fresh = FlapHistory::first(presence);
+        let fresh = FlapHistory::new(presence);
         let Some(seen) = self.servers.get_mut(server) else {
             self.servers.insert(server.clone(), fresh);
             return None;
@@ -59,13 +59,13 @@ impl FlapDamping {
         // A node that crashed counts too: it looks the same, and needs the same treatment. A reboot does not
         // count.
         let again = seen.incarnation != fresh.incarnation && seen.incarnation.0 > 0;
-        let relapsed = again && seen.boot == fresh.boot && !seen.left;
-        let mut ends = std::mem::take(&mut seen.ends);
+        let relapsed = again && seen.boot == fresh.boot && !seen.stopped_cleanly;
+        let mut ends = std::mem::take(&mut seen.expiries);
         if relapsed {
             ends.push_back(now);
-            ends.retain(|at| now.since(*at) < LATELY);
+            ends.retain(|at| now.since(*at) < EXPIRY_WINDOW);
         }
-        *seen = FlapHistory { ends, ..fresh };
+        *seen = FlapHistory { expiries: ends, ..fresh };
         Some(pause(seen.count())).filter(|pause| relapsed && !pause.is_zero())
     }
 
@@ -73,23 +73,23 @@ impl FlapDamping {
     #[must_use]
     pub fn resting(&self, now: Timestamp) -> BTreeSet<ServerName> {
         let rests =
-            |seen: &FlapHistory| seen.ends.back().is_some_and(|last| now < *last + pause(seen.count()));
+            |seen: &FlapHistory| seen.expiries.back().is_some_and(|last| now < *last + pause(seen.count()));
         self.servers.iter().filter(|(_, seen)| rests(seen)).map(|(server, _)| server.clone()).collect()
     }
 }
 
 impl FlapHistory {
-    fn first(presence: &Presence) -> Self {
+    fn new(presence: &Presence) -> Self {
         Self {
             incarnation: presence.incarnation,
             boot: presence.boot.clone(),
-            left: matches!(presence.down_because, Some(Reason::SaidSo)),
-            ends: VecDeque::new(),
+            stopped_cleanly: matches!(presence.down_because, Some(Reason::SaidSo)),
+            expiries: VecDeque::new(),
         }
     }
 
     fn count(&self) -> u32 {
-        u32::try_from(self.ends.len()).unwrap_or(u32::MAX)
+        u32::try_from(self.expiries.len()).unwrap_or(u32::MAX)
     }
 }
 

@@ -66,10 +66,10 @@ impl HeartbeatRate {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RateSwitch {
     /// When the rate last switched.
-    turned: Option<Timestamp>,
+    switched_at: Option<Timestamp>,
     slow: bool,
     /// The number of other followers when it was last slow.
-    others: u64,
+    other_followers: u64,
 }
 
 impl RateSwitch {
@@ -90,15 +90,15 @@ impl RateSwitch {
     ) -> HeartbeatRate {
         // With `detect = "auto"`, followers contact the leader only once per round.
         let seldom = |others: u64| others.max(FOLLOWERS) * u64::from(BEATS_A_ROUND);
-        self.others =
-            follow.map_or(self.others, |others| if timing.automatic { seldom(others) } else { others });
+        self.other_followers = follow
+            .map_or(self.other_followers, |others| if timing.automatic { seldom(others) } else { others });
         if std::mem::replace(&mut self.slow, follow.is_some()) != self.slow {
-            self.turned = Some(now);
+            self.switched_at = Some(now);
         }
-        let slow = quick.between_followers(timing, self.others);
+        let slow = quick.between_followers(timing, self.other_followers);
         let among_few = quick.between_followers(timing, 0);
-        let turns = self.turned.is_some_and(|at| now.since(at) < among_few.lost);
-        match (self.slow, turns) {
+        let in_transition = self.switched_at.is_some_and(|at| now.since(at) < among_few.lost);
+        match (self.slow, in_transition) {
             (true, true) => HeartbeatRate { every: among_few.every, ..slow },
             (true, false) => slow,
             (false, true) => HeartbeatRate { every: quick.every, ..slow },

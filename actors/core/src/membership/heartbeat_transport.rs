@@ -42,7 +42,7 @@ pub enum HeartbeatOutcome {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HeartbeatTransport {
     /// When an RPC last succeeded, unless one has failed since.
-    called: Option<Timestamp>,
+    last_rpc_success: Option<Timestamp>,
     /// Consecutive unacknowledged datagrams.
     misses: u32,
     /// No datagrams before this time.
@@ -52,21 +52,21 @@ pub struct HeartbeatTransport {
 impl HeartbeatTransport {
     /// Whether the next heartbeat may be a datagram.
     #[must_use]
-    pub fn takes_datagrams(&self, patience: Duration, now: Timestamp) -> bool {
-        now >= self.not_before && self.called.is_some_and(|at| now.since(at) < patience)
+    pub fn takes_datagrams(&self, rpc_interval: Duration, now: Timestamp) -> bool {
+        now >= self.not_before && self.last_rpc_success.is_some_and(|at| now.since(at) < rpc_interval)
     }
 
-    pub fn on(&mut self, event: HeartbeatOutcome, patience: Duration, now: Timestamp) {
+    pub fn on(&mut self, event: HeartbeatOutcome, rpc_interval: Duration, now: Timestamp) {
         match event {
             HeartbeatOutcome::Answered => self.misses = 0,
             HeartbeatOutcome::Unanswered => {
                 self.misses += 1;
                 if self.misses >= MISSES {
-                    (self.misses, self.not_before) = (0, now + patience * AGAIN);
+                    (self.misses, self.not_before) = (0, now + rpc_interval * AGAIN);
                 }
             }
-            HeartbeatOutcome::Called => self.called = Some(now),
-            HeartbeatOutcome::NotCalled => self.called = None,
+            HeartbeatOutcome::Called => self.last_rpc_success = Some(now),
+            HeartbeatOutcome::NotCalled => self.last_rpc_success = None,
         }
     }
 }
@@ -79,42 +79,42 @@ pub use self::{HeartbeatOutcome as WayEvent, HeartbeatTransport as Way};
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(800);
+    const RPC_INTERVAL: Duration = Duration::from_millis(800);
 
     #[test]
     fn datagrams_are_taken_while_calls_get_through() {
-        let (mut way, now) = (HeartbeatTransport::default(), Timestamp(7_000_000_000));
-        assert!(!way.takes_datagrams(PATIENCE, now), "nothing is known of it yet");
-        way.on(HeartbeatOutcome::Called, PATIENCE, now);
-        assert!(way.takes_datagrams(PATIENCE, now + PATIENCE / 2));
-        assert!(!way.takes_datagrams(PATIENCE, now + PATIENCE), "time for a call");
-        way.on(HeartbeatOutcome::NotCalled, PATIENCE, now + PATIENCE);
-        assert!(!way.takes_datagrams(PATIENCE, now + PATIENCE));
-        way.on(HeartbeatOutcome::Called, PATIENCE, now + PATIENCE);
-        assert!(way.takes_datagrams(PATIENCE, now + PATIENCE));
+        let (mut transport, now) = (HeartbeatTransport::default(), Timestamp(7_000_000_000));
+        assert!(!transport.takes_datagrams(RPC_INTERVAL, now), "nothing is known of it yet");
+        transport.on(HeartbeatOutcome::Called, RPC_INTERVAL, now);
+        assert!(transport.takes_datagrams(RPC_INTERVAL, now + RPC_INTERVAL / 2));
+        assert!(!transport.takes_datagrams(RPC_INTERVAL, now + RPC_INTERVAL), "time for a call");
+        transport.on(HeartbeatOutcome::NotCalled, RPC_INTERVAL, now + RPC_INTERVAL);
+        assert!(!transport.takes_datagrams(RPC_INTERVAL, now + RPC_INTERVAL));
+        transport.on(HeartbeatOutcome::Called, RPC_INTERVAL, now + RPC_INTERVAL);
+        assert!(transport.takes_datagrams(RPC_INTERVAL, now + RPC_INTERVAL));
     }
 
     #[test]
     fn datagrams_that_are_not_answered_are_tried_again_much_later() {
-        let (mut way, start) = (HeartbeatTransport::default(), Timestamp(7_000_000_000));
-        way.on(HeartbeatOutcome::Called, PATIENCE, start);
+        let (mut transport, start) = (HeartbeatTransport::default(), Timestamp(7_000_000_000));
+        transport.on(HeartbeatOutcome::Called, RPC_INTERVAL, start);
         for event in [
             HeartbeatOutcome::Unanswered,
             HeartbeatOutcome::Unanswered,
             HeartbeatOutcome::Answered,
             HeartbeatOutcome::Unanswered,
         ] {
-            way.on(event, PATIENCE, start);
-            assert!(way.takes_datagrams(PATIENCE, start), "one now and then is lost");
+            transport.on(event, RPC_INTERVAL, start);
+            assert!(transport.takes_datagrams(RPC_INTERVAL, start), "one now and then is lost");
         }
-        way.on(HeartbeatOutcome::Unanswered, PATIENCE, start);
-        way.on(HeartbeatOutcome::Unanswered, PATIENCE, start);
+        transport.on(HeartbeatOutcome::Unanswered, RPC_INTERVAL, start);
+        transport.on(HeartbeatOutcome::Unanswered, RPC_INTERVAL, start);
         for later in 0..AGAIN {
-            let now = start + PATIENCE * later;
-            way.on(HeartbeatOutcome::Called, PATIENCE, now);
-            assert!(!way.takes_datagrams(PATIENCE, now));
+            let now = start + RPC_INTERVAL * later;
+            transport.on(HeartbeatOutcome::Called, RPC_INTERVAL, now);
+            assert!(!transport.takes_datagrams(RPC_INTERVAL, now));
         }
-        way.on(HeartbeatOutcome::Called, PATIENCE, start + PATIENCE * AGAIN);
-        assert!(way.takes_datagrams(PATIENCE, start + PATIENCE * AGAIN));
+        transport.on(HeartbeatOutcome::Called, RPC_INTERVAL, start + RPC_INTERVAL * AGAIN);
+        assert!(transport.takes_datagrams(RPC_INTERVAL, start + RPC_INTERVAL * AGAIN));
     }
 }

@@ -66,11 +66,11 @@ impl JitterWarning {
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct JitterTracker {
-    last: Option<Timestamp>,
+    last_arrival: Option<Timestamp>,
     jitter: Duration,
     /// The arrival time and gap of each late heartbeat.
     late: VecDeque<(Timestamp, Duration)>,
-    tight: bool,
+    too_tight: bool,
 }
 
 impl JitterTracker {
@@ -82,7 +82,7 @@ impl JitterTracker {
 
     /// Records a heartbeat.
     pub fn heard(&mut self, timing: &Timing, pace: &HeartbeatRate, now: Timestamp) {
-        let Some(last) = self.last.replace(now) else { return };
+        let Some(last) = self.last_arrival.replace(now) else { return };
         let gap = now.since(last);
         if gap >= pace.lost * AWAY {
             return;
@@ -101,22 +101,26 @@ impl JitterTracker {
     pub fn judge(&mut self, timing: &Timing, pace: &HeartbeatRate, now: Timestamp) -> Option<JitterWarning> {
         // After a change of `detect`, keep only the gaps that are late by the new value.
         self.late.retain(|(at, gap)| now.since(*at) < pace.lost * WINDOW && *gap >= pace.late);
-        let enough = if self.tight { 1 } else { TOO_MANY };
-        self.tight = self.late.len() >= enough;
+        let enough = if self.too_tight { 1 } else { TOO_MANY };
+        self.too_tight = self.late.len() >= enough;
         let worst = self.late.iter().map(|(_, gap)| *gap).max()?;
-        self.tight.then(|| JitterWarning { worst, patience: pace.lost, fits: fitting(timing, pace, worst) })
+        self.too_tight.then(|| JitterWarning {
+            worst,
+            patience: pace.lost,
+            fits: recommended_detect(timing, pace, worst),
+        })
     }
 }
 
 /// The `detect` at which 1.5 times this gap is not late. It is rounded up to a few values, so that small
 /// differences between days and paths give the same advice.
-fn fitting(timing: &Timing, pace: &HeartbeatRate, worst: Duration) -> Duration {
+fn recommended_detect(timing: &Timing, pace: &HeartbeatRate, worst: Duration) -> Duration {
     let needed = timing.detect.as_nanos() * worst.as_nanos() * 3 / 2 / pace.late.as_nanos().max(1);
-    advised(needed).unwrap_or(timing.detect)
+    round_up_to_recommended(needed).unwrap_or(timing.detect)
 }
 
 /// The lowest recommended value of at least `needed` nanoseconds.
-pub(super) fn advised(needed: u128) -> Option<Duration> {
+pub(super) fn round_up_to_recommended(needed: u128) -> Option<Duration> {
     let decades = (0..7).map(|power| 10u64.pow(power));
     let mut values = decades.flat_map(|ten| VALUES.map(|value| Duration::from_millis(value * ten)));
     values.find(|value| value.as_nanos() >= needed)

@@ -49,21 +49,21 @@ pub struct LinkChange {
 pub struct Link {
     state: PathState,
     since: Timestamp,
-    last: Option<Timestamp>,
+    last_heartbeat: Option<Timestamp>,
     latency: Duration,
-    newest: Option<u64>,
+    newest_seq: Option<u64>,
     /// A bitmap of the heartbeats received; the lowest bit is the newest.
     window: u128,
     /// When the current state began.
-    changed: Timestamp,
+    changed_at: Timestamp,
     /// Since when heartbeats have arrived without interruption.
     heard_since: Timestamp,
     /// When the peer last heard this server, by its own report.
-    hears_us: Option<Timestamp>,
+    peer_heard_us_at: Option<Timestamp>,
     /// When the path was last reported as late.
-    warned: Option<Timestamp>,
+    warned_at: Option<Timestamp>,
     /// The last report was a warning or an error.
-    bad: bool,
+    reported_unhealthy: bool,
 }
 
 impl Link {
@@ -72,15 +72,15 @@ impl Link {
         Self {
             state: PathState::Unknown,
             since: now,
-            last: None,
+            last_heartbeat: None,
             latency: Duration::ZERO,
-            newest: None,
+            newest_seq: None,
             window: 0,
-            changed: now,
+            changed_at: now,
             heard_since: now,
-            hears_us: None,
-            warned: None,
-            bad: false,
+            peer_heard_us_at: None,
+            warned_at: None,
+            reported_unhealthy: false,
         }
     }
 
@@ -90,17 +90,17 @@ impl Link {
             if !self.is_heard() {
                 self.heard_since = now;
             }
-            self.hears_us = self.hears_us.max(heard_us.map(|ago| now.before(ago)));
-            self.last = Some(now);
+            self.peer_heard_us_at = self.peer_heard_us_at.max(heard_us.map(|ago| now.before(ago)));
+            self.last_heartbeat = Some(now);
             if let Some(round_trip) = round_trip {
                 self.latency = round_trip;
             }
-            self.count(seq);
+            self.record_seq(seq);
         }
         let silent = now.since(self.silent_since());
         let to = if silent >= pace.lost {
             PathState::Error
-        } else if self.last.is_none() {
+        } else if self.last_heartbeat.is_none() {
             PathState::Unknown
         } else if silent >= pace.late {
             PathState::Caution
@@ -108,13 +108,13 @@ impl Link {
             PathState::Normal
         };
         // Only a heartbeat improves the state; a longer timeout does not.
-        let mends = self.state == PathState::Error || to == PathState::Normal;
-        if to == self.state || mends && event == LinkEvent::Tick {
+        let improves = self.state == PathState::Error || to == PathState::Normal;
+        if to == self.state || improves && event == LinkEvent::Tick {
             return None;
         }
         let from = std::mem::replace(&mut self.state, to);
-        self.changed = now;
-        let news = self.is_news(from, to, pace, now);
+        self.changed_at = now;
+        let news = self.should_report(from, to, pace, now);
         Some(LinkChange { from, to, silent, news })
     }
 
@@ -122,26 +122,32 @@ impl Link {
     /// the path's timeout.
     #[must_use]
     pub fn is_one_way(&self, pace: &HeartbeatRate) -> bool {
-        let heard_us = self.hears_us.map_or(self.heard_since, |at| at.max(self.heard_since));
+        let heard_us = self.peer_heard_us_at.map_or(self.heard_since, |at| at.max(self.heard_since));
         self.is_heard() && self.silent_since().since(heard_us) >= pace.lost
     }
 
     /// Rate-limits the reports of a path that is occasionally late.
-    fn is_news(&mut self, from: PathState, to: PathState, pace: &HeartbeatRate, now: Timestamp) -> bool {
+    fn should_report(
+        &mut self,
+        from: PathState,
+        to: PathState,
+        pace: &HeartbeatRate,
+        now: Timestamp,
+    ) -> bool {
         match to {
             PathState::Caution => {
-                let again = self.warned.is_some_and(|warned| now.since(warned) < pace.lost * QUIET);
+                let again = self.warned_at.is_some_and(|warned| now.since(warned) < pace.lost * QUIET);
                 if !again {
-                    self.warned = Some(now);
-                    self.bad = true;
+                    self.warned_at = Some(now);
+                    self.reported_unhealthy = true;
                 }
                 !again
             }
             PathState::Error => {
-                self.bad = true;
+                self.reported_unhealthy = true;
                 true
             }
-            PathState::Normal => std::mem::take(&mut self.bad) || from == PathState::Unknown,
+            PathState::Normal => std::mem::take(&mut self.reported_unhealthy) || from == PathState::Unknown,
             PathState::Unused | PathState::Unknown => false,
         }
     }
@@ -149,7 +155,7 @@ impl Link {
     /// When the last heartbeat arrived, or when watching began.
     #[must_use]
     pub fn silent_since(&self) -> Timestamp {
-        self.last.unwrap_or(self.since)
+        self.last_heartbeat.unwrap_or(self.since)
     }
 
     /// Whether heartbeats arrive, even if late.
@@ -164,13 +170,13 @@ impl Link {
             state: self.state,
             latency: self.latency,
             loss_percent: self.loss_percent(),
-            since: self.changed,
+            since: self.changed_at,
             ..PathView::default()
         }
     }
 
-    fn count(&mut self, seq: u64) {
-        let newest = self.newest.unwrap_or(seq);
+    fn record_seq(&mut self, seq: u64) {
+        let newest = self.newest_seq.unwrap_or(seq);
         if seq > newest {
             let passed = u32::try_from(seq - newest).unwrap_or(u32::MAX);
             self.window = self.window.checked_shl(passed).unwrap_or(0) & ((1 << WINDOW) - 1);
@@ -178,11 +184,11 @@ impl Link {
             self.window = 0; // the peer restarted its sequence
         } else {
             self.window |= 1 << (newest - seq);
-            self.newest = Some(newest);
+            self.newest_seq = Some(newest);
             return;
         }
         self.window |= 1;
-        self.newest = Some(seq);
+        self.newest_seq = Some(seq);
     }
 
     fn loss_percent(&self) -> u8 {
@@ -247,7 +253,7 @@ mod tests {
     fn a_late_path_is_reported_once_and_its_recovery_only_afterwards() {
         let mut link = Link::new(ms(0));
         link.on(beat(1), &LAN, ms(10));
-        let mut told = Vec::new();
+        let mut reports = Vec::new();
         for round in 0..5u64 {
             let start = 1000 + round * 400;
             let changes = [
@@ -255,9 +261,9 @@ mod tests {
                 link.on(LinkEvent::Tick, &LAN, ms(start + 160)),
                 link.on(beat(100 + round), &LAN, ms(start + 170)),
             ];
-            told.extend(changes.into_iter().flatten().filter(|c| c.news).map(|c| (round, c.to)));
+            reports.extend(changes.into_iter().flatten().filter(|c| c.news).map(|c| (round, c.to)));
         }
-        assert_eq!(told, [(0, PathState::Caution), (0, PathState::Normal)]);
+        assert_eq!(reports, [(0, PathState::Caution), (0, PathState::Normal)]);
         // Every loss is reported, and every recovery from one.
         link.on(LinkEvent::Tick, &LAN, ms(4000));
         assert_eq!(link.view().state, PathState::Error);
@@ -271,10 +277,10 @@ mod tests {
     #[test]
     fn a_peer_that_is_heard_and_hears_nothing_has_a_way_in_one_direction_only() {
         let mut link = Link::new(ms(0));
-        let says = |seq, heard_us| LinkEvent::Beat { seq, round_trip: None, heard_us };
+        let heartbeat = |seq, heard_us| LinkEvent::Beat { seq, round_trip: None, heard_us };
         let ago = |millis| Some(Duration::from_millis(millis));
         let mut one_way = |seq, heard_us, at| {
-            link.on(says(seq, heard_us), &LAN, ms(at));
+            link.on(heartbeat(seq, heard_us), &LAN, ms(at));
             link.is_one_way(&LAN)
         };
         assert!(!one_way(1, None, 1000), "our first beat may not have arrived yet");
@@ -284,7 +290,7 @@ mod tests {
         // After an outage in both directions, the peer has heard nothing either.
         link.on(LinkEvent::Tick, &LAN, ms(9000));
         assert!(!link.is_one_way(&LAN), "nothing works");
-        link.on(says(7, ago(7660)), &LAN, ms(9010));
+        link.on(heartbeat(7, ago(7660)), &LAN, ms(9010));
         assert!(!link.is_one_way(&LAN));
     }
 }

@@ -64,9 +64,9 @@ pub struct RaftAdmission {
     /// The membership number at which the hold began.
     hold: Option<u64>,
     /// While on hold: the voters that reported no higher number.
-    heard: BTreeSet<RaftId>,
+    confirmed_by: BTreeSet<RaftId>,
     /// While on hold: a leader has called, so this server may vote again.
-    told: bool,
+    leader_called: bool,
 }
 
 impl RaftAdmission {
@@ -74,7 +74,7 @@ impl RaftAdmission {
     #[must_use]
     pub fn new(me: RaftId) -> Self {
         let own = MembershipPosition { me, ..MembershipPosition::default() };
-        Self { own, voters: BTreeSet::new(), hold: None, heard: BTreeSet::new(), told: false }
+        Self { own, voters: BTreeSet::new(), hold: None, confirmed_by: BTreeSet::new(), leader_called: false }
     }
 
     #[must_use]
@@ -90,8 +90,8 @@ impl RaftAdmission {
     /// Puts the server on hold, until its log or its peers show that it is current.
     pub fn hold(&mut self) {
         if self.hold.is_none() {
-            (self.hold, self.told) = (Some(self.own.number), false);
-            self.heard.clear();
+            (self.hold, self.leader_called) = (Some(self.own.number), false);
+            self.confirmed_by.clear();
         }
     }
 
@@ -103,7 +103,7 @@ impl RaftAdmission {
     /// Records the last membership in this server's log.
     pub fn log(&mut self, number: u64, committed: u64, voters: BTreeSet<RaftId>) {
         if number != self.own.number {
-            self.heard.clear();
+            self.confirmed_by.clear();
         }
         self.own = MembershipPosition { number, committed, ..self.own };
         self.voters = voters;
@@ -120,8 +120,9 @@ impl RaftAdmission {
         if other.committed > self.own.number {
             self.hold();
         } else if self.hold.is_some() && other.number > 0 && other.number <= self.own.number {
-            self.heard.insert(other.me);
-            let all = self.voters.iter().all(|voter| *voter == self.own.me || self.heard.contains(voter));
+            self.confirmed_by.insert(other.me);
+            let all =
+                self.voters.iter().all(|voter| *voter == self.own.me || self.confirmed_by.contains(voter));
             if all && self.voters.contains(&self.own.me) {
                 self.hold = None;
             }
@@ -142,8 +143,10 @@ impl RaftAdmission {
         }
         self.heard(from);
         match call {
-            RaftCallKind::Append => self.told = true,
-            RaftCallKind::Vote if self.hold.is_some() && !self.told && from.number <= self.own.number => {
+            RaftCallKind::Append => self.leader_called = true,
+            RaftCallKind::Vote
+                if self.hold.is_some() && !self.leader_called && from.number <= self.own.number =>
+            {
                 return Err(RaftCallRejection::OnHold);
             }
             RaftCallKind::Vote => {}
@@ -166,7 +169,7 @@ mod tests {
     const B: RaftId = RaftId(2);
     const C: RaftId = RaftId(3);
 
-    fn says(me: RaftId, number: u64, committed: u64) -> MembershipPosition {
+    fn position(me: RaftId, number: u64, committed: u64) -> MembershipPosition {
         MembershipPosition { me, number, committed }
     }
 
@@ -180,14 +183,14 @@ mod tests {
     fn r24_a_server_that_lacks_a_committed_change_cannot_lead() {
         let mut a = gate(A, 4, &[A, C]);
         assert_eq!(
-            a.admit(RaftCallKind::Vote, says(B, 3, 3)),
+            a.admit(RaftCallKind::Vote, position(B, 3, 3)),
             Err(RaftCallRejection::Stale { committed: 4 })
         );
         assert_eq!(
-            a.admit(RaftCallKind::Append, says(B, 3, 3)),
+            a.admit(RaftCallKind::Append, position(B, 3, 3)),
             Err(RaftCallRejection::Stale { committed: 4 })
         );
-        assert_eq!(a.admit(RaftCallKind::Append, says(C, 4, 4)), Ok(()));
+        assert_eq!(a.admit(RaftCallKind::Append, position(C, 4, 4)), Ok(()));
     }
 
     #[test]
@@ -195,20 +198,20 @@ mod tests {
         // The leader that wrote it is gone, and the others held an election without it.
         let mut a = RaftAdmission::new(A);
         a.log(4, 3, BTreeSet::from([A, B, C]));
-        assert_eq!(a.admit(RaftCallKind::Append, says(B, 3, 3)), Ok(()));
+        assert_eq!(a.admit(RaftCallKind::Append, position(B, 3, 3)), Ok(()));
         assert!(!a.on_hold());
     }
 
     #[test]
     fn r15_one_that_hears_of_a_committed_number_above_its_own_only_listens() {
         let mut b = gate(B, 3, &[A, B]);
-        b.heard(says(A, 4, 3));
+        b.heard(position(A, 4, 3));
         assert!(!b.on_hold(), "what is not committed says nothing");
-        b.heard(says(A, 4, 4));
+        b.heard(position(A, 4, 4));
         assert!(b.on_hold());
-        assert_eq!(b.admit(RaftCallKind::Vote, says(C, 3, 3)), Err(RaftCallRejection::OnHold));
-        assert_eq!(b.admit(RaftCallKind::Append, says(A, 4, 4)), Ok(()));
-        assert_eq!(b.admit(RaftCallKind::Vote, says(A, 4, 4)), Ok(()), "it votes again once it is led");
+        assert_eq!(b.admit(RaftCallKind::Vote, position(C, 3, 3)), Err(RaftCallRejection::OnHold));
+        assert_eq!(b.admit(RaftCallKind::Append, position(A, 4, 4)), Ok(()));
+        assert_eq!(b.admit(RaftCallKind::Vote, position(A, 4, 4)), Ok(()), "it votes again once it is led");
         b.log(4, 4, BTreeSet::from([A]));
         assert!(b.on_hold(), "a learner is still not asked");
         b.log(5, 4, BTreeSet::from([A, B]));
@@ -219,11 +222,11 @@ mod tests {
     fn r15_a_server_that_starts_as_one_of_two_waits_until_the_other_is_heard() {
         let mut a = gate(A, 3, &[A, B]);
         a.hold();
-        a.heard(says(C, 3, 3));
+        a.heard(position(C, 3, 3));
         assert!(a.on_hold(), "one that does not vote has nothing to say");
-        a.heard(says(B, 0, 0));
+        a.heard(position(B, 0, 0));
         assert!(a.on_hold(), "an empty log has nothing to say either");
-        a.heard(says(B, 3, 3));
+        a.heard(position(B, 3, 3));
         assert!(!a.on_hold());
     }
 
@@ -231,23 +234,23 @@ mod tests {
     fn of_three_all_must_be_heard() {
         let mut a = gate(A, 3, &[A, B, C]);
         a.hold();
-        a.heard(says(B, 3, 3));
+        a.heard(position(B, 3, 3));
         assert!(a.on_hold());
-        a.heard(says(C, 2, 2));
+        a.heard(position(C, 2, 2));
         assert!(!a.on_hold());
     }
 
     #[test]
     fn the_only_voter_accepts_nothing_from_other_servers() {
         let mut a = gate(A, 4, &[A]);
-        assert_eq!(a.admit(RaftCallKind::Append, says(B, 4, 4)), Err(RaftCallRejection::Split));
-        assert_eq!(a.admit(RaftCallKind::Append, says(B, 9, 9)), Err(RaftCallRejection::Split));
+        assert_eq!(a.admit(RaftCallKind::Append, position(B, 4, 4)), Err(RaftCallRejection::Split));
+        assert_eq!(a.admit(RaftCallKind::Append, position(B, 9, 9)), Err(RaftCallRejection::Split));
     }
 
     #[test]
     fn a_new_store_is_never_behind() {
         let mut c = RaftAdmission::new(C);
-        assert_eq!(c.admit(RaftCallKind::Append, says(A, 7, 7)), Ok(()));
+        assert_eq!(c.admit(RaftCallKind::Append, position(A, 7, 7)), Ok(()));
         assert!(!c.on_hold());
     }
 }

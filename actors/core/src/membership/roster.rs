@@ -104,7 +104,7 @@ pub fn next_step(input: &Input<'_>) -> Result<Option<Step>, TieBreakProblem> {
     let due = input.wanted.contains(&input.me) && (changing || input.wanted != last);
     match input.place {
         None => Ok(without_record(input, last, due)),
-        Some(place) => with_record(input, place, last, due, changing),
+        Some(location) => with_record(input, location, last, due, changing),
     }
 }
 
@@ -139,12 +139,12 @@ fn without_record(input: &Input<'_>, last: &BTreeSet<RaftId>, due: bool) -> Opti
 
 fn with_record(
     input: &Input<'_>,
-    place: &str,
+    location: &str,
     last: &BTreeSet<RaftId>,
     due: bool,
     changing: bool,
 ) -> Result<Option<Step>, TieBreakProblem> {
-    let here = input.note.filter(|note| note.place == place);
+    let here = input.note.filter(|note| note.place == location);
     let record = match input.found {
         RecordReading::NotRead => return Ok(Some(Step::Read)),
         RecordReading::Unknown(why) => return Err(TieBreakProblem::Unknown(why.clone())),
@@ -152,12 +152,12 @@ fn with_record(
     };
     let Some(record) = record else {
         if here.is_some_and(|note| note.made) {
-            return Err(TieBreakProblem::Lost(place.to_owned()));
+            return Err(TieBreakProblem::Lost(location.to_owned()));
         }
-        return Ok(Some(found(input, last, here.is_none(), due, changing)));
+        return Ok(Some(create_record(input, last, here.is_none(), due, changing)));
     };
     if record.lineage != *input.lineage {
-        return Err(TieBreakProblem::Foreign(place.to_owned()));
+        return Err(TieBreakProblem::Foreign(location.to_owned()));
     }
     if let Mode::Sole(other) = record.mode
         && other != input.me
@@ -182,16 +182,16 @@ fn with_record(
         let number = next_number(&Input { number: 0, ..input.clone() }, Some(record));
         return Ok(Some(write(input, Some(record), number, mode)));
     }
-    if settled && fits(record, last, input.number) {
-        let note = TieBreakNote { record: record.clone(), made: true, place: place.to_owned() };
+    if settled && matches_voters(record, last, input.number) {
+        let note = TieBreakNote { record: record.clone(), made: true, place: location.to_owned() };
         let known = here == Some(&note);
         return Ok((!known).then(|| Step::Note { record: record.clone(), made: true }));
     }
-    Ok(Some(bring_in_step(input, last, record)))
+    Ok(Some(sync_record(input, last, record)))
 }
 
 /// The step when this store has never had a record.
-fn found(input: &Input<'_>, last: &BTreeSet<RaftId>, moved: bool, due: bool, changing: bool) -> Step {
+fn create_record(input: &Input<'_>, last: &BTreeSet<RaftId>, moved: bool, due: bool, changing: bool) -> Step {
     let noted = input.note.map_or(0, |note| note.record.number);
     if changing && due {
         return vote(input, input.wanted, None);
@@ -203,7 +203,7 @@ fn found(input: &Input<'_>, last: &BTreeSet<RaftId>, moved: bool, due: bool, cha
 }
 
 /// Updates the record after a claim or a change of voters.
-fn bring_in_step(input: &Input<'_>, last: &BTreeSet<RaftId>, record: &Record) -> Step {
+fn sync_record(input: &Input<'_>, last: &BTreeSet<RaftId>, record: &Record) -> Step {
     let noted = input.note.map_or(0, |note| note.record.number);
     let mode = mode_of(last);
     match mode {
@@ -233,7 +233,7 @@ fn mode_of(voters: &BTreeSet<RaftId>) -> Mode {
     }
 }
 
-fn fits(record: &Record, voters: &BTreeSet<RaftId>, number: u64) -> bool {
+fn matches_voters(record: &Record, voters: &BTreeSet<RaftId>, number: u64) -> bool {
     let wanted = mode_of(voters);
     match (record.mode, wanted) {
         (Mode::Pair(a, b), Mode::Pair(..)) => BTreeSet::from([a, b]) == *voters && record.number == number,

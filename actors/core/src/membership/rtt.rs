@@ -7,7 +7,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::jitter::advised;
+use super::jitter::round_up_to_recommended;
 use crate::{
     ids::{NetworkName, ServerName},
     time::{Timestamp, millis},
@@ -57,30 +57,34 @@ impl RttWarning {
 #[derive(Clone, Debug, Default)]
 pub struct RttWindow {
     /// Arrival time and RTT of each sample.
-    last: VecDeque<(Timestamp, Duration)>,
-    far: bool,
+    samples: VecDeque<(Timestamp, Duration)>,
+    too_far: bool,
 }
 
 impl RttWindow {
     /// Records an acknowledged heartbeat. Packets delayed by a link outage arrive in a burst, and count as
     /// one sample.
     pub fn heard(&mut self, round_trip: Duration, timing: &Timing, now: Timestamp) {
-        if self.last.back().is_some_and(|(at, _)| now.since(*at) < timing.beat / 4) {
-            self.last.pop_back();
-        } else if self.last.len() == KEPT {
-            self.last.pop_front();
+        if self.samples.back().is_some_and(|(at, _)| now.since(*at) < timing.beat / 4) {
+            self.samples.pop_back();
+        } else if self.samples.len() == KEPT {
+            self.samples.pop_front();
         }
-        self.last.push_back((now, round_trip));
+        self.samples.push_back((now, round_trip));
     }
 
     /// Checks the median RTT against `timing`.
     pub fn judge(&mut self, timing: &Timing) -> Option<RttWarning> {
-        let mut all: Vec<Duration> = self.last.iter().map(|(_, round_trip)| *round_trip).collect();
+        let mut all: Vec<Duration> = self.samples.iter().map(|(_, round_trip)| *round_trip).collect();
         all.sort_by(|one, other| other.cmp(one));
         let (round_trip, patience) = (*all.get(KEPT / 2)?, timing.vote_patience());
-        self.far = if self.far { round_trip * 5 / 2 >= patience } else { round_trip * 2 >= patience };
+        self.too_far = if self.too_far { round_trip * 5 / 2 >= patience } else { round_trip * 2 >= patience };
         let needed = timing.detect.as_nanos() * round_trip.as_nanos() * 3 / patience.as_nanos().max(1);
-        self.far.then(|| RttWarning { round_trip, patience, fits: advised(needed).unwrap_or(timing.detect) })
+        self.too_far.then(|| RttWarning {
+            round_trip,
+            patience,
+            fits: round_up_to_recommended(needed).unwrap_or(timing.detect),
+        })
     }
 }
 
@@ -96,20 +100,20 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    fn judged(distance: &mut RttWindow, detect: u64) -> Option<RttWarning> {
+    fn warning(distance: &mut RttWindow, detect: u64) -> Option<RttWarning> {
         distance.judge(&Timing::from_detect(ms(detect)))
     }
 
     fn at(round_trip: u64) -> RttWindow {
         let mut distance = RttWindow::default();
-        hears(&mut distance, 100, round_trip, 50);
+        feed(&mut distance, 100, round_trip, 50);
         distance
     }
 
     /// Feeds `count` samples, `apart` milliseconds apart.
-    fn hears(distance: &mut RttWindow, count: u32, round_trip: u64, apart: u64) {
+    fn feed(distance: &mut RttWindow, count: u32, round_trip: u64, apart: u64) {
         for _ in 0..count {
-            let now = distance.last.back().map_or(Timestamp(0), |(at, _)| *at) + ms(apart);
+            let now = distance.samples.back().map_or(Timestamp(0), |(at, _)| *at) + ms(apart);
             distance.heard(ms(round_trip), &Timing::from_detect(ms(1000)), now);
         }
     }
@@ -117,27 +121,27 @@ mod tests {
     #[test]
     fn packets_delayed_by_a_link_outage_do_not_affect_the_round_trip() {
         for mut distance in [RttWindow::default(), at(1)] {
-            hears(&mut distance, 1, 1000, 3000);
-            hears(&mut distance, 40, 900, 1);
+            feed(&mut distance, 1, 1000, 3000);
+            feed(&mut distance, 40, 900, 1);
             for _ in 0..KEPT {
-                assert_eq!(judged(&mut distance, 1000), None);
-                hears(&mut distance, 1, 1, 50);
+                assert_eq!(warning(&mut distance, 1000), None);
+                feed(&mut distance, 1, 1, 50);
             }
         }
     }
 
     #[test]
     fn a_server_in_the_same_town_is_near_and_one_slow_answer_changes_nothing() {
-        assert_eq!(judged(&mut RttWindow::default(), 1000), None, "nothing was heard yet");
+        assert_eq!(warning(&mut RttWindow::default(), 1000), None, "nothing was heard yet");
         let mut near = at(10);
-        hears(&mut near, 1, 400, 50);
-        assert_eq!(judged(&mut near, 1000), None);
+        feed(&mut near, 1, 400, 50);
+        assert_eq!(warning(&mut near, 1000), None);
     }
 
     #[test]
     fn a_round_trip_of_half_the_timeout_is_too_long() {
-        assert_eq!(judged(&mut at(59), 1000), None);
-        let far = judged(&mut at(100), 1000);
+        assert_eq!(warning(&mut at(59), 1000), None);
+        let far = warning(&mut at(100), 1000);
         assert_eq!(far, Some(RttWarning { round_trip: ms(100), patience: ms(120), fits: ms(3300) }));
     }
 
@@ -145,18 +149,18 @@ mod tests {
     fn who_takes_the_advice_is_not_given_another() {
         for round_trip in [60, 61, 75, 100, 200, 333, 900] {
             let mut distance = at(round_trip);
-            let fits = judged(&mut distance, 1000).map_or(0, |far| far.fits.as_millis() as u64);
-            assert_eq!(judged(&mut distance, fits), None, "{round_trip} ms, {fits} ms");
+            let fits = warning(&mut distance, 1000).map_or(0, |far| far.fits.as_millis() as u64);
+            assert_eq!(warning(&mut distance, fits), None, "{round_trip} ms, {fits} ms");
         }
     }
 
     #[test]
     fn a_borderline_round_trip_does_not_flap() {
         let mut distance = at(61);
-        assert!(judged(&mut distance, 1000).is_some());
-        hears(&mut distance, 100, 55, 50);
-        assert!(judged(&mut distance, 1000).is_some());
-        hears(&mut distance, 100, 40, 50);
-        assert_eq!(judged(&mut distance, 1000), None);
+        assert!(warning(&mut distance, 1000).is_some());
+        feed(&mut distance, 100, 55, 50);
+        assert!(warning(&mut distance, 1000).is_some());
+        feed(&mut distance, 100, 40, 50);
+        assert_eq!(warning(&mut distance, 1000), None);
     }
 }

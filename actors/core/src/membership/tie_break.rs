@@ -105,7 +105,7 @@ pub fn claim(record: Option<&Record>, own: &OwnLog) -> Result<Record, Refusal> {
         let number = own.number + 1;
         return Ok(Record { lineage: own.lineage.clone(), number, mode: Mode::Sole(own.me) });
     }
-    let record = belonging(record, own)?;
+    let record = own_cluster_record(record, own)?;
     match record.mode {
         Mode::Majority => Err(Refusal::MajorityDecides),
         Mode::Sole(other) if other != own.me && planted::is(Planted::ExpiringRecord) => {
@@ -135,7 +135,7 @@ pub fn claim(record: Option<&Record>, own: &OwnLog) -> Result<Record, Refusal> {
 /// # Errors
 /// Why it stays on hold.
 pub fn may_elect(record: Option<&Record>, own: &OwnLog) -> Result<(), Refusal> {
-    let record = belonging(record, own)?;
+    let record = own_cluster_record(record, own)?;
     let other_number = Refusal::OtherNumber { record: record.number, log: own.number };
     match record.mode {
         Mode::Majority if own.number >= record.number => Ok(()),
@@ -147,7 +147,7 @@ pub fn may_elect(record: Option<&Record>, own: &OwnLog) -> Result<(), Refusal> {
     }
 }
 
-fn belonging<'a>(record: Option<&'a Record>, own: &OwnLog) -> Result<&'a Record, Refusal> {
+fn own_cluster_record<'a>(record: Option<&'a Record>, own: &OwnLog) -> Result<&'a Record, Refusal> {
     let record = record.ok_or(Refusal::Blank)?;
     let ours = record.lineage == own.lineage || planted::is(Planted::AnyLineage);
     if ours { Ok(record) } else { Err(Refusal::Foreign) }

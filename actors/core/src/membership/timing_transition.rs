@@ -30,7 +30,7 @@ use crate::{
 pub struct TimingTransition {
     configured: Timing,
     /// Earlier timings that peers may still use, and when each was replaced.
-    before: Vec<(Timing, Timestamp)>,
+    previous: Vec<(Timing, Timestamp)>,
 }
 
 /// The effective timing. It equals the configured one, except shortly after a change.
@@ -55,7 +55,7 @@ impl EffectiveTiming {
 impl TimingTransition {
     #[must_use]
     pub fn new(configured: Timing) -> Self {
-        Self { configured, before: Vec::new() }
+        Self { configured, previous: Vec::new() }
     }
 
     /// Sets the configured timing.
@@ -68,7 +68,7 @@ impl TimingTransition {
 
     /// Adds an earlier timing that peers may still use, even one from before this node started.
     pub fn remember(&mut self, before: Timing, now: Timestamp) {
-        self.before.push((before, now));
+        self.previous.push((before, now));
     }
 
     /// Adds the timing from before the last change, which may have just preceded this node's start. It
@@ -85,11 +85,11 @@ impl TimingTransition {
     #[must_use]
     pub fn present(&mut self, followed: bool, now: Timestamp) -> EffectiveTiming {
         if !followed {
-            self.before.iter_mut().for_each(|(_, since)| *since = now);
+            self.previous.iter_mut().for_each(|(_, since)| *since = now);
         }
-        self.before.retain(|(before, since)| now.since(*since) < heard_by_all(before));
+        self.previous.retain(|(before, since)| now.since(*since) < propagation_time(before));
         let mut present = EffectiveTiming::settled(self.configured.clone());
-        for (before, since) in &self.before {
+        for (before, since) in &self.previous {
             present.waited = present.waited.beside(before);
             // Elections use the short timeouts again before the long leases have expired.
             if before.lease <= self.configured.lease || now.since(*since) < before.lease / 2 {
@@ -105,13 +105,13 @@ impl TimingTransition {
 
 /// The time after which every lease holder uses the new timing: a server that is one lease behind is not
 /// renewed (R8), and has stopped one takeover wait later.
-fn heard_by_all(before: &Timing) -> Duration {
+fn propagation_time(before: &Timing) -> Duration {
     before.takeover_wait() * 2
 }
 
 /// Whether a Raft instance started with `before` can run with `now`. On a witness, the leader timeout is
 /// nearly the whole silence.
-fn goes_by(before: &Timing, now: &Timing, witness: bool) -> bool {
+fn is_compatible(before: &Timing, now: &Timing, witness: bool) -> bool {
     let started_with = if witness { before.silence() } else { before.led() };
     started_with < now.silence() || before.silence() <= now.silence()
 }
@@ -123,8 +123,8 @@ pub fn not_followed(registry: &State) -> Option<Timing> {
     let witness = registry.servers.values().any(|server| !server.config.value.role.runs_groups());
     let now = registry.timing()?;
     // Below that level, members use Raft's own timers, which are all fixed at start.
-    let follows = |before: &Timing| registry.level() >= Level::KNOB && goes_by(before, &now, witness);
-    let (before, since) = configured_before(registry).filter(|(before, _)| !follows(before))?;
+    let follows = |before: &Timing| registry.level() >= Level::KNOB && is_compatible(before, &now, witness);
+    let (before, since) = previous_configured(registry).filter(|(before, _)| !follows(before))?;
     let nodes = registry.servers.keys().filter_map(|server| registry.presence(server));
     nodes.filter(|presence| presence.up).any(|presence| presence.started <= since).then(|| before.clone())
 }
@@ -136,19 +136,19 @@ pub fn before(registry: &State) -> Option<Timing> {
     let now = registry.timing()?;
     match &registry.knob {
         Some(set) if !now.automatic => {
-            configured_before(registry).map(|(before, _)| match before.automatic {
+            previous_configured(registry).map(|(before, _)| match before.automatic {
                 true => Timing::automatic(set.value.detect.max(before.detect), before.watchdog),
                 false => before.clone(),
             })
         }
         Some(set) if set.value.late.is_some() => None,
         Some(_) => adaptive_detect::above(now.detect).map(|detect| Timing::automatic(detect, now.watchdog)),
-        None => configured_before(registry).map(|(before, _)| before.clone()),
+        None => previous_configured(registry).map(|(before, _)| before.clone()),
     }
 }
 
 /// The previously configured timing, and the revision that replaced it.
-fn configured_before(registry: &State) -> Option<(&Timing, Revision)> {
+fn previous_configured(registry: &State) -> Option<(&Timing, Revision)> {
     let present = &registry.settings.as_ref()?.value.timing;
     let mut since = Revision(0);
     for version in registry.versions.iter().rev() {
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn r9_raft_that_was_started_with_the_old_times_can_mostly_go_by_the_new_ones() {
-        let can = |before: Timing, now: &Timing, witness| goes_by(&before, now, witness);
+        let can = |before: Timing, now: &Timing, witness| is_compatible(&before, now, witness);
         let automatic = |ms| Timing::automatic(Duration::from_millis(ms), Duration::ZERO);
         assert!(can(detect(1), &automatic(700), false) && can(automatic(500), &detect(1), false));
         assert!(can(detect(3), &detect(2), false));

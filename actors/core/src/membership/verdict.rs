@@ -79,7 +79,7 @@ pub fn renewed_lately(lease_end: Option<Timestamp>, now: Timestamp, timing: &Tim
 /// Whether the lease is renewed although too few voters are heard: RPCs pass, but inbound heartbeats do not.
 #[must_use]
 pub fn is_deaf(input: &Input<'_>) -> bool {
-    input.renewed && input.voters.len() > 1 && heard(input) < needed(input)
+    input.renewed && input.voters.len() > 1 && reachable_voters(input) < quorum_size(input)
 }
 
 /// Whether this server, if it is the leader, should stop sending: too few voters' heartbeats are on time, and
@@ -91,23 +91,24 @@ pub fn keeps_still(input: &Input<'_>) -> bool {
         let paths = input.view.peers.get(*voter).map(|peer| peer.paths.values());
         *voter == input.me || paths.is_some_and(|mut all| all.any(|path| path.state == PathState::Normal))
     };
-    let few = input.voters.iter().filter(in_time).count() < needed(input);
+    let few = input.voters.iter().filter(in_time).count() < quorum_size(input);
     few && !input.renewed && input.tie_break.is_none()
 }
 
-fn heard(input: &Input<'_>) -> usize {
-    let hears = |voter: &&ServerName| input.view.peers.get(*voter).is_some_and(|peer| !peer.is_silent());
-    input.voters.iter().filter(|voter| *voter == input.me || hears(voter)).count()
+fn reachable_voters(input: &Input<'_>) -> usize {
+    let is_reachable =
+        |voter: &&ServerName| input.view.peers.get(*voter).is_some_and(|peer| !peer.is_silent());
+    input.voters.iter().filter(|voter| *voter == input.me || is_reachable(voter)).count()
 }
 
-fn needed(input: &Input<'_>) -> usize {
+fn quorum_size(input: &Input<'_>) -> usize {
     input.voters.len() / 2 + 1
 }
 
 /// An expired lease always means self-fencing. Reachable voters cannot restore it; only a grant can (R21).
 #[must_use]
 pub fn decide(input: &Input<'_>) -> Verdict {
-    let (heard, needed) = (heard(input), needed(input));
+    let (heard, needed) = (reachable_voters(input), quorum_size(input));
     let quorum = heard >= needed || input.renewed;
     let because = match input.tie_break {
         Some(what) => VerdictCause::TieBreak(what.to_owned()),
@@ -133,9 +134,9 @@ mod tests {
     use crate::membership::view::{GossipState, PathView, PeerView};
 
     /// Takes a partition such as `{A B} | {C}`, and returns the servers that may stay, as `{A B}`.
-    fn stays(picture: &str) -> String {
+    fn stays(partition: &str) -> String {
         let parts: Vec<Vec<&str>> =
-            picture.split('|').map(|p| p.trim_matches([' ', '{', '}']).split(' ').collect()).collect();
+            partition.split('|').map(|p| p.trim_matches([' ', '{', '}']).split(' ').collect()).collect();
         let all: BTreeSet<ServerName> = parts.iter().flatten().map(|s| ServerName::from(*s)).collect();
         let mut stay = Vec::new();
         for part in &parts {
@@ -170,7 +171,7 @@ mod tests {
 
     #[test]
     fn pictures() {
-        for (picture, lives) in [
+        for (partition, lives) in [
             ("{A B C}", "{A B C}"),
             ("{A B} | {C}", "{A B}"),
             ("{A} | {B} | {C}", "{}"),
@@ -179,7 +180,7 @@ mod tests {
             ("{A B C} | {D E}", "{A B C}"),
             ("{A B} | {C D} | {E}", "{}"),
         ] {
-            assert_eq!(stays(picture), lives, "{picture}");
+            assert_eq!(stays(partition), lives, "{partition}");
         }
     }
 

@@ -41,8 +41,8 @@ impl PeerView {
     pub fn far(&self) -> Option<(&NetworkName, RttWarning)> {
         let networks = self.paths.iter().filter(|(name, _)| !HeartbeatPath::is_evidence_only(name));
         let heard = networks.filter(|(_, path)| path.is_heard());
-        let ways: Option<Vec<_>> = heard.map(|(name, path)| Some((name, path.far?))).collect();
-        ways?.into_iter().min_by_key(|(_, far)| far.round_trip)
+        let warnings: Option<Vec<_>> = heard.map(|(name, path)| Some((name, path.far?))).collect();
+        warnings?.into_iter().min_by_key(|(_, far)| far.round_trip)
     }
 
     /// The paths on which the peer is heard while every network to it is silent: it is alive, but can neither

@@ -109,10 +109,10 @@ impl Absences {
         }
     }
 
-    /// Whether it has been down for at least `patience`.
+    /// Whether it has been down for at least `threshold`.
     #[must_use]
-    pub fn long(&self, id: RaftId, now: Timestamp, patience: std::time::Duration) -> bool {
-        self.0.get(&id).is_some_and(|since| now >= *since + patience)
+    pub fn long(&self, id: RaftId, now: Timestamp, threshold: std::time::Duration) -> bool {
+        self.0.get(&id).is_some_and(|since| now >= *since + threshold)
     }
 }
 

@@ -20,18 +20,18 @@ struct Region {
     /// A log that lists it is on disk.
     logged: bool,
     /// Writes in flight.
-    users: u32,
+    in_flight: u32,
     /// The last write in it.
-    last: WriteNumber,
+    last_write: WriteNumber,
     /// The value of `uses` at its last use, for LRU eviction.
-    used: u64,
+    last_used: u64,
 }
 
 #[derive(Clone, Debug)]
 pub struct Activity {
     limit: usize,
     regions: BTreeMap<u32, Region>,
-    uses: u64,
+    use_counter: u64,
 }
 
 /// Whether a write may begin.
@@ -49,7 +49,7 @@ impl Activity {
     /// A table of at most `limit` regions.
     #[must_use]
     pub fn new(limit: usize) -> Self {
-        Self { limit: limit.max(2), regions: BTreeMap::new(), uses: 0 }
+        Self { limit: limit.max(2), regions: BTreeMap::new(), use_counter: 0 }
     }
 
     #[must_use]
@@ -71,16 +71,16 @@ impl Activity {
         end: u32,
         mut settled: impl FnMut(u32, WriteNumber) -> bool,
     ) -> Entry {
-        self.uses += 1;
-        let uses = self.uses;
+        self.use_counter += 1;
+        let uses = self.use_counter;
         let missing: Vec<u32> = (first..end).filter(|region| !self.regions.contains_key(region)).collect();
         let surplus = (self.regions.len() + missing.len()).saturating_sub(self.limit);
         if surplus > 0 {
             let mut idle: Vec<(u64, u32, WriteNumber)> = self
                 .regions
                 .iter()
-                .filter(|(at, it)| it.users == 0 && it.logged && !(first..end).contains(at))
-                .map(|(at, it)| (it.used, *at, it.last))
+                .filter(|(at, it)| it.in_flight == 0 && it.logged && !(first..end).contains(at))
+                .map(|(at, it)| (it.last_used, *at, it.last_write))
                 .collect();
             idle.sort_unstable();
             let leaving: Vec<u32> = idle
@@ -97,18 +97,19 @@ impl Activity {
             }
         }
         for region in missing {
-            self.regions.insert(region, Region { logged: false, users: 0, last: 0, used: uses });
+            self.regions
+                .insert(region, Region { logged: false, in_flight: 0, last_write: 0, last_used: uses });
         }
         let mut entry = Entry::In;
         for (_, it) in self.regions.range_mut(first..end) {
-            it.used = uses;
+            it.last_used = uses;
             if !it.logged {
                 entry = Entry::Log;
             }
         }
         if entry == Entry::In {
             for (_, it) in self.regions.range_mut(first..end) {
-                it.users += 1;
+                it.in_flight += 1;
             }
         }
         entry
@@ -117,14 +118,14 @@ impl Activity {
     /// Records the number of an admitted write.
     pub fn write(&mut self, first: u32, end: u32, number: WriteNumber) {
         for (_, it) in self.regions.range_mut(first..end) {
-            it.last = it.last.max(number);
+            it.last_write = it.last_write.max(number);
         }
     }
 
     /// Ends a write.
     pub fn leave(&mut self, first: u32, end: u32) {
         for (_, it) in self.regions.range_mut(first..end) {
-            it.users = it.users.saturating_sub(1);
+            it.in_flight = it.in_flight.saturating_sub(1);
         }
     }
 
@@ -145,14 +146,14 @@ impl Activity {
 
     /// Evicts every idle region that has settled. Returns whether the table is empty.
     pub fn settle(&mut self, mut settled: impl FnMut(u32, WriteNumber) -> bool) -> bool {
-        self.regions.retain(|region, it| it.users > 0 || !it.logged || !settled(*region, it.last));
+        self.regions.retain(|region, it| it.in_flight > 0 || !it.logged || !settled(*region, it.last_write));
         self.regions.is_empty()
     }
 
     /// The idle regions: those to flush or record when the table is full.
     #[must_use]
     pub fn idle(&self) -> Vec<u32> {
-        self.regions.iter().filter(|(_, it)| it.users == 0).map(|(at, _)| *at).collect()
+        self.regions.iter().filter(|(_, it)| it.in_flight == 0).map(|(at, _)| *at).collect()
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::geometry::MAP_PAGE_BITS;
 
-const WORD: u64 = 64;
+const WORD_BITS: u64 = 64;
 
 /// The dirty bitmap for one peer. Bits are set before a write completes without the peer, and cleared when
 /// the resynced data is on the peer's disk (R30).
@@ -15,25 +15,25 @@ pub struct DirtyMap {
     count: u64,
     /// Pages with bits set since they were last written. The activity log must cover those extents until then
     /// (R29).
-    set: BTreeSet<u32>,
+    set_pages: BTreeSet<u32>,
     /// Pages that are being written.
-    keeping: BTreeSet<u32>,
+    flushing_pages: BTreeSet<u32>,
     /// Pages in which bits were only cleared. A stale page on disk only causes extra copying.
-    cleared: BTreeSet<u32>,
+    cleared_pages: BTreeSet<u32>,
 }
 
 impl DirtyMap {
     /// A clean map.
     #[must_use]
     pub fn new(extents: u64) -> Self {
-        let words = usize::try_from(extents.div_ceil(WORD)).unwrap_or(usize::MAX);
+        let words = usize::try_from(extents.div_ceil(WORD_BITS)).unwrap_or(usize::MAX);
         Self {
             extents,
             words: vec![0; words],
             count: 0,
-            set: BTreeSet::new(),
-            keeping: BTreeSet::new(),
-            cleared: BTreeSet::new(),
+            set_pages: BTreeSet::new(),
+            flushing_pages: BTreeSet::new(),
+            cleared_pages: BTreeSet::new(),
         }
     }
 
@@ -44,7 +44,7 @@ impl DirtyMap {
         for (word, kept) in map.words.iter_mut().zip(kept) {
             *word = *kept;
         }
-        if let (Some(last), surplus @ 1..) = (map.words.last_mut(), extents % WORD) {
+        if let (Some(last), surplus @ 1..) = (map.words.last_mut(), extents % WORD_BITS) {
             *last &= (1 << surplus) - 1;
         }
         map.count = map.words.iter().map(|word| u64::from(word.count_ones())).sum();
@@ -70,7 +70,7 @@ impl DirtyMap {
     /// Whether an extent is dirty.
     #[must_use]
     pub fn contains(&self, extent: u64) -> bool {
-        extent < self.extents && self.words[(extent / WORD) as usize] & (1 << (extent % WORD)) != 0
+        extent < self.extents && self.words[(extent / WORD_BITS) as usize] & (1 << (extent % WORD_BITS)) != 0
     }
 
     /// Marks `first..end` dirty. Returns how many were clean.
@@ -81,7 +81,7 @@ impl DirtyMap {
             if fresh != 0 {
                 self.words[at] |= mask;
                 newly += u64::from(fresh.count_ones());
-                self.set.insert(page_of(at));
+                self.set_pages.insert(page_of(at));
             }
         }
         self.count += newly;
@@ -96,7 +96,7 @@ impl DirtyMap {
             if old != 0 {
                 self.words[at] &= !mask;
                 gone += u64::from(old.count_ones());
-                self.cleared.insert(page_of(at));
+                self.cleared_pages.insert(page_of(at));
             }
         }
         self.count -= gone;
@@ -126,27 +126,27 @@ impl DirtyMap {
             return None;
         }
         let flip = if wanted { 0 } else { u64::MAX };
-        let mut at = (from / WORD) as usize;
-        let mut word = (self.words[at] ^ flip) & (u64::MAX << (from % WORD));
+        let mut at = (from / WORD_BITS) as usize;
+        let mut word = (self.words[at] ^ flip) & (u64::MAX << (from % WORD_BITS));
         while word == 0 {
             at += 1;
             word = self.words.get(at)? ^ flip;
         }
-        let found = at as u64 * WORD + u64::from(word.trailing_zeros());
+        let found = at as u64 * WORD_BITS + u64::from(word.trailing_zeros());
         (found < self.extents).then_some(found)
     }
 
     /// The pages with set bits that may not be on disk, including pages being written.
     #[must_use]
     pub fn pages_set(&self) -> Vec<u32> {
-        self.set.union(&self.keeping).copied().collect()
+        self.set_pages.union(&self.flushing_pages).copied().collect()
     }
 
     /// All pages that differ from those on disk.
     #[must_use]
     pub fn pages_changed(&self) -> Vec<u32> {
-        let set: BTreeSet<u32> = self.set.union(&self.keeping).copied().collect();
-        set.union(&self.cleared).copied().collect()
+        let set: BTreeSet<u32> = self.set_pages.union(&self.flushing_pages).copied().collect();
+        set.union(&self.cleared_pages).copied().collect()
     }
 
     /// Whether every bit of these extents that is set is on the disk too.
@@ -158,13 +158,13 @@ impl DirtyMap {
         let page = |extent: u64| u32::try_from(extent / MAP_PAGE_BITS).unwrap_or(u32::MAX);
         let pages = page(first)..=page(end - 1);
         let none = |of: &BTreeSet<u32>| of.range(pages.clone()).next().is_none();
-        none(&self.set) && none(&self.keeping)
+        none(&self.set_pages) && none(&self.flushing_pages)
     }
 
     /// The bits of a page.
     #[must_use]
     pub fn page(&self, page: u32) -> &[u64] {
-        let words = (MAP_PAGE_BITS / WORD) as usize;
+        let words = (MAP_PAGE_BITS / WORD_BITS) as usize;
         let first = (page as usize * words).min(self.words.len());
         &self.words[first..(first + words).min(self.words.len())]
     }
@@ -172,34 +172,34 @@ impl DirtyMap {
     /// Begins writing a page; [`Self::kept`] or [`Self::not_kept`] follows. The write does not include bits
     /// that are set meanwhile.
     pub fn keep(&mut self, page: u32) {
-        self.cleared.remove(&page);
-        self.set.remove(&page);
-        self.keeping.insert(page);
+        self.cleared_pages.remove(&page);
+        self.set_pages.remove(&page);
+        self.flushing_pages.insert(page);
     }
 
     /// The page is on disk.
     pub fn kept(&mut self, page: u32) {
-        self.keeping.remove(&page);
+        self.flushing_pages.remove(&page);
     }
 
     /// The page could not be written.
     pub fn not_kept(&mut self, page: u32) {
-        self.keeping.remove(&page);
-        self.set.insert(page);
+        self.flushing_pages.remove(&page);
+        self.set_pages.insert(page);
     }
 }
 
 fn page_of(word: usize) -> u32 {
-    u32::try_from(word as u64 / (MAP_PAGE_BITS / WORD)).unwrap_or(u32::MAX)
+    u32::try_from(word as u64 / (MAP_PAGE_BITS / WORD_BITS)).unwrap_or(u32::MAX)
 }
 
 /// The words that a span of bits touches, with the bits in each.
 fn masks(first: u64, end: u64) -> impl Iterator<Item = (usize, u64)> {
-    let words = if first < end { first / WORD..end.div_ceil(WORD) } else { 0..0 };
+    let words = if first < end { first / WORD_BITS..end.div_ceil(WORD_BITS) } else { 0..0 };
     words.map(move |word| {
-        let low = first.saturating_sub(word * WORD);
-        let high = (end - word * WORD).min(WORD);
-        let below = |bit: u64| if bit >= WORD { u64::MAX } else { (1 << bit) - 1 };
+        let low = first.saturating_sub(word * WORD_BITS);
+        let high = (end - word * WORD_BITS).min(WORD_BITS);
+        let below = |bit: u64| if bit >= WORD_BITS { u64::MAX } else { (1 << bit) - 1 };
         (word as usize, below(high) & !below(low))
     })
 }
@@ -252,7 +252,7 @@ mod tests {
         assert!(!map.is_kept(0, 1), "it is being written");
         map.kept(0);
         assert!(map.is_kept(0, MAP_PAGE_BITS) && !map.is_kept(0, MAP_PAGE_BITS + 1));
-        assert_eq!(map.page(0)[(MAP_PAGE_BITS / WORD) as usize - 1], 1 << 63);
+        assert_eq!(map.page(0)[(MAP_PAGE_BITS / WORD_BITS) as usize - 1], 1 << 63);
         map.clear(0, MAP_PAGE_BITS);
         assert!(map.is_kept(0, MAP_PAGE_BITS), "what is cleared need not be kept at once");
         assert_eq!(map.pages_changed(), [0, 1]);

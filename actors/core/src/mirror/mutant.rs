@@ -1,5 +1,5 @@
 //! Mutation testing: safety rules that the mirror's property tests disable, to check that the tests notice.
-//! Outside this crate's tests, [`is`] is a constant `false`.
+//! Outside this crate's tests, [`is_active`] is a constant `false`.
 
 /// A rule to disable. Each variant describes the resulting bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,18 +53,18 @@ std::thread_local! {
 
 /// Disables one rule on this thread.
 #[cfg(test)]
-pub(crate) fn take_out(lapse: Option<MirrorMutant>) {
+pub(crate) fn inject(lapse: Option<MirrorMutant>) {
     TAKEN_OUT.set(lapse);
 }
 
 /// Whether this rule is disabled.
 #[cfg(test)]
-pub(crate) fn is(lapse: MirrorMutant) -> bool {
+pub(crate) fn is_active(lapse: MirrorMutant) -> bool {
     TAKEN_OUT.get() == Some(lapse)
 }
 
 /// Whether this rule is disabled.
 #[cfg(not(test))]
-pub(crate) const fn is(_: MirrorMutant) -> bool {
+pub(crate) const fn is_active(_: MirrorMutant) -> bool {
     false
 }

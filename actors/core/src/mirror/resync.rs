@@ -37,9 +37,9 @@ pub struct Pace {
     /// Zero means no limit.
     ceiling: u64,
     /// The current limit in bytes per second.
-    allowed: u64,
+    limit: u64,
     /// The baseline write latency in seconds.
-    usual: Option<f64>,
+    baseline_latency: Option<f64>,
     /// The recent rate in bytes per second.
     rate: f64,
 }
@@ -51,8 +51,8 @@ impl Pace {
     pub fn new(floor: u64, ceiling: u64, usual: Option<Duration>) -> Self {
         let floor = floor.max(1);
         let usual = usual.map(|usual| usual.as_secs_f64());
-        let mut pace = Self { floor, ceiling, allowed: 0, usual, rate: 0.0 };
-        pace.allowed = pace.bounded(floor.saturating_mul(4).max(FIRST));
+        let mut pace = Self { floor, ceiling, limit: 0, baseline_latency: usual, rate: 0.0 };
+        pace.limit = pace.bounded(floor.saturating_mul(4).max(FIRST));
         pace
     }
 
@@ -64,7 +64,7 @@ impl Pace {
     /// The current limit in bytes per second; `None` if unthrottled.
     #[must_use]
     pub fn allowed(&self) -> Option<u64> {
-        (self.allowed < u64::MAX).then_some(self.allowed)
+        (self.limit < u64::MAX).then_some(self.limit)
     }
 
     /// The pause before the next run, after `bytes` were processed in `took`.
@@ -83,18 +83,18 @@ impl Pace {
         let now = sample.copied as f64 / span;
         self.rate = if self.rate == 0.0 { now } else { self.rate * (1.0 - WEIGHT) + now * WEIGHT };
         if sample.writes == 0 {
-            self.allowed = if self.ceiling == 0 { u64::MAX } else { self.bounded(self.ceiling) };
+            self.limit = if self.ceiling == 0 { u64::MAX } else { self.bounded(self.ceiling) };
             return;
         }
         let latency = sample.latency.as_secs_f64();
-        let usual = *self.usual.get_or_insert(latency);
+        let usual = *self.baseline_latency.get_or_insert(latency);
         // The baseline falls quickly and rises slowly.
         let weight = if latency < usual { WEIGHT } else { WEIGHT / 20.0 };
-        self.usual = Some(usual * (1.0 - weight) + latency * weight);
+        self.baseline_latency = Some(usual * (1.0 - weight) + latency * weight);
         let slow = latency > (usual * SLOWDOWN).max(QUICK.as_secs_f64());
-        let from = if self.allowed == u64::MAX { now as u64 } else { self.allowed };
+        let from = if self.limit == u64::MAX { now as u64 } else { self.limit };
         let next = if slow { from / 2 } else { from.saturating_add(from / 4) };
-        self.allowed = self.bounded(next.max(1));
+        self.limit = self.bounded(next.max(1));
     }
 
     /// The recent rate in bytes per second.

@@ -61,14 +61,14 @@ pub struct Mirror {
     /// Peers known to be down. `Open` marks them outdated at once, without waiting for them. Refreshed before
     /// each `Promote`; a wrong value is not unsafe.
     pub away: BTreeSet<ServerName>,
-    facts: Option<(Volume, Revision)>,
+    volume: Option<(Volume, Revision)>,
     /// The group's owner and epoch.
     owner: Option<(ServerName, Epoch)>,
     /// Present from `Promote` until the volume is closed.
     tenure: Option<Tenure>,
     peers: BTreeMap<ServerName, Peer>,
     /// The proposal in flight. There is at most one (R26).
-    asked: Option<PendingProposal>,
+    pending: Option<PendingProposal>,
     /// Replicas proposed as "UpToDate", with the revision that the proposal read. They count as good until a
     /// newer revision is seen (R26).
     claimed: BTreeMap<ServerName, Revision>,
@@ -76,7 +76,7 @@ pub struct Mirror {
     storing: Option<Generation>,
     disk: OwnDisk,
     /// An operator has paused resyncs.
-    resting: bool,
+    resync_paused: bool,
 }
 
 impl Mirror {
@@ -87,15 +87,15 @@ impl Mirror {
             rules,
             own,
             away: BTreeSet::new(),
-            facts: None,
+            volume: None,
             owner: None,
             tenure: None,
             peers: BTreeMap::new(),
-            asked: None,
+            pending: None,
             claimed: BTreeMap::new(),
             storing: None,
             disk: OwnDisk::Works,
-            resting: false,
+            resync_paused: false,
         }
     }
 
@@ -119,15 +119,15 @@ impl Mirror {
             self.check_ownership(&mut todo);
             self.open(&mut todo);
             if self.is_serving() {
-                self.follow_rules(&mut todo);
-                self.keep_step(&mut todo);
-                self.mind_disk(&mut todo);
+                self.sync_peers_with_config(&mut todo);
+                self.store_generation(&mut todo);
+                self.handle_failed_disk(&mut todo);
                 for peer in self.peers.keys().cloned().collect::<Vec<_>>() {
-                    self.attend(&peer, &mut todo);
+                    self.reconcile_peer(&peer, &mut todo);
                 }
-                self.put_out(&mut todo);
-                self.take_back(&mut todo);
-                self.grow(&mut todo);
+                self.propose_outdated(&mut todo);
+                self.propose_up_to_date(&mut todo);
+                self.propose_resize(&mut todo);
                 self.attach(&mut todo);
             }
             self.close(&mut todo);
@@ -140,43 +140,43 @@ impl Mirror {
         match event {
             Event::Registry { volume, owner } => {
                 // Ignore a delayed event with an older revision.
-                if volume.as_ref().map(|(_, at)| *at) >= self.facts.as_ref().map(|(_, at)| *at)
+                if volume.as_ref().map(|(_, at)| *at) >= self.volume.as_ref().map(|(_, at)| *at)
                     || volume.is_none()
                 {
-                    self.facts = volume;
+                    self.volume = volume;
                 }
                 self.owner = owner;
             }
             Event::Promote { group_epoch } => self.promote(group_epoch, todo),
             Event::Demote => self.demote(todo),
-            Event::EpochStored => self.epoch_stored(todo),
-            Event::PeerMet { welcome, differing } => self.met(welcome, differing),
-            Event::PeerRefused { peer, why } => self.refused(&peer, why, todo),
-            Event::PeerLost { peer, .. } => self.lost(&peer, todo),
-            Event::Outcome { command, outcome } => self.outcome(&command, outcome, todo),
-            Event::PeerSet { peer, mode } => self.peer_set(&peer, mode),
-            Event::CopyStored => self.copy_stored(),
-            Event::Synced { peer } => self.synced(&peer),
-            Event::DiskFailed { why } => self.disk_failed(why, todo),
+            Event::EpochStored => self.on_epoch_stored(todo),
+            Event::PeerMet { welcome, differing } => self.on_peer_connected(welcome, differing),
+            Event::PeerRefused { peer, why } => self.on_peer_refused(&peer, why, todo),
+            Event::PeerLost { peer, .. } => self.on_peer_lost(&peer, todo),
+            Event::Outcome { command, outcome } => self.on_outcome(&command, outcome, todo),
+            Event::PeerSet { peer, mode } => self.on_peer_mode_set(&peer, mode),
+            Event::CopyStored => self.on_copy_stored(),
+            Event::Synced { peer } => self.on_peer_synced(&peer),
+            Event::DiskFailed { why } => self.on_disk_failed(why, todo),
             Event::PeerDiskFailed { peer, why } => {
                 todo.push(Action::Tell(Note::PeerDiskFailed(peer.clone(), why)));
-                self.lost(&peer, todo);
+                self.on_peer_lost(&peer, todo);
             }
-            Event::PeerSlow { peer } => self.slow(&peer, todo),
-            Event::Attached => self.attached(todo),
-            Event::AttachFailed { why } => self.attach_failed(why),
-            Event::Detached => self.detached(),
+            Event::PeerSlow { peer } => self.on_peer_slow(&peer, todo),
+            Event::Attached => self.on_attached(todo),
+            Event::AttachFailed { why } => self.on_attach_failed(why),
+            Event::Detached => self.on_detached(),
             Event::Resized { size } => {
                 if let Some(own) = &mut self.own {
                     own.geometry = Geometry::of(size);
                 }
             }
-            Event::Wish(wish) => self.on_operator_request(wish, todo),
-            Event::Woken(wake) => self.woken(wake, todo),
+            Event::Wish(request) => self.on_operator_request(request, todo),
+            Event::Woken(wake) => self.on_timer(wake, todo),
         }
     }
 
-    fn woken(&mut self, wake: Wake, todo: &mut Vec<Action>) {
+    fn on_timer(&mut self, wake: Wake, todo: &mut Vec<Action>) {
         match wake {
             Wake::Meet => {
                 if let Some(tenure) = &mut self.tenure {
@@ -185,19 +185,19 @@ impl Mirror {
             }
             Wake::Again => {
                 let again = |asked: &mut PendingProposal| asked.answer != Answer::None;
-                let _over = self.asked.take_if(again);
+                let _over = self.pending.take_if(again);
             }
-            Wake::Patience => self.call_again(todo),
+            Wake::Patience => self.reconnect_slow_peers(todo),
         }
     }
 
     /// The revision of the volume's registry entry; zero if there is none.
     fn revision(&self) -> Revision {
-        self.facts.as_ref().map_or(Revision(0), |(_, revision)| *revision)
+        self.volume.as_ref().map_or(Revision(0), |(_, revision)| *revision)
     }
 
     fn is_good(&self, server: &ServerName) -> bool {
-        self.facts.as_ref().is_some_and(|(facts, _)| facts.good.contains(server))
+        self.volume.as_ref().is_some_and(|(facts, _)| facts.good.contains(server))
     }
 
     /// Whether a replica is good, or was proposed as "UpToDate" with the outcome still unknown (R26).
@@ -210,18 +210,18 @@ impl Mirror {
     }
 
     /// Whether the local replica has stored the registry's latest generation.
-    fn is_stepped(&self) -> bool {
-        let known = self.facts.as_ref().map(|(facts, _)| facts.generation).unwrap_or_default();
+    fn has_latest_generation(&self) -> bool {
+        let known = self.volume.as_ref().map(|(facts, _)| facts.generation).unwrap_or_default();
         self.storing.is_none() && self.generation() >= known
     }
 
     /// Stores a new generation on the local replica. Everything that follows from its commit waits for that.
-    fn keep_step(&mut self, todo: &mut Vec<Action>) {
-        let Some((facts, _)) = &self.facts else { return };
+    fn store_generation(&mut self, todo: &mut Vec<Action>) {
+        let Some((facts, _)) = &self.volume else { return };
         if self.storing.is_some() || self.generation() >= facts.generation {
             return;
         }
-        let by = match (&self.disk, self.stand_in()) {
+        let by = match (&self.disk, self.diskless_peer()) {
             (OwnDisk::Works, _) | (_, None) => self.rules.me.clone(),
             (_, Some(peer)) => peer,
         };
@@ -230,7 +230,7 @@ impl Mirror {
         todo.push(Action::StoreStep { generation, by });
     }
 
-    fn copy_stored(&mut self) {
+    fn on_copy_stored(&mut self) {
         if let (Some(generation), Some(own)) = (self.storing.take(), &mut self.own) {
             own.history.step(generation, &self.rules.me);
             if own.disk == DiskState::Inconsistent {

@@ -63,7 +63,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 }
 
 fn walks(sides: usize, count: u64) {
-    mutant::take_out(None);
+    mutant::inject(None);
     let mut all = Counts::default();
     let mut walked = 0;
     for seed in seeds(count) {
@@ -108,12 +108,12 @@ impl Counts {
 
 /// The number of walks until one detects the disabled rule; `None` if none does within the limit.
 fn noticed(lapse: Option<MirrorMutant>, gap: Option<Gap>, sides: usize, count: u64) -> Option<(u64, String)> {
-    mutant::take_out(lapse);
+    mutant::inject(lapse);
     let found = (0..count).find_map(|seed| {
         let why = Walk::new(seed, sides, gap).walk().err()?;
         let counts = !why.contains(NO_REST) || lapse == Some(MirrorMutant::NoneGood);
         counts.then_some((seed, why))
     });
-    mutant::take_out(None);
+    mutant::inject(None);
     found
 }

@@ -62,8 +62,8 @@ struct RawVersions {
 }
 
 impl From<RawVersions> for WireVersions {
-    fn from(said: RawVersions) -> Self {
-        Self { oldest: said.oldest, newest: said.newest.unwrap_or(said.oldest).max(said.oldest) }
+    fn from(raw: RawVersions) -> Self {
+        Self { oldest: raw.oldest, newest: raw.newest.unwrap_or(raw.oldest).max(raw.oldest) }
     }
 }
 
@@ -119,8 +119,8 @@ fn plain<S: serde::Serializer>(newest: &Option<u32>, out: S) -> Result<S::Ok, S:
 }
 
 impl From<RawMismatch> for VersionMismatch {
-    fn from(said: RawMismatch) -> Self {
-        let RawMismatch { own, theirs, own_newest, their_newest } = said;
+    fn from(raw: RawMismatch) -> Self {
+        let RawMismatch { own, theirs, own_newest, their_newest } = raw;
         Self {
             own: RawVersions { oldest: own, newest: own_newest }.into(),
             theirs: RawVersions { oldest: theirs, newest: their_newest }.into(),

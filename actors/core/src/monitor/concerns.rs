@@ -15,7 +15,7 @@ pub fn concerns(
     monitor: &MonitorConfig,
     server: &ServerName,
 ) -> Vec<(GroupName, Vec<ResourceName>)> {
-    if only_shows(monitor) {
+    if is_report_only(monitor) {
         return Vec::new();
     }
     concerned(state, monitor, server)
@@ -31,23 +31,23 @@ pub(super) fn concerned(
         let ownership = &group.ownership.value;
         ownership.owner.as_ref() == Some(server) && ownership.release.is_none()
     });
-    let concerned = owned.map(|(name, _)| (name.clone(), mended(state, monitor, name)));
+    let concerned = owned.map(|(name, _)| (name.clone(), recovery_targets(state, monitor, name)));
     concerned.filter(|(_, resources)| !resources.is_empty()).collect()
 }
 
 /// Whether the monitor only reports. That never holds for a `pid` monitor, since a program's exit always
 /// affects its unit, nor for an external one, which other servers must cross-check even if only a `multi`
 /// monitor uses it.
-fn only_shows(monitor: &MonitorConfig) -> bool {
+fn is_report_only(monitor: &MonitorConfig) -> bool {
     monitor.recovery.is_nothing() && monitor.kind != MonitorKind::Pid && !monitor.kind.is_outside()
 }
 
 /// Whether the monitor's recovery target includes a resource of a unit, on any server.
-pub(super) fn mends(state: &State, monitor: &MonitorConfig, unit: &GroupName) -> bool {
-    !mended(state, monitor, unit).is_empty()
+pub(super) fn recovers(state: &State, monitor: &MonitorConfig, unit: &GroupName) -> bool {
+    !recovery_targets(state, monitor, unit).is_empty()
 }
 
-fn mended(state: &State, monitor: &MonitorConfig, unit: &GroupName) -> Vec<ResourceName> {
+fn recovery_targets(state: &State, monitor: &MonitorConfig, unit: &GroupName) -> Vec<ResourceName> {
     let config = state.groups.get(unit).and_then(|group| group.config.as_ref());
     let resources = config.into_iter().flat_map(|config| config.value.resources.keys());
     let only = |resource: &&ResourceName| match &monitor.recovery.target {
@@ -158,8 +158,8 @@ mod tests {
 
     #[test]
     fn a_display_only_monitor_has_no_recovery_target() {
-        let look = || MonitorKind::Exec { command: vec!["look".into()], user: None, directory: None };
-        assert_eq!(concerned_by(look(), 1, RecoveryTarget::Group("web".into()), "kiki"), "web: db ip");
-        assert_eq!(concerned_by(look(), 0, RecoveryTarget::Group("web".into()), "kiki"), "");
+        let probe = || MonitorKind::Exec { command: vec!["look".into()], user: None, directory: None };
+        assert_eq!(concerned_by(probe(), 1, RecoveryTarget::Group("web".into()), "kiki"), "web: db ip");
+        assert_eq!(concerned_by(probe(), 0, RecoveryTarget::Group("web".into()), "kiki"), "");
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::concerns::{concerns, mends};
+use super::concerns::{concerns, recovers};
 use crate::{
     ids::{GroupName, MonitorName, ServerName},
     membership::fencing::is_withheld,
@@ -40,13 +40,13 @@ pub fn elsewhere(
     let Some(entry) = state.monitors.get(monitor) else { return CrossCheck::Nowhere };
     let here = entry.reports.get(server).filter(|report| report.value.state == MonitorState::Error);
     let mut open = false;
-    for other in others(state, group, server) {
+    for other in takeover_candidates(state, group, server) {
         let report = entry.reports.get(other);
         let fresh = here.zip(report).is_some_and(|(here, there)| there.modified > here.modified);
         match report.map(|report| report.value.state) {
             Some(MonitorState::Error) => {}
             // The monitor does not run there, so no failure is known.
-            _ if !looks(entry, other) => return CrossCheck::Better,
+            _ if !runs_on(entry, other) => return CrossCheck::Better,
             Some(MonitorState::Normal | MonitorState::Caution) if fresh => return CrossCheck::Better,
             _ if over => return CrossCheck::Better,
             _ => open = true,
@@ -63,11 +63,11 @@ pub fn asks(state: &State, monitor: &MonitorName, me: &ServerName) -> BTreeSet<S
         return BTreeSet::new();
     };
     let bad = entry.reports.iter().filter(|(server, report)| {
-        *server != me && report.value.state == MonitorState::Error && looks(entry, me)
+        *server != me && report.value.state == MonitorState::Error && runs_on(entry, me)
     });
     let asks = bad.filter(|(server, _)| {
         let concerned = concerns(state, &entry.config.value, server);
-        concerned.iter().any(|(group, _)| others(state, group, server).any(|other| other == me))
+        concerned.iter().any(|(group, _)| takeover_candidates(state, group, server).any(|other| other == me))
     });
     asks.map(|(server, _)| server.clone()).collect()
 }
@@ -78,17 +78,17 @@ pub fn is_bad_for(state: &State, group: &GroupName, server: &ServerName) -> bool
     state.monitors.values().any(|entry| {
         let config = &entry.config.value;
         let bad = entry.reports.get(server).is_some_and(|report| report.value.state == MonitorState::Error);
-        bad && config.kind.is_outside() && mends(state, config, group)
+        bad && config.kind.is_outside() && recovers(state, config, group)
     })
 }
 
-fn looks(entry: &MonitorEntry, server: &ServerName) -> bool {
+fn runs_on(entry: &MonitorEntry, server: &ServerName) -> bool {
     let only = &entry.config.value.servers;
     only.is_empty() || only.contains(server)
 }
 
 /// The other servers in a group's list that could take it over.
-fn others<'a>(
+fn takeover_candidates<'a>(
     state: &'a State,
     group: &GroupName,
     server: &'a ServerName,

@@ -99,8 +99,8 @@ fn found(
     let units: Vec<CrossCheck> = units
         .map(|unit| {
             // Other servers cross-check only for units that the member monitor itself recovers.
-            let nobody_is_asked = known.iter().all(|(other, _)| *other != unit);
-            elsewhere(state, name, &unit, server, nobody_is_asked)
+            let no_cross_check = known.iter().all(|(other, _)| *other != unit);
+            elsewhere(state, name, &unit, server, no_cross_check)
         })
         .collect();
     match () {
@@ -167,7 +167,7 @@ mod tests {
         story
     }
 
-    fn says(story: &mut Story, monitor: &str, server: &str, state: MonitorState) {
+    fn report(story: &mut Story, monitor: &str, server: &str, state: MonitorState) {
         let report = MonitorReport { state, detail: format!("{monitor} is {state:?}") };
         let (monitor, name) = (monitor.into(), server.into());
         story.server(server, Command::MonitorReport { monitor, server: name, report });
@@ -185,14 +185,14 @@ mod tests {
     fn it_is_bad_when_enough_of_them_are_on_the_same_server() {
         let mut story = begin();
         for monitor in ["disk", "link", "gateway"] {
-            says(&mut story, monitor, "kiki", Normal);
-            says(&mut story, monitor, "lala", Error);
+            report(&mut story, monitor, "kiki", Normal);
+            report(&mut story, monitor, "lala", Error);
         }
         assert_eq!(found(&story, None), "well");
-        says(&mut story, "disk", "kiki", Error);
+        report(&mut story, "disk", "kiki", Error);
         assert_eq!(found(&story, Some(2)), "well");
         assert_eq!(found(&story, Some(1)), "1 of 3 have failed: disk: disk is Error");
-        says(&mut story, "link", "kiki", Error);
+        report(&mut story, "link", "kiki", Error);
         assert_eq!(found(&story, Some(2)), "2 of 3 have failed: disk: disk is Error; link: link is Error");
         assert_eq!(found(&story, None), "well", "all of them");
     }
@@ -200,11 +200,11 @@ mod tests {
     #[test]
     fn unknown_results_count_only_where_they_could_matter() {
         let mut story = begin();
-        says(&mut story, "disk", "kiki", Error);
-        says(&mut story, "link", "kiki", Unknown);
+        report(&mut story, "disk", "kiki", Error);
+        report(&mut story, "link", "kiki", Unknown);
         assert_eq!(found(&story, Some(2)), "the probe could not run: no result yet from link, gateway");
-        says(&mut story, "link", "kiki", Unused);
-        says(&mut story, "gateway", "kiki", Normal);
+        report(&mut story, "link", "kiki", Unused);
+        report(&mut story, "gateway", "kiki", Normal);
         assert_eq!(found(&story, Some(2)), "well");
     }
 
@@ -212,19 +212,19 @@ mod tests {
     fn a_router_that_no_server_reaches_does_not_count() {
         let mut story = begin();
         for monitor in ["disk", "link"] {
-            says(&mut story, monitor, "kiki", Normal);
+            report(&mut story, monitor, "kiki", Normal);
         }
-        says(&mut story, "gateway", "lala", Normal);
-        says(&mut story, "gateway", "kiki", Error);
+        report(&mut story, "gateway", "lala", Normal);
+        report(&mut story, "gateway", "kiki", Error);
         assert!(
             found(&story, Some(1)).starts_with("the probe could not run"),
             "the others have not looked again"
         );
         for server in ["lala", "momo"] {
-            says(&mut story, "gateway", server, Error);
+            report(&mut story, "gateway", server, Error);
         }
         assert_eq!(found(&story, Some(1)), "well");
-        says(&mut story, "gateway", "lala", Normal);
+        report(&mut story, "gateway", "lala", Normal);
         assert_eq!(found(&story, Some(1)), "1 of 3 have failed: gateway: gateway is Error");
     }
 
@@ -232,7 +232,7 @@ mod tests {
     fn it_reevaluates_when_a_member_reports() {
         let mut story = begin();
         let before = last_member_report(&story.0, &multi(None));
-        says(&mut story, "disk", "lala", Error);
+        report(&mut story, "disk", "lala", Error);
         assert!(last_member_report(&story.0, &multi(None)) > before);
         let other = monitor(MonitorKind::Pid);
         assert_eq!(

@@ -188,8 +188,8 @@ mod tests {
             },
         };
         let address = |monitor: &MonitorConfig, server: &str| {
-            let order = order(&story.0, &"address".into(), monitor, &server.into()).unwrap();
-            order.what.text("address").to_owned()
+            let request = order(&story.0, &"address".into(), monitor, &server.into()).unwrap();
+            request.what.text("address").to_owned()
         };
         assert_eq!(["kiki", "lala"].map(|server| address(&monitor, server)), ["10.1.0.88", "10.2.0.88"]);
         let MonitorKind::Look(what) = &mut monitor.kind else { panic!() };

@@ -105,33 +105,33 @@ enum Phase {
 pub struct Watch {
     interval: Duration,
     /// Replaces `interval` between the first two probes.
-    first: Option<Duration>,
+    first_interval: Option<Duration>,
     retries: u32,
     start_delay: Duration,
     timing: MonitorTiming,
-    pid: bool,
+    is_pid: bool,
     /// This server is in its list.
-    here: bool,
+    enabled_here: bool,
     target_online: bool,
     suspended: bool,
-    set_aside: bool,
+    paused: bool,
     /// An injected failure and its expiry.
-    said: Option<(String, Timestamp)>,
+    injected_failure: Option<(String, Timestamp)>,
     /// What the start delay counts from: the node's start for `always`, else the target's.
     since: Timestamp,
     phase: Phase,
     /// A probe is running. `stale`: discard its result. `again`: probe again at once.
-    looking: bool,
+    probing: bool,
     stale: bool,
-    again: bool,
-    bad_in_a_row: u32,
+    probe_again: bool,
+    consecutive_failures: u32,
     /// The last probe could not run.
-    late: bool,
+    probe_could_not_run: bool,
     /// The servers that ask for a cross-check. `owes`: they have no answer yet.
-    asked: BTreeSet<ServerName>,
-    owes: bool,
+    cross_check_from: BTreeSet<ServerName>,
+    cross_check_pending: bool,
     /// How the process of a `pid` monitor ended.
-    ended: Option<String>,
+    process_exit: Option<String>,
     state: MonitorState,
     detail: String,
     reported: Option<MonitorReport>,
@@ -143,26 +143,26 @@ impl Watch {
     pub fn new(config: &MonitorConfig, server: &ServerName, now: Timestamp) -> Self {
         Self {
             interval: config.interval,
-            first: None,
+            first_interval: None,
             retries: config.retries,
             start_delay: config.start_delay,
             timing: config.timing,
-            pid: config.kind == MonitorKind::Pid,
-            here: config.servers.is_empty() || config.servers.contains(server),
+            is_pid: config.kind == MonitorKind::Pid,
+            enabled_here: config.servers.is_empty() || config.servers.contains(server),
             target_online: false,
             suspended: false,
-            set_aside: false,
-            said: None,
+            paused: false,
+            injected_failure: None,
             since: now,
             phase: Phase::Off,
-            looking: false,
+            probing: false,
             stale: false,
-            again: false,
-            bad_in_a_row: 0,
-            late: false,
-            asked: BTreeSet::new(),
-            owes: false,
-            ended: None,
+            probe_again: false,
+            consecutive_failures: 0,
+            probe_could_not_run: false,
+            cross_check_from: BTreeSet::new(),
+            cross_check_pending: false,
+            process_exit: None,
             state: MonitorState::Unused,
             detail: String::new(),
             reported: None,
@@ -175,7 +175,7 @@ impl Watch {
         let mut hasher = DefaultHasher::new();
         (name, server).hash(&mut hasher);
         let share = f64::from(u16::try_from(hasher.finish() >> 48).unwrap_or_default()) / f64::from(u16::MAX);
-        Self { first: Some(self.interval.mul_f64(share)), ..self }
+        Self { first_interval: Some(self.interval.mul_f64(share)), ..self }
     }
 
     #[must_use]
@@ -186,7 +186,7 @@ impl Watch {
     /// Whether an injected failure is active.
     #[must_use]
     pub fn repeats(&self) -> bool {
-        self.said.is_some()
+        self.injected_failure.is_some()
     }
 
     /// When it wants an [`Event::Tick`]; `None` while only another event can change anything.
@@ -195,8 +195,12 @@ impl Watch {
         match self.phase {
             Phase::Off => None,
             Phase::Delayed { until } => Some(until),
-            Phase::Watching { .. } if self.looking => None,
-            Phase::Watching { .. } if self.pid && self.ended.is_none() && self.said.is_none() => None,
+            Phase::Watching { .. } if self.probing => None,
+            Phase::Watching { .. }
+                if self.is_pid && self.process_exit.is_none() && self.injected_failure.is_none() =>
+            {
+                None
+            }
             Phase::Watching { next } => Some(next),
         }
     }
@@ -207,7 +211,7 @@ impl Watch {
         match event {
             Event::TargetOnline(online) => {
                 if !online {
-                    (self.ended, self.said) = (None, None); // the process is no longer meant to run
+                    (self.process_exit, self.injected_failure) = (None, None); // the process is no longer meant to run
                 }
                 if online && !self.target_online && self.needs_target() {
                     self.since = now;
@@ -215,79 +219,79 @@ impl Watch {
                 self.target_online = online;
             }
             Event::Suspended(suspended) => self.suspended = suspended,
-            Event::SetAside(aside) => {
-                self.set_aside = aside;
-                if aside && self.state == MonitorState::Error {
+            Event::SetAside(paused) => {
+                self.paused = paused;
+                if paused && self.state == MonitorState::Error {
                     actions.push(Action::Mended);
                 }
             }
             Event::Said(what) if matches!(self.phase, Phase::Watching { .. }) => {
-                self.said = Some((what, now + self.interval.max(MIN_INJECTED_FAILURE)));
-                self.stale = self.looking;
+                self.injected_failure = Some((what, now + self.interval.max(MIN_INJECTED_FAILURE)));
+                self.stale = self.probing;
                 self.phase = Phase::Watching { next: now };
             }
             Event::Said(_) => {}
-            Event::Ended(how) if self.pid && self.target_online => {
-                (self.ended, self.said) = (Some(how), None);
+            Event::Ended(how) if self.is_pid && self.target_online => {
+                (self.process_exit, self.injected_failure) = (Some(how), None);
                 if matches!(self.phase, Phase::Watching { .. }) {
                     self.phase = Phase::Watching { next: now };
                 }
             }
-            Event::Answer(answer) if self.looking => {
+            Event::Answer(answer) if self.probing => {
                 // A probe that began before the request does not answer a cross-check.
-                let tells = !self.again;
+                let answers_cross_check = !self.probe_again;
                 let well = answer.is_ok();
                 if self.finish_probe(now, well) {
-                    self.answer(answer, tells, now, &mut actions);
+                    self.on_probe_result(answer, answers_cross_check, now, &mut actions);
                 }
             }
-            Event::Doubtful(detail) if self.looking => {
+            Event::Doubtful(detail) if self.probing => {
                 if self.finish_probe(now, false) {
-                    self.bad_in_a_row = 0;
+                    self.consecutive_failures = 0;
                     if self.state == MonitorState::Error {
                         actions.push(Action::Mended);
                     }
-                    self.set(MonitorState::Caution, &detail);
+                    self.set_state(MonitorState::Caution, &detail);
                 }
             }
-            Event::Late(why) if self.looking => {
-                let before = self.late;
+            Event::Late(why) if self.probing => {
+                let before = self.probe_could_not_run;
                 if self.finish_probe(now, false) {
                     self.phase = Phase::Watching { next: now + self.interval.min(SOON) };
-                    self.late = true;
+                    self.probe_could_not_run = true;
                     // Keep an Error: recovery may be acting on it.
                     if before && self.state != MonitorState::Error {
-                        self.set(MonitorState::Unknown, &format!("the probe could not run: {why}"));
+                        self.set_state(MonitorState::Unknown, &format!("the probe could not run: {why}"));
                     }
                 }
             }
             Event::Changed => self.probe_now(now),
-            Event::Asked(by) if !self.pid => {
-                if !by.is_subset(&self.asked) {
-                    self.owes = true;
+            Event::Asked(by) if !self.is_pid => {
+                if !by.is_subset(&self.cross_check_from) {
+                    self.cross_check_pending = true;
                     self.probe_now(now);
                 } else if by.is_empty() && self.state == MonitorState::Normal {
                     self.detail.clear();
                 }
-                self.owes &= !by.is_empty();
-                self.asked = by;
+                self.cross_check_pending &= !by.is_empty();
+                self.cross_check_from = by;
             }
             Event::Asked(_) => {}
             Event::Answer(_) | Event::Doubtful(_) | Event::Late(_) | Event::Ended(_) | Event::Tick => {}
         }
-        self.switch(now);
+        self.update_phase(now);
         if let Phase::Delayed { until } = self.phase
             && now >= until
         {
             self.phase = Phase::Watching { next: now };
         }
-        self.due(now, &mut actions);
-        let told = self.reported.as_ref().is_some_and(|before| {
+        self.run_due(now, &mut actions);
+        let already_reported = self.reported.as_ref().is_some_and(|before| {
             // An Error is reported once, with its first detail. A Caution's detail tracks progress.
             let once = matches!(self.state, MonitorState::Error | MonitorState::Unused);
             before.state == self.state && (once || before.detail == self.detail)
         });
-        if !told {
+        if !already_reported {
             let report = MonitorReport { state: self.state, detail: self.detail.clone() };
             self.reported = Some(report.clone());
             actions.insert(0, Action::Report(report));
@@ -298,22 +302,22 @@ impl Watch {
     /// Schedules a probe at once.
     fn probe_now(&mut self, now: Timestamp) {
         match &mut self.phase {
-            Phase::Watching { next } if self.said.is_some() => *next = now,
-            _ if self.looking => self.again = true,
-            Phase::Watching { next } if !self.pid => *next = now,
+            Phase::Watching { next } if self.injected_failure.is_some() => *next = now,
+            _ if self.probing => self.probe_again = true,
+            Phase::Watching { next } if !self.is_pid => *next = now,
             Phase::Watching { .. } | Phase::Off | Phase::Delayed { .. } => {}
         }
     }
 
     /// Ends a probe. Returns whether its result counts.
     fn finish_probe(&mut self, now: Timestamp, well: bool) -> bool {
-        (self.looking, self.late) = (false, false);
-        let again = std::mem::take(&mut self.again);
+        (self.probing, self.probe_could_not_run) = (false, false);
+        let again = std::mem::take(&mut self.probe_again);
         let counts = !std::mem::take(&mut self.stale) && matches!(self.phase, Phase::Watching { .. });
         if counts {
             let next = match () {
                 () if again => now,
-                () if well => self.next(now),
+                () if well => self.next_probe_time(now),
                 // An unhealthy target gets the full interval to recover.
                 () => now + self.interval,
             };
@@ -322,8 +326,8 @@ impl Watch {
         counts
     }
 
-    fn next(&mut self, now: Timestamp) -> Timestamp {
-        let next = now + self.first.take().unwrap_or(self.interval);
+    fn next_probe_time(&mut self, now: Timestamp) -> Timestamp {
+        let next = now + self.first_interval.take().unwrap_or(self.interval);
         let together = (self.interval / 20).clamp(TOGETHER.0, TOGETHER.1);
         let next = if self.interval < OFTEN { next } else { next.rounded_down(together) };
         if next > now { next } else { next + self.interval }
@@ -331,18 +335,18 @@ impl Watch {
 
     /// Whether it probes only while its target runs, as a `pid` monitor always does.
     fn needs_target(&self) -> bool {
-        self.pid || self.timing == MonitorTiming::WhileActive
+        self.is_pid || self.timing == MonitorTiming::WhileActive
     }
 
     /// Switches the monitor on or off.
-    fn switch(&mut self, now: Timestamp) {
-        let asked = !self.asked.is_empty();
-        let allowed = self.here && !self.suspended && !self.set_aside;
+    fn update_phase(&mut self, now: Timestamp) {
+        let asked = !self.cross_check_from.is_empty();
+        let allowed = self.enabled_here && !self.suspended && !self.paused;
         let on = allowed && (self.target_online || !self.needs_target() || asked);
         if on && self.phase == Phase::Off {
             self.phase = Phase::Delayed { until: self.since + self.start_delay };
-            self.bad_in_a_row = 0;
-            self.set(MonitorState::Unknown, "");
+            self.consecutive_failures = 0;
+            self.set_state(MonitorState::Unknown, "");
         }
         // The start delay is for the target; a cross-check does not wait for it.
         if let Phase::Delayed { until } = &mut self.phase
@@ -351,79 +355,85 @@ impl Watch {
             *until = now;
         }
         if !on {
-            (self.phase, self.said) = (Phase::Off, None);
-            self.stale = self.looking;
+            (self.phase, self.injected_failure) = (Phase::Off, None);
+            self.stale = self.probing;
             let why = match () {
-                () if !self.here => "this server is not in its list",
+                () if !self.enabled_here => "this server is not in its list",
                 () if self.suspended => "suspended",
-                () if self.set_aside => "",
+                () if self.paused => "",
                 () => "its target is not online here",
             };
-            self.set(MonitorState::Unused, why);
+            self.set_state(MonitorState::Unused, why);
         }
     }
 
     /// Starts a probe that is due, or reports an exited process or an injected failure.
-    fn due(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
+    fn run_due(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         let Phase::Watching { next } = self.phase else { return };
-        self.said.take_if(|(_, until)| now >= *until);
-        if let Some((what, until)) = self.said.clone() {
+        self.injected_failure.take_if(|(_, until)| now >= *until);
+        if let Some((what, until)) = self.injected_failure.clone() {
             if now >= next {
                 self.phase = Phase::Watching { next: until };
-                self.bad(what, actions);
+                self.mark_failed(what, actions);
             }
             return;
         }
-        if self.pid {
-            match self.ended.clone() {
-                None => self.good(actions),
+        if self.is_pid {
+            match self.process_exit.clone() {
+                None => self.mark_healthy(actions),
                 Some(how) if now >= next => {
                     self.phase = Phase::Watching { next: now + self.interval };
-                    self.bad(how, actions);
+                    self.mark_failed(how, actions);
                 }
                 Some(_) => {}
             }
-        } else if now >= next && !self.looking {
-            self.looking = true;
+        } else if now >= next && !self.probing {
+            self.probing = true;
             actions.push(Action::Look);
         }
     }
 
-    fn answer(&mut self, answer: Result<(), String>, tells: bool, now: Timestamp, actions: &mut Vec<Action>) {
-        match answer {
+    fn on_probe_result(
+        &mut self,
+        on_probe_result: Result<(), String>,
+        answers_cross_check: bool,
+        now: Timestamp,
+        actions: &mut Vec<Action>,
+    ) {
+        match on_probe_result {
             Ok(()) => {
-                self.bad_in_a_row = 0;
-                self.good(actions);
-                if tells && std::mem::take(&mut self.owes) {
-                    let by: Vec<&str> = self.asked.iter().map(ServerName::as_str).collect();
+                self.consecutive_failures = 0;
+                self.mark_healthy(actions);
+                if answers_cross_check && std::mem::take(&mut self.cross_check_pending) {
+                    let by: Vec<&str> = self.cross_check_from.iter().map(ServerName::as_str).collect();
                     self.detail = format!("healthy here, but not on {}", by.join(", "));
                 }
             }
             Err(detail) => {
-                self.bad_in_a_row = self.bad_in_a_row.saturating_add(1);
-                if self.bad_in_a_row > self.retries {
-                    self.owes = false;
-                    self.bad(detail, actions);
-                } else if self.owes {
+                self.consecutive_failures = self.consecutive_failures.saturating_add(1);
+                if self.consecutive_failures > self.retries {
+                    self.cross_check_pending = false;
+                    self.mark_failed(detail, actions);
+                } else if self.cross_check_pending {
                     self.probe_now(now);
                 }
             }
         }
     }
 
-    fn good(&mut self, actions: &mut Vec<Action>) {
+    fn mark_healthy(&mut self, actions: &mut Vec<Action>) {
         if self.state != MonitorState::Normal {
-            self.set(MonitorState::Normal, "");
+            self.set_state(MonitorState::Normal, "");
             actions.push(Action::Mended);
         }
     }
 
-    fn bad(&mut self, detail: String, actions: &mut Vec<Action>) {
-        self.set(MonitorState::Error, &detail);
+    fn mark_failed(&mut self, detail: String, actions: &mut Vec<Action>) {
+        self.set_state(MonitorState::Error, &detail);
         actions.push(Action::Found { detail });
     }
 
-    fn set(&mut self, state: MonitorState, detail: &str) {
+    fn set_state(&mut self, state: MonitorState, detail: &str) {
         self.state = state;
         detail.clone_into(&mut self.detail);
     }

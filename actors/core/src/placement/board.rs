@@ -24,7 +24,7 @@ const STEPS: u32 = 200_000;
 pub(super) struct Board<'a> {
     pub(super) snapshot: Snapshot<'a>,
     /// Whether each server's lease is being renewed.
-    fit: Vec<bool>,
+    lease_renewed: Vec<bool>,
     /// Whether each server is under flap damping.
     pub(super) damped: Vec<bool>,
     /// Each unit's release, from an earlier round or this one: destination and reason.
@@ -32,11 +32,11 @@ pub(super) struct Board<'a> {
     /// Where a unit was placed in this round.
     placed: Vec<Option<ServerId>>,
     /// The units left unplaced in this round so that more of the others can run.
-    pub(super) gave_way: Vec<bool>,
+    pub(super) yielded: Vec<bool>,
     /// Each server's load, including units that are moving to it.
     load: Vec<u64>,
     /// Where each unit's load counts.
-    counted: Vec<Option<ServerId>>,
+    load_counted_at: Vec<Option<ServerId>>,
     /// The exclusive units on each server.
     pub(super) exclusive: Vec<Vec<UnitId>>,
     /// The number of instances of a resource on a server.
@@ -44,7 +44,7 @@ pub(super) struct Board<'a> {
     /// The units that are normally or completely exclusive.
     pub(super) exclusive_units: Vec<UnitId>,
     /// The remainder of [`STEPS`].
-    pub(super) steps: Cell<u32>,
+    pub(super) search_budget: Cell<u32>,
     /// How many units that avoid a target were placed on a server in this round.
     pub(super) avoiders: BTreeMap<(TargetId, ServerId), u32>,
 }
@@ -60,23 +60,23 @@ impl<'a> Board<'a> {
             release.map(|release| (release.to.clone(), release.reason.clone()))
         });
         let mut board = Self {
-            fit,
+            lease_renewed: fit,
             damped: vec![false; servers],
             leaving: leaving.collect(),
             placed: vec![None; snapshot.units.len()],
-            gave_way: vec![false; snapshot.units.len()],
+            yielded: vec![false; snapshot.units.len()],
             load: vec![0; servers],
-            counted: vec![None; snapshot.units.len()],
+            load_counted_at: vec![None; snapshot.units.len()],
             exclusive: vec![Vec::new(); servers],
             siblings: BTreeMap::new(),
             exclusive_units: Vec::new(),
-            steps: Cell::new(STEPS),
+            search_budget: Cell::new(STEPS),
             avoiders: BTreeMap::new(),
             snapshot,
         };
         for unit in 0..board.snapshot.units.len() {
             if let Some(owner) = board.snapshot.units[unit].owner {
-                board.settle(unit, owner);
+                board.occupy(unit, owner);
             }
             board.count_destination(unit);
             let config = board.snapshot.units[unit].config;
@@ -95,12 +95,12 @@ impl<'a> Board<'a> {
         let wanted = entry.target.value == Target::Online;
         let next = to(&ownership.release).or_else(|| to(&ownership.vacated)).filter(|_| wanted);
         let next = next.and_then(|next| self.snapshot.server(&next));
-        self.count(unit, next.or(self.snapshot.units[unit].owner));
+        self.move_load(unit, next.or(self.snapshot.units[unit].owner));
     }
 
-    fn count(&mut self, unit: UnitId, server: Option<ServerId>) {
+    fn move_load(&mut self, unit: UnitId, server: Option<ServerId>) {
         let load = self.snapshot.units[unit].config.map_or(0, |config| u64::from(config.load));
-        if let Some(before) = std::mem::replace(&mut self.counted[unit], server) {
+        if let Some(before) = std::mem::replace(&mut self.load_counted_at[unit], server) {
             self.load[before] -= load;
         }
         if let Some(now) = server {
@@ -116,7 +116,7 @@ impl<'a> Board<'a> {
 
     /// Whether a unit is on a server, or was chosen to go there.
     pub(super) fn counts_at(&self, unit: UnitId, server: ServerId) -> bool {
-        self.counted[unit] == Some(server)
+        self.load_counted_at[unit] == Some(server)
     }
 
     /// The load of a server without a unit's own.
@@ -125,7 +125,7 @@ impl<'a> Board<'a> {
         self.load[server] - if self.counts_at(unit, server) { load } else { 0 }
     }
 
-    fn settle(&mut self, unit: UnitId, server: ServerId) {
+    fn occupy(&mut self, unit: UnitId, server: ServerId) {
         let Some(config) = self.snapshot.units[unit].config else { return };
         if config.exclusive != Exclusive::No {
             self.exclusive[server].push(unit);
@@ -136,15 +136,15 @@ impl<'a> Board<'a> {
     }
 
     pub(super) fn place(&mut self, unit: UnitId, server: ServerId) {
-        self.settle(unit, server);
-        self.count(unit, Some(server));
+        self.occupy(unit, server);
+        self.move_load(unit, Some(server));
         let of = &self.snapshot.units[unit];
         for (target, kind) in &of.start {
             if matches!(kind, StartKind::Dispersion { .. }) {
                 *self.avoiders.entry((*target, server)).or_default() += 1;
             }
         }
-        let member = Member { unit, standing: MemberState::Pending, rose: Revision(0) };
+        let member = Member { unit, state: MemberState::Pending, online_at: Revision(0) };
         for target in self.snapshot.units[unit].serves.clone() {
             self.snapshot.targets[target].at.entry(server).or_default().push(member);
         }
@@ -153,13 +153,13 @@ impl<'a> Board<'a> {
 
     pub(super) fn release(&mut self, unit: UnitId, to: Option<ServerName>, reason: Reason) {
         if let Some(next) = to.as_ref().and_then(|to| self.snapshot.server(to)) {
-            self.count(unit, Some(next));
+            self.move_load(unit, Some(next));
         }
         self.leaving[unit] = Some((to, reason));
     }
 
     /// Whether a unit is being released, since an earlier round or this one.
-    pub(super) fn leaves(&self, unit: UnitId) -> bool {
+    pub(super) fn is_leaving(&self, unit: UnitId) -> bool {
         self.leaving[unit].is_some()
     }
 
@@ -169,12 +169,12 @@ impl<'a> Board<'a> {
     }
 
     /// Whether a server's lease is being renewed.
-    pub(super) fn fit(&self, server: ServerId) -> bool {
-        self.fit[server]
+    pub(super) fn is_lease_renewed(&self, server: ServerId) -> bool {
+        self.lease_renewed[server]
     }
 
     /// Whether a unit has no owner and was not placed in this round.
-    pub(super) fn vacant(&self, unit: UnitId) -> bool {
+    pub(super) fn is_vacant(&self, unit: UnitId) -> bool {
         self.snapshot.units[unit].entry.ownership.value.owner.is_none() && self.placed[unit].is_none()
     }
 
@@ -197,7 +197,7 @@ impl<'a> Board<'a> {
         let at = &self.snapshot.targets[target].at;
         let here = on.and_then(|server| at.get(&server)).into_iter();
         let anywhere = at.values().filter(move |_| on.is_none());
-        here.chain(anywhere).flatten().filter(move |m| m.unit != unit && !self.leaves(m.unit))
+        here.chain(anywhere).flatten().filter(move |m| m.unit != unit && !self.is_leaving(m.unit))
     }
 
     /// The member of a target that has been up longest on one server (or on any).
@@ -208,8 +208,8 @@ impl<'a> Board<'a> {
         on: Option<ServerId>,
         intermediate: bool,
     ) -> Option<&Member> {
-        let up = self.members(target, unit, on).filter(|m| m.standing.is_up(intermediate));
-        up.min_by_key(|member| (member.rose, member.unit))
+        let up = self.members(target, unit, on).filter(|m| m.state.is_up(intermediate));
+        up.min_by_key(|member| (member.online_at, member.unit))
     }
 
     /// Whether a member of a target is up on one server (or on any).
@@ -220,11 +220,11 @@ impl<'a> Board<'a> {
         on: Option<ServerId>,
         intermediate: bool,
     ) -> bool {
-        self.members(target, unit, on).any(|member| member.standing.is_up(intermediate))
+        self.members(target, unit, on).any(|member| member.state.is_up(intermediate))
     }
 
     /// The event that a unit's programs get at their next start.
-    pub(super) fn event(&self, unit: UnitId) -> StartEvent {
+    pub(super) fn start_event(&self, unit: UnitId) -> StartEvent {
         let vacated = self.snapshot.units[unit].entry.ownership.value.vacated.as_ref();
         vacated.map_or(StartEvent::Start, |vacated| vacated.event)
     }

@@ -76,18 +76,18 @@ impl fmt::Display for Rule {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     not_chosen: bool,
-    shares: bool,
-    lacks: bool,
-    pub(super) handed_on: u32,
+    shares_exclusive: bool,
+    lacks_prerequisite: bool,
+    pub(super) failovers: u32,
     /// The sum of the promotion scores, negated.
-    unfit: i64,
+    negated_score: i64,
     siblings: u32,
     pub(super) stranded: usize,
-    apart: usize,
-    crowded: usize,
-    away: usize,
+    missing_weak: usize,
+    dispersion_conflicts: usize,
+    missing_attractions: usize,
     position: usize,
-    rose: Revision,
+    dependency_online_at: Revision,
     load: u64,
     number: u32,
 }
@@ -103,22 +103,22 @@ impl Rank {
     pub(super) fn better_by(&self, other: &Self) -> Option<Rule> {
         let rules = [
             (Rule::Chosen, self.not_chosen.cmp(&other.not_chosen)),
-            (Rule::Exclusive, self.shares.cmp(&other.shares)),
-            (Rule::Outside, self.lacks.cmp(&other.lacks)),
-            (Rule::HandedOn, self.handed_on.cmp(&other.handed_on)),
-            (Rule::Score, self.unfit.cmp(&other.unfit)),
+            (Rule::Exclusive, self.shares_exclusive.cmp(&other.shares_exclusive)),
+            (Rule::Outside, self.lacks_prerequisite.cmp(&other.lacks_prerequisite)),
+            (Rule::HandedOn, self.failovers.cmp(&other.failovers)),
+            (Rule::Score, self.negated_score.cmp(&other.negated_score)),
             (Rule::Siblings, self.siblings.cmp(&other.siblings)),
             (Rule::Others, self.stranded.cmp(&other.stranded)),
-            (Rule::Weak, self.apart.cmp(&other.apart)),
-            (Rule::Dispersion, self.crowded.cmp(&other.crowded)),
-            (Rule::Attraction, self.away.cmp(&other.away)),
+            (Rule::Weak, self.missing_weak.cmp(&other.missing_weak)),
+            (Rule::Dispersion, self.dispersion_conflicts.cmp(&other.dispersion_conflicts)),
+            (Rule::Attraction, self.missing_attractions.cmp(&other.missing_attractions)),
             (Rule::ListOrder, self.position.cmp(&other.position)),
-            (Rule::FirstRisen, self.rose.cmp(&other.rose)),
+            (Rule::FirstRisen, self.dependency_online_at.cmp(&other.dependency_online_at)),
             (Rule::Load, self.load.cmp(&other.load)),
             (Rule::Number, self.number.cmp(&other.number)),
         ];
-        let (rule, order) = rules.into_iter().find(|(_, order)| order.is_ne())?;
-        order.is_lt().then_some(rule)
+        let (rule, ordering) = rules.into_iter().find(|(_, ordering)| ordering.is_ne())?;
+        ordering.is_lt().then_some(rule)
     }
 }
 
@@ -132,7 +132,7 @@ impl Board<'_> {
         let listed = config.servers.iter().enumerate();
         let mut servers: Vec<(ServerId, usize)> = listed
             .filter_map(|(position, name)| Some((self.snapshot.server(name)?, position)))
-            .filter(|(server, _)| self.allows(unit, *server).is_ok())
+            .filter(|(server, _)| self.check_eligible(unit, *server).is_ok())
             .collect();
         if config.exclusive == Exclusive::Normal {
             let alone = |(server, _): &(ServerId, usize)| self.would_share(unit, *server).is_none();
@@ -175,20 +175,20 @@ impl Board<'_> {
         let balanced = of.config.is_some_and(|config| config.placement == Placement::Balanced);
         let mut rank = Rank {
             not_chosen: chosen != Some(at.name),
-            shares: self.would_share(unit, server).is_some(),
-            lacks: self.lacks_outside(unit, server),
-            handed_on: failover_count(of.entry, at.name),
-            unfit: -self
-                .promoted(unit)
+            shares_exclusive: self.would_share(unit, server).is_some(),
+            lacks_prerequisite: self.lacks_prerequisite(unit, server),
+            failovers: failover_count(of.entry, at.name),
+            negated_score: -self
+                .promoted_resources(unit)
                 .filter_map(|of| self.snapshot.state.promotion_score(of, at.name))
                 .sum::<i64>(),
             siblings: self.siblings(unit, server),
-            stranded: together.map_or(0, |all| all.count() - all.most_with(unit, Some(server))),
+            stranded: together.map_or(0, |all| all.count() - all.max_runnable_with(unit, Some(server))),
             number: at.number,
             ..Rank::default()
         };
         if balanced {
-            rank.rose = self.rose(unit, server);
+            rank.dependency_online_at = self.dependency_online_at(unit, server);
             rank.load = self.load_without(unit, server);
         } else {
             rank.position = position;
@@ -196,44 +196,53 @@ impl Board<'_> {
         for (target, kind) in &of.start {
             match kind {
                 StartKind::Weak { global: false, .. } => {
-                    rank.apart += usize::from(!self.is_or_will_be(*target, unit, server, true));
+                    rank.missing_weak += usize::from(!self.is_up_or_starting(*target, unit, server, true));
                 }
                 StartKind::Attraction { intermediate } => {
-                    rank.away += usize::from(!self.is_or_will_be(*target, unit, server, *intermediate));
+                    rank.missing_attractions +=
+                        usize::from(!self.is_up_or_starting(*target, unit, server, *intermediate));
                 }
                 StartKind::Dispersion { intermediate, .. } => {
-                    rank.crowded += usize::from(self.is_or_will_be(*target, unit, server, *intermediate));
+                    rank.dispersion_conflicts +=
+                        usize::from(self.is_up_or_starting(*target, unit, server, *intermediate));
                 }
                 _ => {}
             }
         }
         if !self.avoiders.is_empty() {
             let avoided = of.serves.iter().filter(|target| self.avoiders.contains_key(&(**target, server)));
-            rank.crowded += avoided.count();
+            rank.dispersion_conflicts += avoided.count();
         }
         rank
     }
 
     /// Whether an availability check or a monitor has found an external prerequisite of a unit missing on a
     /// server.
-    pub(super) fn lacks_outside(&self, unit: UnitId, server: ServerId) -> bool {
+    pub(super) fn lacks_prerequisite(&self, unit: UnitId, server: ServerId) -> bool {
         let (unit, server) = (self.snapshot.units[unit].name, self.snapshot.servers[server].name);
-        let lack = self.snapshot.state.lacking.get(unit);
-        lack.is_some_and(|lack| lack.value.is_on(server)) || is_bad_for(self.snapshot.state, unit, server)
+        let report = self.snapshot.state.lacking.get(unit);
+        report.is_some_and(|report| report.value.is_on(server))
+            || is_bad_for(self.snapshot.state, unit, server)
     }
 
     /// Whether a member of a target is up or starting on a server.
-    fn is_or_will_be(&self, target: TargetId, unit: UnitId, server: ServerId, intermediate: bool) -> bool {
-        let counts = |m: &Member| m.standing == MemberState::Pending || m.standing.is_up(intermediate);
+    fn is_up_or_starting(
+        &self,
+        target: TargetId,
+        unit: UnitId,
+        server: ServerId,
+        intermediate: bool,
+    ) -> bool {
+        let counts = |m: &Member| m.state == MemberState::Pending || m.state.is_up(intermediate);
         self.members(target, unit, Some(server)).any(counts)
     }
 
     /// The revision at which the unit's first local hard dependency came up on this server.
-    fn rose(&self, unit: UnitId, server: ServerId) -> Revision {
-        let first = self.hard(unit).find(|(_, _, global)| !global);
+    fn dependency_online_at(&self, unit: UnitId, server: ServerId) -> Revision {
+        let first = self.hard_dependencies(unit).find(|(_, _, global)| !global);
         let up = first
             .and_then(|(target, intermediate, _)| self.first_up(target, unit, Some(server), intermediate));
-        up.map_or(Revision(0), |member| member.rose)
+        up.map_or(Revision(0), |member| member.online_at)
     }
 }
 
@@ -259,17 +268,17 @@ mod tests {
         let best = Rank::default;
         vec![
             (Rule::Chosen, Rank { not_chosen: true, ..best() }),
-            (Rule::Exclusive, Rank { shares: true, ..best() }),
-            (Rule::Outside, Rank { lacks: true, ..best() }),
-            (Rule::HandedOn, Rank { handed_on: 1, ..best() }),
-            (Rule::Score, Rank { unfit: 1, ..best() }),
+            (Rule::Exclusive, Rank { shares_exclusive: true, ..best() }),
+            (Rule::Outside, Rank { lacks_prerequisite: true, ..best() }),
+            (Rule::HandedOn, Rank { failovers: 1, ..best() }),
+            (Rule::Score, Rank { negated_score: 1, ..best() }),
             (Rule::Siblings, Rank { siblings: 1, ..best() }),
             (Rule::Others, Rank { stranded: 1, ..best() }),
-            (Rule::Weak, Rank { apart: 1, ..best() }),
-            (Rule::Dispersion, Rank { crowded: 1, ..best() }),
-            (Rule::Attraction, Rank { away: 1, ..best() }),
+            (Rule::Weak, Rank { missing_weak: 1, ..best() }),
+            (Rule::Dispersion, Rank { dispersion_conflicts: 1, ..best() }),
+            (Rule::Attraction, Rank { missing_attractions: 1, ..best() }),
             (Rule::ListOrder, Rank { position: 1, ..best() }),
-            (Rule::FirstRisen, Rank { rose: Revision(1), ..best() }),
+            (Rule::FirstRisen, Rank { dependency_online_at: Revision(1), ..best() }),
             (Rule::Load, Rank { load: 1, ..best() }),
             (Rule::Number, Rank { number: 1, ..best() }),
         ]

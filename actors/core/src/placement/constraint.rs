@@ -100,14 +100,14 @@ impl fmt::Display for Rejection {
                 )
             }
             Self::NotGood { volume, good, open: None } => {
-                write!(f, "its copy of {volume} is not up to date; the copy on {} is", names(good))
+                write!(f, "its copy of {volume} is not up to date; the copy on {} is", join_names(good))
             }
         }
     }
 }
 
 /// Comma-separated server names.
-pub(super) fn names(servers: &BTreeSet<ServerName>) -> String {
+pub(super) fn join_names(servers: &BTreeSet<ServerName>) -> String {
     let names: Vec<&str> = servers.iter().map(ServerName::as_str).collect();
     names.join(", ")
 }
@@ -116,17 +116,28 @@ pub(super) fn names(servers: &BTreeSet<ServerName>) -> String {
 type Constraint = fn(&Board<'_>, UnitId, ServerId) -> Result<(), Rejection>;
 
 /// The constraints other than dependencies, in the order of evaluation.
-const LASTING: [Constraint; 11] =
-    [joined, up, stays, takes_groups, renews, clean, in_pool, exclusive, free, good_copies, can_be_promoted];
+const LASTING: [Constraint; 11] = [
+    joined,
+    up,
+    not_leaving,
+    not_on_standby,
+    lease_renewed,
+    no_leftovers,
+    in_pool,
+    exclusive,
+    not_held_by_others,
+    good_copies,
+    can_be_promoted,
+];
 
 impl Board<'_> {
     /// Whether a server in the unit's list is eligible, ignoring dependencies.
-    pub(super) fn allows(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
+    pub(super) fn check_eligible(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
         LASTING.iter().try_for_each(|rule| rule(self, unit, server))
     }
 
     /// Whether a server is in the unit's list.
-    pub(super) fn lists(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
+    pub(super) fn check_listed(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
         let name = self.snapshot.servers[server].name;
         let listed = self.snapshot.units[unit].config.is_some_and(|config| config.servers.contains(name));
         if listed { Ok(()) } else { Err(Rejection::NotListed) }
@@ -135,7 +146,7 @@ impl Board<'_> {
     /// Whether the unit's local hard dependencies are up on this server, its global ones are up somewhere,
     /// and none of its stop dependencies is about to stop.
     pub(super) fn dependencies_hold(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
-        self.hard(unit).try_for_each(|(target, intermediate, global)| {
+        self.hard_dependencies(unit).try_for_each(|(target, intermediate, global)| {
             let on = (!global).then_some(server);
             if self.is_up(target, unit, on, intermediate) {
                 return Ok(());
@@ -144,14 +155,14 @@ impl Board<'_> {
             Err(if global { Rejection::NotUp { named } } else { Rejection::NotUpThere { named } })
         })?;
         // The unit would have to stop again at once, and a unit that waits for that stop would wait for ever.
-        match self.stopping(unit, server) {
+        match self.stopping_dependency(unit, server) {
             None => Ok(()),
             Some(target) => Err(Rejection::Stopping { named: self.snapshot.targets[target].named.clone() }),
         }
     }
 
     /// The unit's hard start dependencies: target, intermediate, global.
-    pub(super) fn hard(&self, unit: UnitId) -> impl Iterator<Item = (TargetId, bool, bool)> {
+    pub(super) fn hard_dependencies(&self, unit: UnitId) -> impl Iterator<Item = (TargetId, bool, bool)> {
         self.snapshot.units[unit].start.iter().filter_map(|(target, kind)| match kind {
             StartKind::Hard { intermediate, global } => Some((*target, *intermediate, *global)),
             _ => None,
@@ -160,12 +171,12 @@ impl Board<'_> {
 
     /// Whether a server is ineligible only because it may still be starting.
     pub(super) fn may_come_up(&self, unit: UnitId, server: ServerId) -> bool {
-        let refused = self.allows(unit, server).err();
+        let refused = self.check_eligible(unit, server).err();
         matches!(refused, Some(Rejection::NotJoined | Rejection::Down { .. } | Rejection::NoLease))
     }
 
     /// The resources of which a unit promotes an instance.
-    pub(super) fn promoted(&self, unit: UnitId) -> impl Iterator<Item = &str> {
+    pub(super) fn promoted_resources(&self, unit: UnitId) -> impl Iterator<Item = &str> {
         // Promotable resources are definitions, and most clusters have none.
         let any = !self.snapshot.state.definitions.is_empty();
         let config = self.snapshot.units[unit].config.filter(|_| any);
@@ -183,7 +194,7 @@ impl Board<'_> {
     fn exclusive_at(&self, unit: UnitId, server: ServerId) -> impl Iterator<Item = UnitId> {
         let there = self.exclusive[server].iter().copied().filter(move |other| *other != unit);
         let moves = move |unit: UnitId| {
-            self.seeks(unit)
+            self.needs_server(unit)
                 && self.snapshot.units[unit].owner != Some(server)
                 && self.counts_at(unit, server)
         };
@@ -193,12 +204,12 @@ impl Board<'_> {
         };
         let coming = self.exclusive_units.iter().copied().filter(move |other| {
             *other != unit
-                && self.event(unit) == StartEvent::Start
+                && self.start_event(unit) == StartEvent::Start
                 && !moves(unit)
                 && !stuck(*other)
                 && moves(*other)
-                && (self.leaves(*other) || self.dependencies_hold(*other, server).is_ok())
-                && self.allows(*other, server).is_ok()
+                && (self.is_leaving(*other) || self.dependencies_hold(*other, server).is_ok())
+                && self.check_eligible(*other, server).is_ok()
         });
         there.chain(coming)
     }
@@ -223,22 +234,22 @@ fn up(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), Rejection> {
     }
 }
 
-fn stays(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), Rejection> {
+fn not_leaving(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), Rejection> {
     match board.snapshot.servers[server].presence {
         Some(presence) if presence.mode != ServerMode::Active => Err(Rejection::Leaving),
         _ => Ok(()),
     }
 }
 
-fn takes_groups(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), Rejection> {
+fn not_on_standby(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), Rejection> {
     board.snapshot.servers[server].standby.map_or(Ok(()), |_| Err(Rejection::Standby))
 }
 
-fn renews(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), Rejection> {
-    if board.fit(server) { Ok(()) } else { Err(Rejection::NoLease) }
+fn lease_renewed(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), Rejection> {
+    if board.is_lease_renewed(server) { Ok(()) } else { Err(Rejection::NoLease) }
 }
 
-fn clean(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
+fn no_leftovers(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
     match board.snapshot.servers[server].presence {
         Some(presence) if presence.leftovers.contains_key(board.snapshot.units[unit].name) => {
             Err(Rejection::Leftover)
@@ -258,7 +269,7 @@ fn in_pool(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Reje
 }
 
 /// Waits for any group that still holds this unit's address, mount or volume under an earlier configuration.
-fn free(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
+fn not_held_by_others(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
     let held = &board.snapshot.state.held;
     let Some(config) = board.snapshot.units[unit].config.filter(|_| !held.is_empty()) else { return Ok(()) };
     let wants = ExclusiveHoldings::of(config, board.snapshot.servers[server].name);
@@ -276,7 +287,7 @@ fn good_copies(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), 
     };
     for volume in volumes_of(config) {
         let Some(facts) = state.volumes.get(&volume).map(|item| &item.value) else { continue };
-        if !facts.good.contains(server) && !mutant::is(MirrorMutant::AnyCopy) {
+        if !facts.good.contains(server) && !mutant::is_active(MirrorMutant::AnyCopy) {
             let open = state.is_open(facts).then(|| facts.owner.clone()).flatten();
             return Err(Rejection::NotGood { volume, good: facts.good.clone(), open });
         }
@@ -287,7 +298,7 @@ fn good_copies(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), 
 /// Only the agents know which instance has data that is safe to promote.
 fn can_be_promoted(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
     let (state, server) = (board.snapshot.state, board.snapshot.servers[server].name);
-    board.promoted(unit).try_for_each(|resource| match state.promotion_score(resource, server) {
+    board.promoted_resources(unit).try_for_each(|resource| match state.promotion_score(resource, server) {
         Some(0..) => Ok(()),
         score => Err(Rejection::NotFit { resource: resource.to_owned(), score }),
     })

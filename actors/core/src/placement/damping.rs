@@ -27,7 +27,7 @@ impl Board<'_> {
         let equivalent = |(rank, server): &(Rank, ServerId)| {
             !self.damped[*server]
                 && rank.as_available_as(&best_rank)
-                && colocated.iter().all(|one| self.loses_nothing(*one, best, *server, &colocated))
+                && colocated.iter().all(|one| self.is_no_worse(*one, best, *server, &colocated))
         };
         if let Some(position) = ranked.iter().position(equivalent) {
             ranked[..=position].rotate_right(1);
@@ -43,7 +43,9 @@ impl Board<'_> {
             for target in &self.snapshot.units[next].serves {
                 for dependent in self.snapshot.targets[*target].needed_by.iter().copied() {
                     let wanted = self.snapshot.units[dependent].entry.target.value == Target::Online;
-                    let local = self.hard(dependent).any(|(needed, _, global)| needed == *target && !global);
+                    let local = self
+                        .hard_dependencies(dependent)
+                        .any(|(needed, _, global)| needed == *target && !global);
                     if wanted && local && all.insert(dependent) {
                         left.push(dependent);
                     }
@@ -54,7 +56,7 @@ impl Board<'_> {
     }
 
     /// Whether a unit that could run on `best`, together with `colocated`, could also run on `other`.
-    fn loses_nothing(
+    fn is_no_worse(
         &self,
         unit: UnitId,
         best: ServerId,
@@ -62,16 +64,17 @@ impl Board<'_> {
         colocated: &BTreeSet<UnitId>,
     ) -> bool {
         let could_run = |server: ServerId| {
-            let comes =
+            let is_colocated =
                 |target| colocated.iter().any(|one| self.snapshot.units[*one].serves.contains(&target));
-            self.lists(unit, server).is_ok()
-                && self.allows(unit, server).is_ok()
-                && self.hard(unit).all(|(target, _, global)| {
-                    global || comes(target) || self.has_or_gets_any(target, unit, server)
+            self.check_listed(unit, server).is_ok()
+                && self.check_eligible(unit, server).is_ok()
+                && self.hard_dependencies(unit).all(|(target, _, global)| {
+                    global || is_colocated(target) || self.has_or_may_get_any(target, unit, server)
                 })
         };
-        let hindered =
-            |server: ServerId| (self.would_share(unit, server).is_some(), self.lacks_outside(unit, server));
+        let hindered = |server: ServerId| {
+            (self.would_share(unit, server).is_some(), self.lacks_prerequisite(unit, server))
+        };
         let ((shares_best, lacks_best), (shares, lacks)) = (hindered(best), hindered(other));
         !could_run(best) || (could_run(other) && shares <= shares_best && lacks <= lacks_best)
     }

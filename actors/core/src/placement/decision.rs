@@ -16,7 +16,7 @@ pub struct Decision {
 }
 
 /// The current revision of each key, without duplicates.
-pub(super) fn reads(state: &State, keys: impl IntoIterator<Item = Key>) -> Vec<(Key, Revision)> {
+pub(super) fn read_set(state: &State, keys: impl IntoIterator<Item = Key>) -> Vec<(Key, Revision)> {
     let mut read: Vec<(Key, Revision)> = Vec::new();
     for key in keys {
         if !read.iter().any(|(known, _)| *known == key) {

@@ -50,7 +50,7 @@ impl fmt::Display for WithheldFinalAction {
 
 impl Board<'_> {
     /// Whether the cluster can lose a server to a final action, in addition to the servers in `going`.
-    pub(super) fn can_do_without(
+    pub(super) fn check_can_lose(
         &self,
         server: ServerId,
         action: FinalAction,
@@ -59,12 +59,12 @@ impl Board<'_> {
         let stays = |other: ServerId| {
             let presence = self.snapshot.servers[other].presence;
             let active = presence.is_some_and(|presence| presence.up && presence.mode == ServerMode::Active);
-            other != server && !going.contains(&other) && active && self.fit(other)
+            other != server && !going.contains(&other) && active && self.is_lease_renewed(other)
         };
         self.keeps_quorum(action, stays)?;
         let others: Vec<ServerId> = (0..self.snapshot.servers.len()).filter(|other| stays(*other)).collect();
         let takes = |unit: UnitId, other: ServerId| {
-            self.lists(unit, other).is_ok() && self.allows(unit, other).is_ok()
+            self.check_listed(unit, other).is_ok() && self.check_eligible(unit, other).is_ok()
         };
         let needs_it = |unit: &UnitId| {
             let of = &self.snapshot.units[*unit];

@@ -157,7 +157,7 @@ impl ClusterSnapshot {
 ///
 /// # Errors
 /// When one of the changes is impossible.
-pub fn forecast(picture: &ClusterSnapshot, what_if: &[Change], by: &str) -> Result<Forecast, ForecastError> {
+pub fn forecast(snapshot: &ClusterSnapshot, what_if: &[Change], by: &str) -> Result<Forecast, ForecastError> {
     let down = |change: &Change| match change {
         Change::ServerDown { server } => Some(server.clone()),
         _ => None,
@@ -175,19 +175,19 @@ pub fn forecast(picture: &ClusterSnapshot, what_if: &[Change], by: &str) -> Resu
         _ => None,
     };
     let cuts: BTreeSet<_> = what_if.iter().filter_map(cut).collect();
-    let isolated = matrix::isolated(picture, &cuts, &downs);
+    let isolated = matrix::isolated(snapshot, &cuts, &downs);
     let isolated = isolated.into_iter().map(|server| Change::ServerDown { server });
     let all: Vec<Change> = what_if.iter().cloned().chain(isolated).collect();
-    played(picture, &all, by)
+    simulate(snapshot, &all, by)
 }
 
 /// Like [`forecast`], for callers that have already added the servers isolated by link failures.
-pub(super) fn played(
-    picture: &ClusterSnapshot,
+pub(super) fn simulate(
+    snapshot: &ClusterSnapshot,
     what_if: &[Change],
     by: &str,
 ) -> Result<Forecast, ForecastError> {
-    simulation::Simulation::new(picture, by).run(what_if)
+    simulation::Simulation::new(snapshot, by).run(what_if)
 }
 
 // Former names.

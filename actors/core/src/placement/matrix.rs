@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::forecast::{Change, ClusterSnapshot, ForecastOutcome, Interruption, played};
+use super::forecast::{Change, ClusterSnapshot, ForecastOutcome, Interruption, simulate};
 use crate::{
     config::{GroupConfig, HeartbeatPath},
     ids::{GroupName, NetworkName, ServerName},
@@ -57,30 +57,34 @@ pub struct Row {
 /// One row for each server, then each link, then each network. `broken` lists the links that are already
 /// down.
 #[must_use]
-pub fn matrix(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Row> {
-    let servers = up(picture);
-    let cables = HeartbeatLinks::of(picture, &servers, broken);
-    let dark = dark(picture, broken);
-    let mut played =
-        ForecastCache { picture, rows: BTreeMap::new(), down_now: down_now(picture, &dark), dark };
+pub fn matrix(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Row> {
+    let servers = up_servers(snapshot);
+    let links = HeartbeatLinks::of(snapshot, &servers, broken);
+    let down_links = idle_down_links(snapshot, broken);
+    let mut played = ForecastCache {
+        snapshot,
+        rows: BTreeMap::new(),
+        down_now: down_now(snapshot, &down_links),
+        down_links,
+    };
     let mut rows = Vec::new();
     for server in &servers {
         let loss = Loss::Server { server: server.clone() };
-        let lost = FailureSet { servers: BTreeSet::from([server.clone()]), cables: BTreeSet::new() };
+        let lost = FailureSet { servers: BTreeSet::from([server.clone()]), links: BTreeSet::new() };
         rows.push(played.row(loss, lost, Vec::new()));
     }
-    let lost_cables = cables.plugged.iter().map(|cable| {
-        let (server, network) = cable.clone();
-        let cut_off = cables.cut_off_by_link(&server, &network);
-        (Loss::Cable { server, network }, BTreeSet::from([cable.clone()]), cut_off)
+    let lost_links = links.connected.iter().map(|link| {
+        let (server, network) = link.clone();
+        let cut_off = links.cut_off_by_link(&server, &network);
+        (Loss::Cable { server, network }, BTreeSet::from([link.clone()]), cut_off)
     });
-    let lost_networks = cables.networks.iter().map(|network| {
+    let lost_networks = links.networks.iter().map(|network| {
         let all = servers.iter().map(|server| (server.clone(), network.clone())).collect();
-        (Loss::Network { network: network.clone() }, all, cables.cut_off(|_, other| other == network))
+        (Loss::Network { network: network.clone() }, all, links.cut_off(|_, other| other == network))
     });
-    for (loss, cut, cut_off) in lost_cables.chain(lost_networks) {
+    for (loss, cut, cut_off) in lost_links.chain(lost_networks) {
         let alone = cut_off.iter().filter(|server| servers.contains(server)).cloned().collect();
-        rows.push(played.row(loss, FailureSet { servers: alone, cables: cut }, cut_off));
+        rows.push(played.row(loss, FailureSet { servers: alone, links: cut }, cut_off));
     }
     rows
 }
@@ -88,23 +92,23 @@ pub fn matrix(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkN
 /// The running groups that could run nowhere else if their server were lost, ignoring quorum. Instances bound
 /// to one server are excluded. `broken` is as in [`matrix`].
 #[must_use]
-pub fn stranded(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<GroupName> {
-    let (dark, servers) = (dark(picture, broken), up(picture));
-    let down_now = down_now(picture, &dark);
+pub fn stranded(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<GroupName> {
+    let (down_links, servers) = (idle_down_links(snapshot, broken), up_servers(snapshot));
+    let down_now = down_now(snapshot, &down_links);
     let bound = |group: &GroupName| {
-        let config = picture.state.groups.get(group).and_then(|entry| entry.config.as_ref());
+        let config = snapshot.state.groups.get(group).and_then(|entry| entry.config.as_ref());
         config.and_then(|config| config.value.instance.as_ref()).is_some_and(|of| of.bound.is_some())
     };
     let mut stranded = BTreeSet::new();
     for server in &servers {
-        if picture.state.owned_by(server).next().is_none() {
+        if snapshot.state.owned_by(server).next().is_none() {
             continue;
         }
         // Make the survivors the voters, so that quorum is kept.
         let voters = servers.iter().filter(|other| *other != server).cloned().collect();
-        let picture = ClusterSnapshot { voters, unheard: BTreeSet::new(), ..picture.clone() };
-        let lost = FailureSet { servers: BTreeSet::from([server.clone()]), cables: BTreeSet::new() };
-        if let Ok(forecast) = played(&picture, &lost.beside(&dark), "") {
+        let snapshot = ClusterSnapshot { voters, unheard: BTreeSet::new(), ..snapshot.clone() };
+        let lost = FailureSet { servers: BTreeSet::from([server.clone()]), links: BTreeSet::new() };
+        if let Ok(forecast) = simulate(&snapshot, &lost.changes_with(&down_links), "") {
             stranded.extend(forecast.down);
         }
     }
@@ -115,15 +119,15 @@ pub fn stranded(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Networ
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct FailureSet {
     servers: BTreeSet<ServerName>,
-    cables: BTreeSet<(ServerName, NetworkName)>,
+    links: BTreeSet<(ServerName, NetworkName)>,
 }
 
 impl FailureSet {
     /// Keeps only the links that could carry a floating IP address, on servers that are not lost themselves.
-    fn that_matters(mut self, state: &State) -> Self {
+    fn retain_relevant(mut self, state: &State) -> Self {
         let networks = state.settings.as_ref().map(|settings| &settings.value.networks);
         let configs = || state.groups.values().filter_map(|entry| entry.config.as_ref());
-        self.cables.retain(|(server, network)| {
+        self.links.retain(|(server, network)| {
             let Some(network) = networks.and_then(|networks| networks.get(network)) else { return false };
             let may_have_one = |config: &GroupConfig| {
                 config.servers.contains(server)
@@ -135,7 +139,7 @@ impl FailureSet {
     }
 
     /// Whether a server is lost or a link with an active address goes down.
-    fn is_felt(&self, state: &State) -> bool {
+    fn has_effect(&self, state: &State) -> bool {
         let networks = state.settings.as_ref().map(|settings| &settings.value.networks);
         let addresses = |(server, network): &(ServerName, NetworkName)| {
             let network = networks.and_then(|networks| networks.get(network));
@@ -145,49 +149,49 @@ impl FailureSet {
                 here.any(|(_, address)| network.is_some_and(|network| network.contains(address)))
             })
         };
-        !self.servers.is_empty() || self.cables.iter().any(addresses)
+        !self.servers.is_empty() || self.links.iter().any(addresses)
     }
 
     /// These failures, plus the links that are already down.
-    fn beside(&self, dark: &[Change]) -> Vec<Change> {
+    fn changes_with(&self, down_links: &[Change]) -> Vec<Change> {
         let mut all = self.changes();
         let left = |change: &&Change| match change {
             Change::CableCut { server, .. } => !self.servers.contains(server) && !all.contains(change),
             _ => false,
         };
-        let dark: Vec<Change> = dark.iter().filter(left).cloned().collect();
-        all.extend(dark);
+        let down_links: Vec<Change> = down_links.iter().filter(left).cloned().collect();
+        all.extend(down_links);
         all
     }
 
     fn changes(&self) -> Vec<Change> {
         let servers = self.servers.iter().map(|server| Change::ServerDown { server: server.clone() });
-        let cables = self
-            .cables
+        let links = self
+            .links
             .iter()
             .map(|(server, network)| Change::CableCut { server: server.clone(), network: network.clone() });
-        servers.chain(cables).collect()
+        servers.chain(links).collect()
     }
 }
 
 /// The servers that become isolated when the links in `cut` fail while the servers in `down` are down.
 pub(super) fn isolated(
-    picture: &ClusterSnapshot,
+    snapshot: &ClusterSnapshot,
     cut: &BTreeSet<(ServerName, NetworkName)>,
     down: &BTreeSet<ServerName>,
 ) -> Vec<ServerName> {
-    let mut servers = up(picture);
+    let mut servers = up_servers(snapshot);
     servers.retain(|server| !down.contains(server));
-    let cables = HeartbeatLinks::of(picture, &servers, &BTreeSet::new());
-    let before = cables.cut_off(|_, _| false);
-    let mut after = cables.cut_off(|server, network| cut.contains(&(server.clone(), network.clone())));
+    let links = HeartbeatLinks::of(snapshot, &servers, &BTreeSet::new());
+    let before = links.cut_off(|_, _| false);
+    let mut after = links.cut_off(|server, network| cut.contains(&(server.clone(), network.clone())));
     after.retain(|server| !before.contains(server));
     after
 }
 
 /// The servers that are up, in order of their number.
-fn up(picture: &ClusterSnapshot) -> Vec<ServerName> {
-    let state = &picture.state;
+fn up_servers(snapshot: &ClusterSnapshot) -> Vec<ServerName> {
+    let state = &snapshot.state;
     let mut servers: Vec<(&ServerName, u32)> = state
         .servers
         .iter()
@@ -199,32 +203,33 @@ fn up(picture: &ClusterSnapshot) -> Vec<ServerName> {
 }
 
 /// The links that are down and carry no address now. A group that moved there would lack its link.
-fn dark(picture: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Change> {
-    let cables = broken
+fn idle_down_links(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Change> {
+    let links = broken
         .iter()
-        .map(|cable| FailureSet { servers: BTreeSet::new(), cables: BTreeSet::from([cable.clone()]) });
-    let idle =
-        cables.map(|lost| lost.that_matters(&picture.state)).filter(|lost| !lost.is_felt(&picture.state));
+        .map(|link| FailureSet { servers: BTreeSet::new(), links: BTreeSet::from([link.clone()]) });
+    let idle = links
+        .map(|lost| lost.retain_relevant(&snapshot.state))
+        .filter(|lost| !lost.has_effect(&snapshot.state));
     idle.flat_map(|lost| lost.changes()).collect()
 }
 
 /// The groups that are down even without a further failure.
-fn down_now(picture: &ClusterSnapshot, dark: &[Change]) -> BTreeSet<GroupName> {
-    played(picture, dark, "").map(|now| now.down.into_iter().collect()).unwrap_or_default()
+fn down_now(snapshot: &ClusterSnapshot, down_links: &[Change]) -> BTreeSet<GroupName> {
+    simulate(snapshot, down_links, "").map(|now| now.down.into_iter().collect()).unwrap_or_default()
 }
 
 struct ForecastCache<'a> {
-    picture: &'a ClusterSnapshot,
+    snapshot: &'a ClusterSnapshot,
     /// A cache: many link failures have the same effect.
     rows: BTreeMap<FailureSet, (Vec<Interruption>, Vec<GroupName>, ForecastOutcome)>,
     down_now: BTreeSet<GroupName>,
-    dark: Vec<Change>,
+    down_links: Vec<Change>,
 }
 
 impl ForecastCache<'_> {
     fn row(&mut self, loss: Loss, lost: FailureSet, cut_off: Vec<ServerName>) -> Row {
-        let lost = lost.that_matters(&self.picture.state);
-        if !lost.is_felt(&self.picture.state) {
+        let lost = lost.retain_relevant(&self.snapshot.state);
+        if !lost.has_effect(&self.snapshot.state) {
             // Every server has another heartbeat path, and no address uses this link.
             return Row {
                 loss,
@@ -234,9 +239,9 @@ impl ForecastCache<'_> {
                 ended: ForecastOutcome::Settled,
             };
         }
-        let Self { picture, rows, down_now, dark } = self;
+        let Self { snapshot: picture, rows, down_now, down_links: dark } = self;
         let (interruptions, down, ended) = rows.entry(lost).or_insert_with_key(|lost| {
-            match played(picture, &lost.beside(dark), "") {
+            match simulate(picture, &lost.changes_with(dark), "") {
                 Ok(forecast) => {
                     let interrupts = forecast.interruptions.into_iter().filter(Interruption::interrupts);
                     let down = forecast.down.into_iter().filter(|group| !down_now.contains(group));
@@ -255,16 +260,16 @@ impl ForecastCache<'_> {
 struct HeartbeatLinks {
     servers: Vec<ServerName>,
     networks: Vec<NetworkName>,
-    plugged: Vec<(ServerName, NetworkName)>,
+    connected: Vec<(ServerName, NetworkName)>,
 }
 
 impl HeartbeatLinks {
     fn of(
-        picture: &ClusterSnapshot,
+        snapshot: &ClusterSnapshot,
         servers: &[ServerName],
         broken: &BTreeSet<(ServerName, NetworkName)>,
     ) -> Self {
-        let settings = picture.state.settings.as_ref().map(|settings| &settings.value);
+        let settings = snapshot.state.settings.as_ref().map(|settings| &settings.value);
         let networks: Vec<NetworkName> = settings
             .into_iter()
             .flat_map(|settings| &settings.heartbeats)
@@ -275,7 +280,7 @@ impl HeartbeatLinks {
             .collect();
         let mut plugged = Vec::new();
         for server in servers {
-            let addresses = picture.state.servers.get(server).map(|entry| &entry.config.value.addresses);
+            let addresses = snapshot.state.servers.get(server).map(|entry| &entry.config.value.addresses);
             for network in &networks {
                 let here = (server.clone(), network.clone());
                 if addresses.is_some_and(|addresses| addresses.contains_key(network))
@@ -285,14 +290,14 @@ impl HeartbeatLinks {
                 }
             }
         }
-        Self { servers: servers.to_vec(), networks, plugged }
+        Self { servers: servers.to_vec(), networks, connected: plugged }
     }
 
     /// The servers outside the largest connected partition when these links are down. Among partitions of
     /// equal size, the one with the lowest server number wins.
     fn cut_off(&self, lost: impl Fn(&ServerName, &NetworkName) -> bool) -> Vec<ServerName> {
         let left: Vec<&(ServerName, NetworkName)> =
-            self.plugged.iter().filter(|(server, network)| !lost(server, network)).collect();
+            self.connected.iter().filter(|(server, network)| !lost(server, network)).collect();
         let mut parts: Vec<BTreeSet<ServerName>> = Vec::new();
         for server in &self.servers {
             if parts.iter().any(|part| part.contains(server)) {

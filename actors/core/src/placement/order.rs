@@ -5,7 +5,7 @@ pub(super) struct DependencyOrder {
     /// Every node, after the nodes that it points to, except within a cycle.
     pub(super) nodes: Vec<usize>,
     /// Each node's strongly connected component.
-    pub(super) circle: Vec<usize>,
+    pub(super) cycle: Vec<usize>,
 }
 
 const UNSEEN: usize = usize::MAX;
@@ -16,7 +16,7 @@ impl DependencyOrder {
         let count = edges.len();
         let mut seen = vec![UNSEEN; count];
         let mut low = vec![0; count];
-        let mut circle = vec![UNSEEN; count];
+        let mut cycle = vec![UNSEEN; count];
         let (mut nodes, mut open, mut next, mut circles) = (Vec::with_capacity(count), Vec::new(), 0, 0);
         let mut path: Vec<(usize, usize)> = Vec::new();
         for root in 0..count {
@@ -34,7 +34,7 @@ impl DependencyOrder {
                     path.push((node, edge + 1));
                     if seen[to] == UNSEEN {
                         path.push((to, 0));
-                    } else if circle[to] == UNSEEN {
+                    } else if cycle[to] == UNSEEN {
                         low[node] = low[node].min(seen[to]);
                     }
                     continue;
@@ -42,7 +42,7 @@ impl DependencyOrder {
                 nodes.push(node);
                 if low[node] == seen[node] {
                     while let Some(member) = open.pop() {
-                        circle[member] = circles;
+                        cycle[member] = circles;
                         if member == node {
                             break;
                         }
@@ -54,7 +54,7 @@ impl DependencyOrder {
                 }
             }
         }
-        Self { nodes, circle }
+        Self { nodes, cycle }
     }
 }
 
@@ -66,9 +66,9 @@ mod tests {
     fn dependencies_come_first_and_cycles_are_detected() {
         let order = DependencyOrder::of(&[vec![2], vec![], vec![1, 3], vec![2], vec![]]);
         assert_eq!(order.nodes, [1, 3, 2, 0, 4]);
-        assert_eq!(order.circle[2], order.circle[3]);
-        assert_ne!(order.circle[0], order.circle[2]);
-        assert_ne!(order.circle[1], order.circle[2]);
+        assert_eq!(order.cycle[2], order.cycle[3]);
+        assert_ne!(order.cycle[0], order.cycle[2]);
+        assert_ne!(order.cycle[1], order.cycle[2]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 pub use super::decision::Decision;
 use super::{
-    board::Board, decision::reads, dependency::Reach, final_action::WithheldFinalAction, pools,
+    board::Board, decision::read_set, dependency::Reach, final_action::WithheldFinalAction, pools,
     release::Releases, start::Starts,
 };
 use crate::{
@@ -111,7 +111,7 @@ fn fill_pools(state: &State) -> Option<Decision> {
     Some(Decision {
         command: Command::FillPools { members },
         reason: Reason::PoolsFilled { pools: changed.into_iter().collect() },
-        read: reads(state, read),
+        read: read_set(state, read),
     })
 }
 

@@ -70,7 +70,7 @@ struct Filling<'a> {
     /// For each pool, how many different importances are above its own.
     rank: Vec<usize>,
     /// Each server's current pool; `None` for `Free` and for a pool that is no longer configured.
-    present: Vec<Option<usize>>,
+    current_pool: Vec<Option<usize>>,
 }
 
 impl<'a> Filling<'a> {
@@ -97,7 +97,12 @@ impl<'a> Filling<'a> {
                 pools.iter().position(|(known, _)| *known == pool)
             })
             .collect();
-        Self { servers: servers.into_iter().map(|(name, _)| name).collect(), pools, rank, present }
+        Self {
+            servers: servers.into_iter().map(|(name, _)| name).collect(),
+            pools,
+            rank,
+            current_pool: present,
+        }
     }
 
     fn members(&self) -> Vec<(ServerName, PoolName)> {
@@ -112,24 +117,24 @@ impl<'a> Filling<'a> {
     // The cost components, most significant first: the total of the minima for each importance, servers taken
     // from a pool, each pool's minimum, each pool's size, servers taken from `Free`.
 
-    fn minima_of_rank(&self, pool: usize) -> usize {
+    fn rank_minima_index(&self, pool: usize) -> usize {
         self.rank.get(pool).copied().unwrap_or_default()
     }
 
-    fn taken(&self) -> usize {
+    fn taken_index(&self) -> usize {
         self.rank.iter().max().map_or(0, |last| last + 1)
     }
 
-    fn minimum_of(&self, pool: usize) -> usize {
-        self.taken() + 1 + pool
+    fn minimum_index(&self, pool: usize) -> usize {
+        self.taken_index() + 1 + pool
     }
 
-    fn size_of(&self, pool: usize) -> usize {
-        self.minimum_of(self.pools.len()) + pool
+    fn size_index(&self, pool: usize) -> usize {
+        self.minimum_index(self.pools.len()) + pool
     }
 
-    fn out_of_free(&self) -> usize {
-        self.size_of(self.pools.len())
+    fn from_free_index(&self) -> usize {
+        self.size_index(self.pools.len())
     }
 }
 
@@ -150,23 +155,23 @@ impl Problem for Filling<'_> {
             return None;
         }
         let free = to == self.pools.len();
-        Some(match self.present.get(server).copied().flatten() {
+        Some(match self.current_pool.get(server).copied().flatten() {
             Some(pool) if pool == to => Cost::zero(),
-            Some(_) => Cost::of(&[(self.taken(), 1)]),
+            Some(_) => Cost::of(&[(self.taken_index(), 1)]),
             None if free => Cost::zero(),
-            None => Cost::of(&[(self.out_of_free(), 1)]),
+            None => Cost::of(&[(self.from_free_index(), 1)]),
         })
     }
 
-    fn cost_of_having(&self, place: usize, members: u32) -> Option<Cost> {
-        let Some((_, pool)) = self.pools.get(place) else { return Some(Cost::zero()) };
+    fn cost_of_having(&self, pool_index: usize, members: u32) -> Option<Cost> {
+        let Some((_, pool)) = self.pools.get(pool_index) else { return Some(Cost::zero()) };
         // A maximum below the minimum is the limit.
         if pool.max.is_some_and(|max| members >= max) {
             return None;
         }
-        let size = (self.size_of(place), -1);
+        let size = (self.size_index(pool_index), -1);
         Some(if members < pool.min {
-            Cost::of(&[(self.minima_of_rank(place), -1), (self.minimum_of(place), -1), size])
+            Cost::of(&[(self.rank_minima_index(pool_index), -1), (self.minimum_index(pool_index), -1), size])
         } else {
             Cost::of(&[size])
         })

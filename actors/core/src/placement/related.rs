@@ -24,7 +24,7 @@ pub(super) struct RelatedUnits<'b, 'a> {
     /// Where each could run.
     servers: Vec<Vec<ServerId>>,
     /// The set was not truncated at [`MOST`].
-    pub(super) whole: bool,
+    pub(super) complete: bool,
 }
 
 impl<'b, 'a> RelatedUnits<'b, 'a> {
@@ -40,9 +40,9 @@ impl<'b, 'a> RelatedUnits<'b, 'a> {
             return None;
         }
         let whole = found.len() < MOST;
-        let units = board.in_order(&found);
-        let servers = units.iter().map(|unit| board.takers(*unit)).collect();
-        Some(Self { board, units, servers, whole })
+        let units = board.dependency_order(&found);
+        let servers = units.iter().map(|unit| board.eligible_servers(*unit)).collect();
+        Some(Self { board, units, servers, complete: whole })
     }
 
     pub(super) fn count(&self) -> usize {
@@ -50,79 +50,90 @@ impl<'b, 'a> RelatedUnits<'b, 'a> {
     }
 
     /// How many of the units can run with `unit` on `server`, or unplaced for `None`.
-    pub(super) fn most_with(&self, unit: UnitId, server: Option<ServerId>) -> usize {
+    pub(super) fn max_runnable_with(&self, unit: UnitId, server: Option<ServerId>) -> usize {
         let most = self.units.len() - usize::from(server.is_none());
-        let places = vec![None; self.units.len()];
-        let left = self.board.steps.get().min(STEPS);
-        let mut search = Search { of: self, fixed: (unit, server), places, best: 0, most, left };
+        let assignment = vec![None; self.units.len()];
+        let left = self.board.search_budget.get().min(STEPS);
+        let mut search = Search {
+            related: self,
+            fixed: (unit, server),
+            assignment,
+            best: 0,
+            upper_bound: most,
+            steps_left: left,
+        };
         search.descend(0, 0);
-        self.board
-            .steps
-            .set(self.board.steps.get().saturating_sub(self.board.steps.get().min(STEPS) - search.left));
+        self.board.search_budget.set(
+            self.board
+                .search_budget
+                .get()
+                .saturating_sub(self.board.search_budget.get().min(STEPS) - search.steps_left),
+        );
         search.best
     }
 }
 
 struct Search<'s, 'b, 'a> {
-    of: &'s RelatedUnits<'b, 'a>,
+    related: &'s RelatedUnits<'b, 'a>,
     fixed: (UnitId, Option<ServerId>),
-    places: Vec<Option<ServerId>>,
+    assignment: Vec<Option<ServerId>>,
     best: usize,
-    most: usize,
-    left: u32,
+    upper_bound: usize,
+    steps_left: u32,
 }
 
 impl Search<'_, '_, '_> {
     fn descend(&mut self, depth: usize, running: usize) {
-        let still = self.of.units.len() - depth;
+        let still = self.related.units.len() - depth;
         if still == 0 {
             self.best = self.best.max(running);
             return;
         }
-        if running + still <= self.best || self.best == self.most {
+        if running + still <= self.best || self.best == self.upper_bound {
             return;
         }
-        let unit = self.of.units[depth];
+        let unit = self.related.units[depth];
         if unit == self.fixed.0 {
             let server = self.fixed.1;
             let fits = server.is_some_and(|server| self.fits(depth, server));
-            self.places[depth] = server;
+            self.assignment[depth] = server;
             self.descend(depth + 1, running + usize::from(fits));
-            self.places[depth] = None;
+            self.assignment[depth] = None;
             return;
         }
-        for index in 0..self.of.servers[depth].len() {
-            let server = self.of.servers[depth][index];
+        for index in 0..self.related.servers[depth].len() {
+            let server = self.related.servers[depth][index];
             if self.fits(depth, server) {
-                self.places[depth] = Some(server);
+                self.assignment[depth] = Some(server);
                 self.descend(depth + 1, running + 1);
-                self.places[depth] = None;
+                self.assignment[depth] = None;
             }
             // Always finish the first descent, which is the greedy solution.
-            if self.left == 0 && self.best > 0 {
+            if self.steps_left == 0 && self.best > 0 {
                 return;
             }
-            self.left = self.left.saturating_sub(1);
+            self.steps_left = self.steps_left.saturating_sub(1);
         }
         self.descend(depth + 1, running);
     }
 
     fn fits(&self, depth: usize, server: ServerId) -> bool {
-        let board = self.of.board;
-        let unit = self.of.units[depth];
-        let placed = || self.of.units.iter().zip(&self.places).filter_map(|(unit, at)| Some((*unit, (*at)?)));
-        let apart = placed().all(|(other, at)| at != server || board.may_be_together(unit, other));
+        let board = self.related.board;
+        let unit = self.related.units[depth];
+        let placed =
+            || self.related.units.iter().zip(&self.assignment).filter_map(|(unit, at)| Some((*unit, (*at)?)));
+        let apart = placed().all(|(other, at)| at != server || board.may_colocate(unit, other));
         apart
-            && board.hard(unit).all(|(target, intermediate, global)| {
+            && board.hard_dependencies(unit).all(|(target, intermediate, global)| {
                 let here = |at: ServerId| global || at == server;
                 let serves = |other: UnitId| board.snapshot.units[other].serves.contains(&target);
                 placed().any(|(other, at)| here(at) && serves(other))
-                    || board.has_or_gets(
+                    || board.has_or_may_get(
                         target,
                         unit,
                         (!global).then_some(server),
                         intermediate,
-                        &self.of.units,
+                        &self.related.units,
                     )
             })
     }
@@ -139,7 +150,9 @@ impl Board<'_> {
             found.len() < MOST
         };
         let followers = of.serves.iter().flat_map(|target| self.snapshot.targets[*target].needed_by.iter());
-        let needed = self.hard(unit).flat_map(|(target, ..)| self.snapshot.targets[target].members.iter());
+        let needed = self
+            .hard_dependencies(unit)
+            .flat_map(|(target, ..)| self.snapshot.targets[target].members.iter());
         let mut near = followers.copied().chain(needed.map(|member| member.unit));
         if !near.all(&mut add) {
             return;
@@ -157,28 +170,28 @@ impl Board<'_> {
     /// Whether a unit needs a server, and only eligibility or dependencies can keep it from starting.
     fn may_start(&self, unit: UnitId) -> bool {
         let of = &self.snapshot.units[unit];
-        let Some(config) = of.config.filter(|_| self.seeks(unit)) else { return false };
-        let comes_back = || of.start.iter().any(|(_, kind)| matches!(kind, StartKind::Pullup { .. }));
+        let Some(config) = of.config.filter(|_| self.needs_server(unit)) else { return false };
+        let has_pullup = || of.start.iter().any(|(_, kind)| matches!(kind, StartKind::Pullup { .. }));
         of.owner.is_some()
-            || match self.closed(unit, config) {
+            || match self.start_blocker(unit, config) {
                 None => true,
-                Some(StartBlocker::Stopped { .. }) => comes_back(),
+                Some(StartBlocker::Stopped { .. }) => has_pullup(),
                 Some(_) => false,
             }
     }
 
     /// A unit's eligible servers, ignoring dependencies.
-    fn takers(&self, unit: UnitId) -> Vec<ServerId> {
-        self.candidates(unit, self.event(unit)).into_iter().map(|(server, _)| server).collect()
+    fn eligible_servers(&self, unit: UnitId) -> Vec<ServerId> {
+        self.candidates(unit, self.start_event(unit)).into_iter().map(|(server, _)| server).collect()
     }
 
     /// Sorts units, dependencies first.
-    fn in_order(&self, units: &[UnitId]) -> Vec<UnitId> {
+    fn dependency_order(&self, units: &[UnitId]) -> Vec<UnitId> {
         let mut ordered: Vec<UnitId> = Vec::new();
         let mut left = units.to_vec();
         while !left.is_empty() {
             let free = |unit: &UnitId, left: &[UnitId]| {
-                self.hard(*unit).all(|(target, ..)| {
+                self.hard_dependencies(*unit).all(|(target, ..)| {
                     left.iter()
                         .all(|other| other == unit || !self.snapshot.units[*other].serves.contains(&target))
                 })
@@ -190,27 +203,29 @@ impl Board<'_> {
     }
 
     /// Whether two units may share a server.
-    fn may_be_together(&self, unit: UnitId, other: UnitId) -> bool {
+    fn may_colocate(&self, unit: UnitId, other: UnitId) -> bool {
         let of =
             |unit: UnitId| self.snapshot.units[unit].config.map_or(Exclusive::No, |config| config.exclusive);
         match (of(unit), of(other)) {
             (Exclusive::No, _) | (_, Exclusive::No) => true,
-            (Exclusive::Normal, Exclusive::Normal) => self.may_share(self.event(unit)),
+            (Exclusive::Normal, Exclusive::Normal) => self.may_share(self.start_event(unit)),
             _ => false,
         }
     }
 
     /// Whether a member of a target is on a server, or may come there in a moment.
-    pub(super) fn has_or_gets_any(&self, target: TargetId, unit: UnitId, server: ServerId) -> bool {
+    pub(super) fn has_or_may_get_any(&self, target: TargetId, unit: UnitId, server: ServerId) -> bool {
         self.members(target, unit, Some(server)).next().is_some()
             || self.snapshot.targets[target].members.iter().any(|member| {
-                let comes = member.unit != unit && self.may_start(member.unit);
-                comes && self.lists(member.unit, server).is_ok() && self.allows(member.unit, server).is_ok()
+                let may_arrive = member.unit != unit && self.may_start(member.unit);
+                may_arrive
+                    && self.check_listed(member.unit, server).is_ok()
+                    && self.check_eligible(member.unit, server).is_ok()
             })
     }
 
     /// Whether a member of a target is on a server (or on any), or a member outside `not` may start there.
-    fn has_or_gets(
+    fn has_or_may_get(
         &self,
         target: TargetId,
         unit: UnitId,
@@ -218,10 +233,10 @@ impl Board<'_> {
         intermediate: bool,
         not: &[UnitId],
     ) -> bool {
-        let counts = |m: &Member| m.standing == MemberState::Pending || m.standing.is_up(intermediate);
+        let counts = |m: &Member| m.state == MemberState::Pending || m.state.is_up(intermediate);
         let takes = |id: UnitId| match on {
-            Some(server) => self.lists(id, server).is_ok() && self.allows(id, server).is_ok(),
-            None => !self.takers(id).is_empty(),
+            Some(server) => self.check_listed(id, server).is_ok() && self.check_eligible(id, server).is_ok(),
+            None => !self.eligible_servers(id).is_empty(),
         };
         self.members(target, unit, on).any(counts)
             || self.snapshot.targets[target].members.iter().any(|member| {

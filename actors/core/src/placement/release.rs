@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     board::Board,
     constraint::Rejection,
-    decision::{Decision, reads},
+    decision::{Decision, read_set},
     dependency::LostDependency,
     final_action::{WithheldFinalAction, WithholdReason},
     snapshot::{ServerId, UnitId},
@@ -37,7 +37,7 @@ pub(super) struct Releases<'b, 'a> {
     /// Each decision with its depth in the chain of stop dependencies. The deepest come first.
     decided: Vec<(usize, UnitId, Decision)>,
     /// The servers that this round's final actions take down.
-    going: Vec<ServerId>,
+    going_down: Vec<ServerId>,
     withheld: Vec<WithheldFinalAction>,
 }
 
@@ -46,18 +46,18 @@ struct Release {
     reason: Reason,
     event: StartEvent,
     charge: Option<Charge>,
-    read: Vec<Key>,
+    read_set: Vec<Key>,
 }
 
 impl Release {
     fn because(reason: Reason) -> Self {
-        Self { to: None, reason, event: StartEvent::Start, charge: None, read: Vec::new() }
+        Self { to: None, reason, event: StartEvent::Start, charge: None, read_set: Vec::new() }
     }
 }
 
 impl<'b, 'a> Releases<'b, 'a> {
     pub(super) fn new(board: &'b mut Board<'a>, mode: ClusterMode, pools_settled: bool) -> Self {
-        Self { board, mode, pools_settled, decided: Vec::new(), going: Vec::new(), withheld: Vec::new() }
+        Self { board, mode, pools_settled, decided: Vec::new(), going_down: Vec::new(), withheld: Vec::new() }
     }
 
     /// Returns the releases, dependants before their dependencies.
@@ -66,18 +66,18 @@ impl<'b, 'a> Releases<'b, 'a> {
             (0..self.board.snapshot.units.len()).filter(|unit| self.owner(*unit).is_some()).collect();
         if self.mode != ClusterMode::Suspended {
             for unit in &owned {
-                if self.board.leaves(*unit) {
-                    self.stop_failed(*unit);
-                } else if let Some(release) = self.forced(*unit) {
+                if self.board.is_leaving(*unit) {
+                    self.escalate_stop_failure(*unit);
+                } else if let Some(release) = self.forced_release(*unit) {
                     self.release(*unit, 0, release);
                 }
             }
         }
-        self.losses(owned.clone());
+        self.release_lost_dependents(owned.clone());
         if self.mode != ClusterMode::Suspended {
             for unit in owned {
-                if !self.board.leaves(unit) {
-                    self.by_itself(unit);
+                if !self.board.is_leaving(unit) {
+                    self.consider_release(unit);
                 }
             }
         }
@@ -90,7 +90,7 @@ impl<'b, 'a> Releases<'b, 'a> {
     }
 
     /// The release of a unit that may not stay on its owner, whatever its health.
-    fn forced(&self, unit: UnitId) -> Option<Release> {
+    fn forced_release(&self, unit: UnitId) -> Option<Release> {
         let of = &self.board.snapshot.units[unit];
         let config = of.config?;
         let owner = &self.board.snapshot.servers[of.owner?];
@@ -101,59 +101,60 @@ impl<'b, 'a> Releases<'b, 'a> {
             return Some(Release::because(Reason::NotConfigured));
         }
         if !config.servers.contains(owner.name) {
-            let to = self.next(unit, StartEvent::Start);
+            let to = self.next_server(unit, StartEvent::Start);
             return Some(Release { to, ..Release::because(Reason::NotConfigured) });
         }
         if owner.presence?.mode != ServerMode::Active {
             // A server's shutdown counts as a failover.
-            let (to, server) = (self.next(unit, StartEvent::Failover), owner.name.clone());
+            let (to, server) = (self.next_server(unit, StartEvent::Failover), owner.name.clone());
             let release = Release::because(Reason::ServerLeaving { server });
             return Some(Release { to, event: StartEvent::Failover, ..release });
         }
         if let Some(standby) = owner.standby {
-            return self.go_from_standby(unit, standby.force);
+            return self.release_from_standby(unit, standby.force);
         }
-        let refused = self.board.allows(unit, of.owner?);
+        let refused = self.board.check_eligible(unit, of.owner?);
         if self.pools_settled && matches!(refused, Err(Rejection::OtherPool { .. })) {
-            let (to, server) = (self.next(unit, StartEvent::Start), owner.name.clone());
+            let (to, server) = (self.next_server(unit, StartEvent::Start), owner.name.clone());
             let release = Release::because(Reason::PoolChanged { server });
-            return Some(Release { to, read: vec![Key::PoolMembers], ..release });
+            return Some(Release { to, read_set: vec![Key::PoolMembers], ..release });
         }
         None
     }
 
     /// Moves a unit off a server on standby. A unit with no destination is stopped only with `force`.
-    fn go_from_standby(&self, unit: UnitId, force: bool) -> Option<Release> {
+    fn release_from_standby(&self, unit: UnitId, force: bool) -> Option<Release> {
         let of = &self.board.snapshot.units[unit];
         let server = self.board.snapshot.servers[of.owner?].name.clone();
         let pools = of.config.is_some_and(|config| !config.pools.is_empty());
         if pools && !self.pools_settled {
             return None;
         }
-        let way_out = self.board.way_out(unit).map(|to| self.board.snapshot.servers[to].name.clone());
-        let to = way_out.or_else(|| self.next(unit, StartEvent::Start).filter(|_| force));
+        let destination =
+            self.board.evacuation_target(unit).map(|to| self.board.snapshot.servers[to].name.clone());
+        let to = destination.or_else(|| self.next_server(unit, StartEvent::Start).filter(|_| force));
         let mut read = vec![Key::Standby(server.clone())];
         read.extend(pools.then_some(Key::PoolMembers));
-        let release = Release { to, read, ..Release::because(Reason::ServerOnStandby { server }) };
+        let release = Release { to, read_set: read, ..Release::because(Reason::ServerOnStandby { server }) };
         (release.to.is_some() || force).then_some(release)
     }
 
     /// Releases the units that have lost a stop dependency, transitively.
-    fn losses(&mut self, owned: Vec<UnitId>) {
+    fn release_lost_dependents(&mut self, owned: Vec<UnitId>) {
         let only_leaving = self.mode == ClusterMode::Suspended;
         for unit in owned {
-            if !self.board.snapshot.units[unit].stop.is_empty() && !self.board.leaves(unit) {
-                let lost = self.board.lost(unit, only_leaving);
-                self.follow(unit, lost, 1);
+            if !self.board.snapshot.units[unit].stop.is_empty() && !self.board.is_leaving(unit) {
+                let lost = self.board.lost_dependency(unit, only_leaving);
+                self.release_cascade(unit, lost, 1);
             }
         }
     }
 
     /// Releases a unit that has lost a stop dependency, then its dependants.
-    fn follow(&mut self, unit: UnitId, lost: Option<LostDependency>, depth: usize) {
+    fn release_cascade(&mut self, unit: UnitId, lost: Option<LostDependency>, depth: usize) {
         let mut left = vec![(unit, lost, depth)];
         while let Some((unit, lost, depth)) = left.pop() {
-            let Some(LostDependency { on, follows }) = lost.filter(|_| !self.board.leaves(unit)) else {
+            let Some(LostDependency { on, follows }) = lost.filter(|_| !self.board.is_leaving(unit)) else {
                 continue;
             };
             let on = self.board.snapshot.units[on].name.clone();
@@ -161,39 +162,42 @@ impl<'b, 'a> Releases<'b, 'a> {
             let release = match follows {
                 Some((to, reason)) => Release { to: Some(to), ..Release::because(reason) },
                 // Another instance can be promoted at once.
-                None if self.board.promoted(unit).next().is_some() => {
+                None if self.board.promoted_resources(unit).next().is_some() => {
                     Release::because(Reason::InstanceStopped { on })
                 }
                 None => Release::because(Reason::DependencyStopped { on }),
             };
-            self.keep(unit, depth, Release { read, ..release });
-            left.extend(self.losers(unit).into_iter().map(|(id, lost)| (id, Some(lost), depth + 1)));
+            self.record_release(unit, depth, Release { read_set: read, ..release });
+            left.extend(
+                self.affected_dependents(unit).into_iter().map(|(id, lost)| (id, Some(lost), depth + 1)),
+            );
         }
     }
 
     /// The units that lose a stop dependency when this one is released.
-    fn losers(&self, unit: UnitId) -> Vec<(UnitId, LostDependency)> {
+    fn affected_dependents(&self, unit: UnitId) -> Vec<(UnitId, LostDependency)> {
         let only_leaving = self.mode == ClusterMode::Suspended;
         let served = self.board.snapshot.units[unit].serves.iter();
-        let rely: BTreeSet<UnitId> =
-            served.flat_map(|target| self.board.snapshot.targets[*target].stops.iter().copied()).collect();
+        let rely: BTreeSet<UnitId> = served
+            .flat_map(|target| self.board.snapshot.targets[*target].stop_dependents.iter().copied())
+            .collect();
         let rely = rely.into_iter().filter(|id| *id != unit && self.owner(*id).is_some());
-        let rely = rely.filter(|id| !self.board.leaves(*id));
-        rely.filter_map(|id| Some((id, self.board.lost(id, only_leaving)?))).collect()
+        let rely = rely.filter(|id| !self.board.is_leaving(*id));
+        rely.filter_map(|id| Some((id, self.board.lost_dependency(id, only_leaving)?))).collect()
     }
 
     /// Handles a unit that may stay on its owner: a missing prerequisite, a failure, dispersion or failback.
-    fn by_itself(&mut self, unit: UnitId) {
+    fn consider_release(&mut self, unit: UnitId) {
         let of = &self.board.snapshot.units[unit];
         let (Some(config), Some(owner)) = (of.config, of.owner) else { return };
         let Some(report) = of.entry.report.as_ref().map(|report| &report.value) else { return };
         if report.epoch != of.entry.ownership.value.epoch {
             return; // a stale report
         }
-        if let Some(release) = self.better_off(unit, config, owner) {
+        if let Some(release) = self.prerequisite_failover(unit, config, owner) {
             self.release(unit, 0, release);
         } else if let Some(failed) = &report.failed {
-            self.failed(unit, failed);
+            self.escalate_failure(unit, failed);
         } else if report.state == GroupState::Online && self.pools_settled | config.pools.is_empty() {
             let better = self.disperse(unit, config, owner).or_else(|| self.failback(unit, config, owner));
             if let Some(release) = better {
@@ -204,30 +208,30 @@ impl<'b, 'a> Releases<'b, 'a> {
 
     /// Fails over when an external prerequisite is missing here and the best other server has reported that
     /// it has it. Waits for that server's report. Does nothing if the prerequisite is missing everywhere.
-    fn better_off(&self, unit: UnitId, config: &GroupConfig, owner: ServerId) -> Option<Release> {
+    fn prerequisite_failover(&self, unit: UnitId, config: &GroupConfig, owner: ServerId) -> Option<Release> {
         let of = &self.board.snapshot.units[unit];
-        let lack = &self.board.snapshot.state.lacking.get(of.name)?.value;
-        let current = lack.epoch == of.entry.ownership.value.epoch;
+        let report = &self.board.snapshot.state.lacking.get(of.name)?.value;
+        let current = report.epoch == of.entry.ownership.value.epoch;
         if !current || config.failover == Automatic::Manual || self.mode != ClusterMode::Running {
             return None;
         }
-        let word = |server: ServerId| lack.servers.get(self.board.snapshot.servers[server].name);
-        let better = |server: ServerId| !matches!(word(server), Some(Some(_)));
-        let next = self.next_among(unit, StartEvent::Failover, better)?;
-        if !matches!(word(next), Some(None)) {
+        let report_of = |server: ServerId| report.servers.get(self.board.snapshot.servers[server].name);
+        let better = |server: ServerId| !matches!(report_of(server), Some(Some(_)));
+        let next = self.next_server_among(unit, StartEvent::Failover, better)?;
+        if !matches!(report_of(next), Some(None)) {
             return None;
         }
         let (server, to) = (self.board.snapshot.servers[owner].name, self.board.snapshot.servers[next].name);
-        let reason = Reason::Lacks { resource: lack.resource.clone(), server: server.clone() };
+        let reason = Reason::Lacks { resource: report.resource.clone(), server: server.clone() };
         // Counted as a failure, which prevents failback in the meantime.
-        let charge = Some(Charge::Resource(lack.resource.clone()));
+        let charge = Some(Charge::Resource(report.resource.clone()));
         let read = vec![Key::Facts(of.name.clone())];
         let (to, event) = (Some(to.clone()), StartEvent::Failover);
-        Some(Release { to, event, charge, read, ..Release::because(reason) })
+        Some(Release { to, event, charge, read_set: read, ..Release::because(reason) })
     }
 
     /// For a unit that is being released: escalates a failed stop, once.
-    fn stop_failed(&mut self, unit: UnitId) {
+    fn escalate_stop_failure(&mut self, unit: UnitId) {
         let of = &self.board.snapshot.units[unit];
         let Some(GroupReport { epoch, failed: Some(failed), .. }) =
             of.entry.report.as_ref().map(|r| &r.value)
@@ -238,52 +242,52 @@ impl<'b, 'a> Releases<'b, 'a> {
         let stays = presence.is_some_and(|presence| presence.mode == ServerMode::Active);
         let current = *epoch == of.entry.ownership.value.epoch;
         if failed.kind == FailureKind::Stop && current && stays {
-            self.failed(unit, failed);
+            self.escalate_failure(unit, failed);
         }
     }
 
     /// Escalates a failure that the owner could not recover locally.
-    fn failed(&mut self, unit: UnitId, failed: &FailedResource) {
+    fn escalate_failure(&mut self, unit: UnitId, escalate_failure: &FailedResource) {
         let of = &self.board.snapshot.units[unit];
         let (Some(config), Some(owner)) = (of.config, of.owner) else { return };
-        if !config.resources.contains_key(&failed.resource) {
+        if !config.resources.contains_key(&escalate_failure.resource) {
             return;
         }
         let server = self.board.snapshot.servers[owner].name;
-        let policy = recovery::policy(self.board.snapshot.state, of.entry, failed);
-        let count = recovery::count(of.entry, failed, server);
-        let next = self.next(unit, StartEvent::Failover);
-        let reason = recovery::reason(failed, server);
+        let policy = recovery::policy(self.board.snapshot.state, of.entry, escalate_failure);
+        let count = recovery::count(of.entry, escalate_failure, server);
+        let next = self.next_server(unit, StartEvent::Failover);
+        let reason = recovery::reason(escalate_failure, server);
         match escalate(policy, count, config.failover, next.is_some()) {
             Escalation::FailOver => {
-                let (event, charge) = (StartEvent::Failover, Some(recovery::charge(failed)));
+                let (event, charge) = (StartEvent::Failover, Some(recovery::charge(escalate_failure)));
                 self.release(unit, 0, Release { to: next, event, charge, ..Release::because(reason) });
             }
             Escalation::Wait | Escalation::Final(FinalAction::None) => {}
-            Escalation::Final(action) if let Err(because) = self.may_follow(action, owner) => {
-                let (group, resource) = (of.name.clone(), failed.resource.clone());
+            Escalation::Final(action) if let Err(because) = self.check_final_action(action, owner) => {
+                let (group, resource) = (of.name.clone(), escalate_failure.resource.clone());
                 self.withheld.push(WithheldFinalAction { group, resource, server: server.clone(), because });
             }
             Escalation::Final(action) => {
                 let epoch = of.entry.ownership.value.epoch;
-                let (group, resource) = (of.name.clone(), failed.resource.clone());
+                let (group, resource) = (of.name.clone(), escalate_failure.resource.clone());
                 let command = Command::Finally { group, epoch, resource, action };
                 // Read every server's presence, so that the second of two concurrent final actions is
                 // refused.
                 let all = self.board.snapshot.state.servers.keys().cloned().map(Key::Presence);
                 let decision = self.board.decision(unit, command, reason, all);
                 self.decided.push((0, unit, decision));
-                self.going.push(owner);
+                self.going_down.push(owner);
             }
         }
     }
 
     /// Whether a final action may take a server down. It always may during a cluster shutdown.
-    fn may_follow(&self, action: FinalAction, server: ServerId) -> Result<(), WithholdReason> {
-        if matches!(self.mode, ClusterMode::Stopping(_)) || self.going.contains(&server) {
+    fn check_final_action(&self, action: FinalAction, server: ServerId) -> Result<(), WithholdReason> {
+        if matches!(self.mode, ClusterMode::Stopping(_)) || self.going_down.contains(&server) {
             return Ok(());
         }
-        self.board.can_do_without(server, action, &self.going)
+        self.board.check_can_lose(server, action, &self.going_down)
     }
 
     /// Active dispersion: moves a unit that shares a server with a dispersion target to a server that has
@@ -302,7 +306,7 @@ impl<'b, 'a> Releases<'b, 'a> {
                     let presence = self.board.snapshot.servers[*server].presence;
                     presence.is_some_and(newer)
                         && !self.board.damped[*server]
-                        && !self.board.has_or_gets_any(*target, unit, *server)
+                        && !self.board.has_or_may_get_any(*target, unit, *server)
                         && self.board.dependencies_hold(unit, *server).is_ok()
                 });
             let joined: Vec<(ServerId, usize)> = candidates.collect();
@@ -312,7 +316,7 @@ impl<'b, 'a> Releases<'b, 'a> {
             let read = vec![Key::Ownership(avoids.clone()), Key::Report(avoids.clone())];
             let to = Some(server.clone());
             debug_assert!(config.servers.contains(&server));
-            Some(Release { to, read, ..Release::because(Reason::ServerJoined { server, avoids }) })
+            Some(Release { to, read_set: read, ..Release::because(Reason::ServerJoined { server, avoids }) })
         })
     }
 
@@ -323,35 +327,35 @@ impl<'b, 'a> Releases<'b, 'a> {
             return None;
         }
         let here = self.board.snapshot.servers[owner].name;
-        let place = config.servers.iter().position(|server| server == here)?;
-        let before = config.servers.iter().take(place).enumerate();
+        let owner_position = config.servers.iter().position(|server| server == here)?;
+        let before = config.servers.iter().take(owner_position).enumerate();
         let home = before.filter_map(|(position, name)| Some((self.board.snapshot.server(name)?, position)));
         let home = home.filter(|(server, _)| {
             !self.board.damped[*server]
-                && self.board.allows(unit, *server).is_ok()
+                && self.board.check_eligible(unit, *server).is_ok()
                 && self.board.would_share(unit, *server).is_none()
-                && !self.board.lacks_outside(unit, *server)
+                && !self.board.lacks_prerequisite(unit, *server)
                 && self.board.dependencies_hold(unit, *server).is_ok()
         });
         let mut both: Vec<(ServerId, usize)> = home.collect();
-        both.push((owner, place));
+        both.push((owner, owner_position));
         let (rank, best) = *self.board.rank(unit, &both, None).first()?;
-        if best == owner || rank.handed_on > 0 {
+        if best == owner || rank.failovers > 0 {
             return None;
         }
         let server = self.board.snapshot.servers[best].name.clone();
         let to = Some(server.clone());
         let read = self.board.dependency_keys(unit, best);
-        Some(Release { to, read, ..Release::because(Reason::HomeIsBack { server }) })
+        Some(Release { to, read_set: read, ..Release::because(Reason::HomeIsBack { server }) })
     }
 
     /// The best eligible server other than the owner.
-    fn next(&self, unit: UnitId, event: StartEvent) -> Option<ServerName> {
-        let best = self.next_among(unit, event, |_| true)?;
+    fn next_server(&self, unit: UnitId, event: StartEvent) -> Option<ServerName> {
+        let best = self.next_server_among(unit, event, |_| true)?;
         Some(self.board.snapshot.servers[best].name.clone())
     }
 
-    fn next_among(
+    fn next_server_among(
         &self,
         unit: UnitId,
         event: StartEvent,
@@ -367,15 +371,15 @@ impl<'b, 'a> Releases<'b, 'a> {
 
     /// Releases a unit and its dependants.
     fn release(&mut self, unit: UnitId, depth: usize, release: Release) {
-        self.keep(unit, depth, release);
-        for (id, lost) in self.losers(unit) {
-            self.follow(id, Some(lost), depth + 1);
+        self.record_release(unit, depth, release);
+        for (id, lost) in self.affected_dependents(unit) {
+            self.release_cascade(id, Some(lost), depth + 1);
         }
     }
 
-    fn keep(&mut self, unit: UnitId, depth: usize, release: Release) {
+    fn record_release(&mut self, unit: UnitId, depth: usize, release: Release) {
         let of = &self.board.snapshot.units[unit];
-        let Release { to, reason, event, charge, read } = release;
+        let Release { to, reason, event, charge, read_set: read } = release;
         let (group, epoch) = (of.name.clone(), of.entry.ownership.value.epoch);
         let owner = of.entry.ownership.value.owner.clone();
         let mut keys: Vec<Key> = owner.into_iter().map(Key::Presence).collect();
@@ -407,16 +411,16 @@ impl Board<'_> {
             Key::Ownership(name()),
             Key::Failures(name()),
         ];
-        Decision { command, reason, read: reads(self.snapshot.state, keys.into_iter().chain(also)) }
+        Decision { command, reason, read: read_set(self.snapshot.state, keys.into_iter().chain(also)) }
     }
 
     /// The keys that must not change for a unit's hard dependencies to hold on a server.
     pub(super) fn dependency_keys(&self, unit: UnitId, server: ServerId) -> Vec<Key> {
-        let ups = self.hard(unit).filter_map(|(target, intermediate, global)| {
+        let ups = self.hard_dependencies(unit).filter_map(|(target, intermediate, global)| {
             self.first_up(target, unit, (!global).then_some(server), intermediate)
         });
         let names = ups.map(|member| self.snapshot.units[member.unit].name.clone());
-        let scores = self.promoted(unit).map(|of| Key::Note(score_name(of)));
+        let scores = self.promoted_resources(unit).map(|of| Key::Note(score_name(of)));
         names.flat_map(|name| [Key::Ownership(name.clone()), Key::Report(name)]).chain(scores).collect()
     }
 }

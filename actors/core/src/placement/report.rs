@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     board::Board,
     candidate::Rank,
-    constraint::names,
+    constraint::join_names,
     dependency::{Reach, StartBlocker},
     plan::{Input, Round},
     snapshot::{ServerId, UnitId},
@@ -150,15 +150,20 @@ pub fn report(input: &Input<'_>, unit: &GroupName) -> Option<Report> {
         },
         None => {
             let verdict = Starts::new(&mut board, &reach, input.since_start, pools_settled).verdict(id);
-            place(&board, id, mode, verdict)
+            unowned_location(&board, id, mode, verdict)
         }
     };
-    let servers = board.standings(id);
+    let servers = board.candidate_statuses(id);
     let withheld = withheld.into_iter().find(|withheld| withheld.group == *unit);
     Some(Report { unit: unit.clone(), place, servers, withheld })
 }
 
-fn place(board: &Board<'_>, unit: UnitId, mode: ClusterMode, verdict: Option<Verdict>) -> UnitLocation {
+fn unowned_location(
+    board: &Board<'_>,
+    unit: UnitId,
+    mode: ClusterMode,
+    verdict: Option<Verdict>,
+) -> UnitLocation {
     let name = |unit: &UnitId| board.snapshot.units[*unit].name.clone();
     let because = match (mode, verdict) {
         (_, Some(Verdict::Closed(closed))) => match closed {
@@ -178,7 +183,7 @@ fn place(board: &Board<'_>, unit: UnitId, mode: ClusterMode, verdict: Option<Ver
                 groups: needed.iter().map(|needed| name(&needed.unit)).collect(),
             },
             Verdict::Pulled { by, .. } => UnplacedReason::PulledUp { by: name(&by) },
-            Verdict::NoServer => board.waits_for(unit).unwrap_or(UnplacedReason::NoServer),
+            Verdict::NoServer => board.wait_reason(unit).unwrap_or(UnplacedReason::NoServer),
             Verdict::Needs(named) => UnplacedReason::Needs { named },
             Verdict::After(named) => UnplacedReason::StartsAfter { named },
             Verdict::WaitsForHome => UnplacedReason::WaitsForServers,
@@ -192,9 +197,10 @@ fn place(board: &Board<'_>, unit: UnitId, mode: ClusterMode, verdict: Option<Ver
 impl Board<'_> {
     /// The reason, if some server is ineligible because of an outdated replica (R40) or of something that
     /// another group still holds.
-    fn waits_for(&self, unit: UnitId) -> Option<UnplacedReason> {
-        let listed = (0..self.snapshot.servers.len()).filter(|server| self.lists(unit, *server).is_ok());
-        let mut refused = listed.filter_map(|server| self.allows(unit, server).err());
+    fn wait_reason(&self, unit: UnitId) -> Option<UnplacedReason> {
+        let listed =
+            (0..self.snapshot.servers.len()).filter(|server| self.check_listed(unit, *server).is_ok());
+        let mut refused = listed.filter_map(|server| self.check_eligible(unit, server).err());
         refused.find_map(|why| match why {
             Rejection::NotGood { volume, good, .. } => {
                 Some(UnplacedReason::WaitsForCopy { volume, on: good })
@@ -205,16 +211,16 @@ impl Board<'_> {
     }
 
     /// The status of every server for a unit, by server number.
-    fn standings(&self, unit: UnitId) -> Vec<(ServerName, CandidateStatus)> {
+    fn candidate_statuses(&self, unit: UnitId) -> Vec<(ServerName, CandidateStatus)> {
         let mut all: Vec<ServerId> = (0..self.snapshot.servers.len()).collect();
         all.sort_by_key(|server| self.snapshot.servers[*server].number);
         let of = &self.snapshot.units[unit];
         let name = |server: ServerId| self.snapshot.servers[server].name.clone();
         let config = of.config;
-        let candidates = self.candidates(unit, self.event(unit));
+        let candidates = self.candidates(unit, self.start_event(unit));
         let rejected: BTreeMap<ServerId, Rejection> = all
             .iter()
-            .filter_map(|server| Some((*server, self.rejects(unit, config, *server, &candidates)?)))
+            .filter_map(|server| Some((*server, self.rejection(unit, config, *server, &candidates)?)))
             .collect();
         let owner = of.owner;
         let position = |server: ServerId| {
@@ -228,7 +234,7 @@ impl Board<'_> {
         let ranked = self.rank(unit, &could, chosen);
         let rank_of =
             |server: ServerId| ranked.iter().find(|(_, ranked)| *ranked == server).map(|(rank, _)| rank);
-        let standing = |server: ServerId| {
+        let status = |server: ServerId| {
             if owner == Some(server) {
                 return CandidateStatus::Owner;
             }
@@ -239,11 +245,11 @@ impl Board<'_> {
                 owner.or_else(|| ranked.iter().map(|(_, server)| *server).find(|best| *best != server));
             compare(rank_of(server), against.map(name), against.and_then(rank_of), owner.is_some())
         };
-        all.iter().map(|server| (name(*server), standing(*server))).collect()
+        all.iter().map(|server| (name(*server), status(*server))).collect()
     }
 
     /// Why a server could not take a unit now.
-    fn rejects(
+    fn rejection(
         &self,
         unit: UnitId,
         config: Option<&GroupConfig>,
@@ -251,8 +257,8 @@ impl Board<'_> {
         candidates: &[(ServerId, usize)],
     ) -> Option<Rejection> {
         let all = || {
-            self.lists(unit, server)?;
-            self.allows(unit, server)?;
+            self.check_listed(unit, server)?;
+            self.check_eligible(unit, server)?;
             let exclusive = config.is_some_and(|config| config.exclusive != Exclusive::No);
             if exclusive
                 && !candidates.iter().any(|(candidate, _)| *candidate == server)
@@ -261,13 +267,13 @@ impl Board<'_> {
                 return Err(Rejection::Exclusive { group: self.snapshot.units[other].name.clone() });
             }
             self.dependencies_hold(unit, server)?;
-            self.pulled_to(unit, server)
+            self.check_pullup(unit, server)
         };
         all().err()
     }
 
     /// Whether a unit that stopped with what it depends on may come back on this server.
-    fn pulled_to(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
+    fn check_pullup(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
         let vacated = self.snapshot.units[unit].entry.ownership.value.vacated.as_ref();
         if !vacated.is_some_and(Vacate::waits_there) {
             return Ok(());
@@ -319,7 +325,7 @@ impl fmt::Display for UnplacedReason {
             }
             Self::NoServer => f.write_str("no server is eligible"),
             Self::WaitsForCopy { volume, on } => {
-                write!(f, "it waits for {}, which alone has a good copy of {volume}", names(on))
+                write!(f, "it waits for {}, which alone has a good copy of {volume}", join_names(on))
             }
             Self::StillHeld { by, thing } => write!(f, "it waits for {by}, which still has {thing}"),
             Self::Needs { named } => write!(f, "it needs {named}, which is not up where it could run"),

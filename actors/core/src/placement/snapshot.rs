@@ -69,20 +69,20 @@ pub(super) struct Target<'a> {
     /// The members on each server; more come as units are placed.
     pub(super) at: BTreeMap<ServerId, Vec<Member>>,
     /// The units that have a stop dependency on it.
-    pub(super) stops: Vec<UnitId>,
+    pub(super) stop_dependents: Vec<UnitId>,
     /// The units that have a hard start dependency on it.
     pub(super) needed_by: Vec<UnitId>,
     /// When members last went down: by server, and under `None` on any server.
-    falls: BTreeMap<Option<ServerId>, Falls>,
+    last_down: BTreeMap<Option<ServerId>, Falls>,
 }
 
 /// One resource of one unit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Member {
     pub(super) unit: UnitId,
-    pub(super) standing: MemberState,
+    pub(super) state: MemberState,
     /// The revision at which it last came online.
-    pub(super) rose: Revision,
+    pub(super) online_at: Revision,
 }
 
 /// A member's state under its current owner, regardless of a pending release.
@@ -141,13 +141,13 @@ impl Latest {
 
 impl Target<'_> {
     /// The last revision at which a member outside `unit` went down, on one server or on any.
-    pub(super) fn last_fall(
+    pub(super) fn last_down_at(
         &self,
         unit: UnitId,
         on: Option<ServerId>,
         intermediate: bool,
     ) -> Option<(Revision, UnitId)> {
-        let falls = self.falls.get(&on)?;
+        let falls = self.last_down.get(&on)?;
         if intermediate { falls.fell.except(unit) } else { falls.left_online.except(unit) }
     }
 }
@@ -184,7 +184,7 @@ impl<'a> Snapshot<'a> {
             })
             .collect();
         let mut snapshot = Self { state, servers, units, targets: Vec::new() };
-        snapshot.name_targets();
+        snapshot.index_targets();
         if !snapshot.targets.is_empty() {
             snapshot.find_members();
         }
@@ -200,7 +200,7 @@ impl<'a> Snapshot<'a> {
     }
 
     /// Assigns an id to every dependency target.
-    fn name_targets(&mut self) {
+    fn index_targets(&mut self) {
         let mut known: BTreeMap<&'a DependencyTarget, TargetId> = BTreeMap::new();
         let targets = &mut self.targets;
         let mut number = |named: &'a DependencyTarget, targets: &mut Vec<Target<'a>>| {
@@ -209,9 +209,9 @@ impl<'a> Snapshot<'a> {
                     named,
                     members: Vec::new(),
                     at: BTreeMap::new(),
-                    stops: Vec::new(),
+                    stop_dependents: Vec::new(),
                     needed_by: Vec::new(),
-                    falls: BTreeMap::new(),
+                    last_down: BTreeMap::new(),
                 });
                 targets.len() - 1
             })
@@ -228,7 +228,7 @@ impl<'a> Snapshot<'a> {
             for dependency in &config.stop {
                 let target = number(&dependency.on, targets);
                 unit.stop.push((target, dependency));
-                targets[target].stops.push(id);
+                targets[target].stop_dependents.push(id);
             }
         }
     }
@@ -271,7 +271,7 @@ impl<'a> Snapshot<'a> {
         let unit = &mut self.units[id];
         let facts = unit.entry.facts.get(resource).map(|item| &item.value);
         let rose = facts.map_or(Revision(0), |facts| facts.rose);
-        let member = Member { unit: id, standing: standing(unit.entry, resource), rose };
+        let member = Member { unit: id, state: member_state(unit.entry, resource), online_at: rose };
         if !unit.serves.contains(&target) {
             unit.serves.push(target);
         }
@@ -285,8 +285,8 @@ impl<'a> Snapshot<'a> {
             target.at.entry(owner).or_default().push(member);
         }
         for (server, Fall { left_online, fell }) in falls {
-            for place in [None, Some(server)] {
-                let falls = target.falls.entry(place).or_default();
+            for scope in [None, Some(server)] {
+                let falls = target.last_down.entry(scope).or_default();
                 falls.left_online.add(left_online, id);
                 falls.fell.add(fell, id);
             }
@@ -295,7 +295,7 @@ impl<'a> Snapshot<'a> {
 }
 
 /// A resource's state under its unit's current owner.
-fn standing(entry: &GroupEntry, resource: &ResourceName) -> MemberState {
+fn member_state(entry: &GroupEntry, resource: &ResourceName) -> MemberState {
     if entry.ownership.value.owner.is_none() {
         return MemberState::Nowhere;
     }

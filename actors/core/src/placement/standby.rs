@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{
     board::Board,
-    decision::{Decision, reads},
+    decision::{Decision, read_set},
     snapshot::{ServerId, TargetId, UnitId},
 };
 use crate::{
@@ -27,38 +27,39 @@ pub fn over(state: &State, now: WallTime) -> Vec<Decision> {
     let lifted = late.map(|server| Decision {
         command: Command::ServerResume { server: server.clone() },
         reason: Reason::StandbyOver,
-        read: reads(state, [Key::Standby(server.clone())]),
+        read: read_set(state, [Key::Standby(server.clone())]),
     });
     lifted.collect()
 }
 
 impl Board<'_> {
     /// The best server that can take a unit together with all of its related units.
-    pub(super) fn way_out(&self, unit: UnitId) -> Option<ServerId> {
-        let all = self.hang_together(unit);
+    pub(super) fn evacuation_target(&self, unit: UnitId) -> Option<ServerId> {
+        let all = self.related_units(unit);
         let exclusive = all.iter().filter(|one| self.exclusive_units.contains(one));
-        let others_rely = all.iter().any(|one| self.rely_on(*one).any(|other| !all.contains(&other)));
+        let others_rely = all.iter().any(|one| self.stop_dependents(*one).any(|other| !all.contains(&other)));
         if exclusive.count() > 1 || others_rely {
             return None;
         }
         let mut to = self.candidates(unit, StartEvent::Start);
-        to.retain(|(server, _)| all.iter().all(|one| self.could_go(*one, *server, &all)));
+        to.retain(|(server, _)| all.iter().all(|one| self.could_move(*one, *server, &all)));
         self.rank(unit, &to, None).first().map(|(_, best)| *best)
     }
 
     /// The units on the same server that are connected to this one by hard or stop dependencies, in either
     /// direction, transitively.
-    fn hang_together(&self, unit: UnitId) -> BTreeSet<UnitId> {
+    fn related_units(&self, unit: UnitId) -> BTreeSet<UnitId> {
         let units = &self.snapshot.units;
         let mut all = BTreeSet::from([unit]);
         let mut left = vec![unit];
         while let Some(next) = left.pop() {
-            let needs = self.hard(next).map(|(target, ..)| target);
+            let needs = self.hard_dependencies(next).map(|(target, ..)| target);
             let needs = needs.chain(units[next].stop.iter().map(|(target, _)| *target));
             let needed =
                 needs.flat_map(|target| self.snapshot.targets[target].members.iter().map(|m| m.unit));
             let served = units[next].serves.iter().map(|target| &self.snapshot.targets[*target]);
-            let need = served.flat_map(|target| target.stops.iter().chain(&target.needed_by).copied());
+            let need =
+                served.flat_map(|target| target.stop_dependents.iter().chain(&target.needed_by).copied());
             for other in needed.chain(need) {
                 if units[other].owner == units[unit].owner && all.insert(other) {
                     left.push(other);
@@ -69,22 +70,23 @@ impl Board<'_> {
     }
 
     /// Whether a unit could run on a server if the units in `with` move there too.
-    fn could_go(&self, unit: UnitId, server: ServerId, with: &BTreeSet<UnitId>) -> bool {
-        let comes =
+    fn could_move(&self, unit: UnitId, server: ServerId, with: &BTreeSet<UnitId>) -> bool {
+        let moves_too =
             |target: TargetId| with.iter().any(|one| self.snapshot.units[*one].serves.contains(&target));
         let needs = |(target, intermediate, global): (TargetId, bool, bool)| {
-            comes(target) || self.is_up(target, unit, (!global).then_some(server), intermediate)
+            moves_too(target) || self.is_up(target, unit, (!global).then_some(server), intermediate)
         };
         // A unit that is already moving determines the destination of the others.
-        let goes = self
+        let may_move = self
             .release_of(unit)
             .is_none_or(|(to, _)| to.as_ref().is_some_and(|to| self.snapshot.server(to) == Some(server)));
-        goes && self.snapshot.units[unit].config.is_some_and(|config| config.enabled)
-            && self.lists(unit, server).is_ok()
-            && self.allows(unit, server).is_ok()
-            && !self.lacks_outside(unit, server)
+        may_move
+            && self.snapshot.units[unit].config.is_some_and(|config| config.enabled)
+            && self.check_listed(unit, server).is_ok()
+            && self.check_eligible(unit, server).is_ok()
+            && !self.lacks_prerequisite(unit, server)
             && !self.will_share(unit, server)
-            && self.hard(unit).all(needs)
-            && self.stopping(unit, server).is_none_or(comes)
+            && self.hard_dependencies(unit).all(needs)
+            && self.stopping_dependency(unit, server).is_none_or(moves_too)
     }
 }

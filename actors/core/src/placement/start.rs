@@ -28,7 +28,7 @@ pub(super) struct Starts<'b, 'a> {
     since_start: Duration,
     pools_settled: bool,
     /// Units whose start was requested in this round.
-    woken: Vec<bool>,
+    start_requested: Vec<bool>,
     decided: Vec<Decision>,
 }
 
@@ -63,7 +63,7 @@ impl<'b, 'a> Starts<'b, 'a> {
         pools_settled: bool,
     ) -> Self {
         let woken = vec![false; board.snapshot.units.len()];
-        Self { board, reach, since_start, pools_settled, woken, decided: Vec::new() }
+        Self { board, reach, since_start, pools_settled, start_requested: woken, decided: Vec::new() }
     }
 
     /// Decides for every unowned unit, dependencies first.
@@ -92,7 +92,7 @@ impl<'b, 'a> Starts<'b, 'a> {
 
     fn is_due(&self, unit: UnitId, config: &GroupConfig) -> bool {
         let settled = self.pools_settled || config.pools.is_empty();
-        settled && self.board.vacant(unit) && !self.woken[unit]
+        settled && self.board.is_vacant(unit) && !self.start_requested[unit]
     }
 
     fn apply_verdict(&mut self, unit: UnitId, config: &GroupConfig) {
@@ -102,26 +102,26 @@ impl<'b, 'a> Starts<'b, 'a> {
                 for DependencyStart { unit: needed, on } in needed {
                     let name = self.board.snapshot.units[unit].name.clone();
                     let because = [Key::Target(name.clone()), Key::Ownership(name.clone())];
-                    self.wake(needed, on, Reason::NeededBy { group: name }, because.to_vec());
+                    self.request_start(needed, on, Reason::NeededBy { group: name }, because.to_vec());
                 }
             }
             Verdict::Pulled { by, on } => {
                 let by = self.board.snapshot.units[by].name.clone();
                 let because = [Key::Ownership(by.clone()), Key::Report(by.clone())];
-                self.wake(unit, on, Reason::PulledUp { by }, because.to_vec());
+                self.request_start(unit, on, Reason::PulledUp { by }, because.to_vec());
             }
             Verdict::Closed(_)
             | Verdict::NoServer
             | Verdict::Needs(_)
             | Verdict::After(_)
             | Verdict::WaitsForHome => {}
-            Verdict::GivesWay => self.board.gave_way[unit] = true,
+            Verdict::GivesWay => self.board.yielded[unit] = true,
         }
     }
 
     /// Requests the start of a unit that would not start automatically.
-    fn wake(&mut self, unit: UnitId, on: Option<ServerId>, reason: Reason, because: Vec<Key>) {
-        if std::mem::replace(&mut self.woken[unit], true) {
+    fn request_start(&mut self, unit: UnitId, on: Option<ServerId>, reason: Reason, because: Vec<Key>) {
+        if std::mem::replace(&mut self.start_requested[unit], true) {
             return;
         }
         let group = self.board.snapshot.units[unit].name.clone();
@@ -151,7 +151,7 @@ impl<'b, 'a> Starts<'b, 'a> {
             group: of.name.clone(),
             server: self.board.snapshot.servers[server].name.clone(),
             epoch: ownership.epoch.next(),
-            event: self.board.event(unit),
+            event: self.board.start_event(unit),
         };
         let decision = self.board.decision(unit, command, reason, keys);
         self.decided.push(decision);
@@ -166,9 +166,13 @@ pub(super) fn verdict(
     unit: UnitId,
     config: &GroupConfig,
 ) -> Verdict {
-    let event = board.event(unit);
-    if let Some(closed) = board.closed(unit, config) {
-        return if closed == StartBlocker::Offline { pulled(board, unit) } else { Verdict::Closed(closed) };
+    let event = board.start_event(unit);
+    if let Some(closed) = board.start_blocker(unit, config) {
+        return if closed == StartBlocker::Offline {
+            pullup_verdict(board, unit)
+        } else {
+            Verdict::Closed(closed)
+        };
     }
     let vacated = board.snapshot.units[unit].entry.ownership.value.vacated.as_ref();
     let stopped = vacated.is_some_and(Vacate::waits_there);
@@ -187,7 +191,7 @@ pub(super) fn verdict(
         let is_chosen = |server: &ServerId| chosen == Some(board.snapshot.servers[*server].name);
         let mut order: Vec<ServerId> = servers.iter().map(|(server, _)| *server).collect();
         order.sort_by_key(|server| !is_chosen(server)); // stable: the list's order stays
-        let (needed, waiting) = board.wake_for_hard(unit, &order, reach);
+        let (needed, waiting) = board.starts_for_hard(unit, &order, reach);
         return match waiting {
             Some(_) if !needed.is_empty() => Verdict::Wakes { needed },
             Some(named) => Verdict::Needs(named),
@@ -196,12 +200,14 @@ pub(super) fn verdict(
     }
     servers.retain(|(server, _)| holds(*server));
     let ranked = board.rank(unit, &servers, chosen);
-    if chosen.is_none() && ranked.iter().all(|(rank, _)| rank.stranded > 0) && gives_way(board, unit, &ranked)
+    if chosen.is_none()
+        && ranked.iter().all(|(rank, _)| rank.stranded > 0)
+        && should_yield(board, unit, &ranked)
     {
         return Verdict::GivesWay;
     }
     let order: Vec<ServerId> = ranked.into_iter().map(|(_, server)| server).collect();
-    let (needed, waiting) = board.wake_for_weak(unit, &order, reach);
+    let (needed, waiting) = board.starts_for_weak(unit, &order, reach);
     if !needed.is_empty() {
         return Verdict::Wakes { needed };
     }
@@ -211,7 +217,10 @@ pub(super) fn verdict(
     let Some(server) = order.first().copied() else { return Verdict::NoServer };
     let was_chosen = chosen == Some(board.snapshot.servers[server].name);
     let cold = vacated.is_some_and(|vacated| vacated.reason == Reason::ClusterStarted) && !was_chosen;
-    if cold && since_start < startup_wait(board) && better_may_come(board, reach, unit, config, server) {
+    if cold
+        && since_start < startup_wait(board)
+        && better_server_may_start(board, reach, unit, config, server)
+    {
         return Verdict::WaitsForHome;
     }
     let by = |(_, on): &&(UnitId, Option<ServerId>)| on.is_none_or(|on| on == server);
@@ -219,15 +228,15 @@ pub(super) fn verdict(
 }
 
 /// Whether more units can run if this one stays unplaced.
-fn gives_way(board: &Board<'_>, unit: UnitId, ranked: &[(Rank, ServerId)]) -> bool {
-    RelatedUnits::around(board, unit).filter(|together| together.whole).is_some_and(|together| {
+fn should_yield(board: &Board<'_>, unit: UnitId, ranked: &[(Rank, ServerId)]) -> bool {
+    RelatedUnits::around(board, unit).filter(|together| together.complete).is_some_and(|together| {
         let with = ranked.iter().map(|(rank, _)| together.count() - rank.stranded).max();
-        with.is_some_and(|with| together.most_with(unit, None) > with)
+        with.is_some_and(|with| together.max_runnable_with(unit, None) > with)
     })
 }
 
 /// The verdict for an offline unit: an `always` pullup dependency may start it.
-fn pulled(board: &Board<'_>, unit: UnitId) -> Verdict {
+fn pullup_verdict(board: &Board<'_>, unit: UnitId) -> Verdict {
     let servers = board.candidates(unit, StartEvent::Start);
     let pulled = board
         .pulled_up(unit)
@@ -242,7 +251,7 @@ fn startup_wait(board: &Board<'_>) -> Duration {
 
 /// Whether a better server may still come up: the home server or, with balanced placement, any. Also true
 /// while the unit's dependencies are starting on its home server.
-fn better_may_come(
+fn better_server_may_start(
     board: &Board<'_>,
     reach: &Reach,
     unit: UnitId,
@@ -256,9 +265,9 @@ fn better_may_come(
     let starting = |name: &ServerName| {
         let home = board.snapshot.server(name).filter(|home| *home != server);
         home.is_some_and(|home| {
-            board.allows(unit, home).is_ok()
+            board.check_eligible(unit, home).is_ok()
                 && board.dependencies_hold(unit, home).is_err()
-                && reach.may_hold(board, unit, home)
+                && reach.dependencies_may_hold(board, unit, home)
         })
     };
     match config.placement {

@@ -105,8 +105,11 @@ mod tests {
         state.groups.insert("frozen".into(), group(QuorumLoss::Freeze, Some("kiki")));
         state.groups.insert("reads".into(), group(QuorumLoss::ReadOnly, Some("lala")));
         state.groups.insert("nowhere".into(), group(QuorumLoss::Freeze, None));
-        let said: Vec<String> = spared(&state, |_| true).iter().map(ToString::to_string).collect();
-        assert_eq!(said, ["frozen stands still on kiki", "of reads only reader runs on at lala, reading"]);
+        let descriptions: Vec<String> = spared(&state, |_| true).iter().map(ToString::to_string).collect();
+        assert_eq!(
+            descriptions,
+            ["frozen stands still on kiki", "of reads only reader runs on at lala, reading"]
+        );
         assert_eq!(spared(&state, |server| server.as_str() == "lala").len(), 1);
     }
 }

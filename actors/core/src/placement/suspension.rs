@@ -1,6 +1,6 @@
 //! Ends timed suspensions of monitors.
 
-use super::decision::{Decision, reads};
+use super::decision::{Decision, read_set};
 use crate::{
     reason::Reason,
     registry::{Command, Key, State},
@@ -18,7 +18,7 @@ pub fn over(state: &State, now: WallTime) -> Vec<Decision> {
     let resumed = late.map(|(monitor, _)| Decision {
         command: Command::MonitorResume { monitor: monitor.clone() },
         reason: Reason::SuspensionOver,
-        read: reads(state, [Key::MonitorSuspension(monitor.clone())]),
+        read: read_set(state, [Key::MonitorSuspension(monitor.clone())]),
     });
     resumed.collect()
 }

@@ -89,17 +89,22 @@ impl Story {
         let mut story =
             Self { state: State::default(), fit: BTreeSet::new(), since_start: Duration::from_secs(60) };
         let (lineage, founder) = (Lineage::new("l"), ServerName::from("kiki"));
-        story.tell(Command::Initialise { lineage, config: config(change), founder, text: None });
+        story.submit(Command::Initialise { lineage, config: config(change), founder, text: None });
         for server in ["lala", "mimi"] {
             let (id, digest) = (server.to_owned(), "d".to_owned());
             let expires = WallTime(10);
-            story.tell(Command::IssueToken { id: id.clone(), digest: digest.clone(), server: None, expires });
-            story.tell(Command::Join { token: id, digest, server: server.into() });
+            story.submit(Command::IssueToken {
+                id: id.clone(),
+                digest: digest.clone(),
+                server: None,
+                expires,
+            });
+            story.submit(Command::Join { token: id, digest, server: server.into() });
         }
         story
     }
 
-    fn tell(&mut self, command: Command) -> Reply {
+    fn submit(&mut self, command: Command) -> Reply {
         let author = Author::Operator("test".into());
         let lineage = self.state.lineage.clone();
         let proposal =
@@ -110,14 +115,14 @@ impl Story {
     fn up(&mut self, server: &str) {
         let incarnation = self.state.presence(&server.into()).unwrap().incarnation.next();
         let boot = BootId::new(format!("{server}-boot"));
-        let reply = self.tell(Command::ServerStarted { server: server.into(), incarnation, boot });
+        let reply = self.submit(Command::ServerStarted { server: server.into(), incarnation, boot });
         assert!(matches!(reply, Reply::Applied { .. }), "{reply:?}");
         self.fit.insert(server.into());
     }
 
     fn gone(&mut self, server: &str) {
         let incarnation = self.state.presence(&server.into()).unwrap().incarnation;
-        let reply = self.tell(Command::ServerGone { server: server.into(), incarnation });
+        let reply = self.submit(Command::ServerGone { server: server.into(), incarnation });
         assert!(matches!(reply, Reply::Applied { .. }), "{reply:?}");
         self.fit.remove(&server.into());
     }
@@ -128,9 +133,9 @@ impl Story {
         let input = Input { state: &self.state, fit: &self.fit, since_start: self.since_start };
         let decisions = decide(&input);
         assert_eq!(decisions, decide(&input), "the same input gives the same decisions");
-        let mut said = Vec::new();
+        let mut log = Vec::new();
         for decision in decisions {
-            said.push(format!("{} ({})", decision.command, decision.reason));
+            log.push(format!("{} ({})", decision.command, decision.reason));
             let proposal = Proposal {
                 id: None,
                 author: Author::Leader("kiki".into()),
@@ -145,7 +150,7 @@ impl Story {
             let input = Input { state: &self.state, fit: &self.fit, since_start: self.since_start };
             assert!(!decide(&input).iter().any(|again| again.command == decision.command));
         }
-        said.join("; ")
+        log.join("; ")
     }
 
     fn epoch(&self) -> Epoch {
@@ -160,13 +165,13 @@ impl Story {
         let server = ServerName::from(self.owner().unwrap().as_str());
         let failed = failed.map(|kind| FailedResource { resource: "db".into(), kind, monitor: None });
         let report = GroupReport { epoch: self.epoch(), server, state, resources: BTreeMap::new(), failed };
-        self.tell(Command::Report { group: "web".into(), report });
+        self.submit(Command::Report { group: "web".into(), report });
     }
 
     fn released(&mut self) {
         let server = ServerName::from(self.owner().unwrap().as_str());
         let epoch = self.epoch();
-        let reply = self.tell(Command::Released { group: "web".into(), epoch, server });
+        let reply = self.submit(Command::Released { group: "web".into(), epoch, server });
         assert!(matches!(reply, Reply::Applied { .. }), "{reply:?}");
     }
 
@@ -236,7 +241,7 @@ fn the_group_stays_where_it_is_when_home_comes_back_unless_failback_is_automatic
 #[test]
 fn r13_a_move_waits_for_the_release() {
     let mut story = Story::running(|_| ());
-    story.tell(Command::MoveGroup { group: "web".into(), to: Some("lala".into()), force: false });
+    story.submit(Command::MoveGroup { group: "web".into(), to: Some("lala".into()), force: false });
     assert_eq!(story.decide(), "", "kiki has not released it yet");
     story.released();
     assert_eq!(story.decide(), "lala owns web, epoch 2 (operator test moved it)");
@@ -247,7 +252,7 @@ fn r13_a_move_waits_for_the_release() {
 #[test]
 fn a_move_whose_destination_dies_goes_elsewhere() {
     let mut story = Story::running(|_| ());
-    story.tell(Command::MoveGroup { group: "web".into(), to: Some("lala".into()), force: false });
+    story.submit(Command::MoveGroup { group: "web".into(), to: Some("lala".into()), force: false });
     story.gone("lala");
     story.released();
     assert_eq!(story.decide(), "kiki owns web, epoch 2 (operator test moved it)");
@@ -285,7 +290,7 @@ fn a_failed_stop_is_never_failed_over_and_its_final_action_takes_the_server_down
     let mut story = Story::running(|g| {
         g.resources.get_mut(&"db".into()).unwrap().on_stop_failure.last = FinalAction::StopAndPowerOff;
     });
-    story.tell(Command::MoveGroup { group: "web".into(), to: None, force: false });
+    story.submit(Command::MoveGroup { group: "web".into(), to: None, force: false });
     story.report(GroupState::Error, Some(FailureKind::Stop));
     assert_eq!(story.decide(), "final action of db: StopAndPowerOff (resource db failed on kiki)");
     assert_eq!(story.owner().as_deref(), Some("kiki"), "still owned: some of it may run");
@@ -294,7 +299,7 @@ fn a_failed_stop_is_never_failed_over_and_its_final_action_takes_the_server_down
 #[test]
 fn a_leaving_server_releases_its_groups_to_the_next() {
     let mut story = Story::running(|_| ());
-    story.tell(Command::ServerLeave { server: "kiki".into(), after: AfterStop::Reboot });
+    story.submit(Command::ServerLeave { server: "kiki".into(), after: AfterStop::Reboot });
     assert_eq!(story.decide(), "web (epoch 1) should be released (its server kiki is shutting down)");
     story.released();
     assert_eq!(story.decide(), "lala owns web, epoch 2 (its server kiki is shutting down)");
@@ -303,7 +308,7 @@ fn a_leaving_server_releases_its_groups_to_the_next() {
 #[test]
 fn a_cluster_that_stops_fails_nothing_over_and_starts_at_home_again() {
     let mut story = Story::running(|_| ());
-    story.tell(Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) });
+    story.submit(Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) });
     assert_eq!(story.decide(), "web (epoch 1) should be released (the cluster is shutting down)");
     story.released();
     assert_eq!(story.decide(), "");
@@ -317,12 +322,12 @@ fn a_cluster_that_stops_fails_nothing_over_and_starts_at_home_again() {
 #[test]
 fn a_suspended_cluster_decides_nothing() {
     let mut story = Story::running(|_| ());
-    story.tell(Command::SetMode { mode: ClusterMode::Suspended });
+    story.submit(Command::SetMode { mode: ClusterMode::Suspended });
     story.report(GroupState::Error, Some(FailureKind::Ended));
     assert_eq!(story.decide(), "");
     story.gone("kiki");
     assert_eq!(story.decide(), "");
-    story.tell(Command::SetMode { mode: ClusterMode::Running });
+    story.submit(Command::SetMode { mode: ClusterMode::Running });
     assert_eq!(story.decide(), "lala owns web, epoch 2 (its server kiki is gone)");
 }
 
@@ -331,7 +336,7 @@ fn manual_failover_leaves_the_group_to_an_operator() {
     let mut story = Story::running(|g| g.failover = Automatic::Manual);
     story.gone("kiki");
     assert_eq!(story.decide(), "");
-    story.tell(Command::StartGroup { group: "web".into(), on: None });
+    story.submit(Command::StartGroup { group: "web".into(), on: None });
     assert_eq!(story.decide(), "lala owns web, epoch 2 (operator test started it)");
 }
 
@@ -351,7 +356,7 @@ fn r36_a_thawed_owner_cannot_change_the_registry() {
         resources: BTreeMap::new(),
         failed: None,
     };
-    for word in [
+    for command in [
         Command::Report { group: group.clone(), report },
         Command::Released { group: group.clone(), epoch, server: kiki.clone() },
         Command::CountRetry {
@@ -364,8 +369,8 @@ fn r36_a_thawed_owner_cannot_change_the_registry() {
         Command::Steady { group, epoch, resource, monitors: Vec::new() },
     ] {
         let before = story.state.clone();
-        assert!(matches!(story.tell(word.clone()), Reply::Refused(_)), "{word}");
-        assert_eq!(story.state, before, "{word}");
+        assert!(matches!(story.submit(command.clone()), Reply::Refused(_)), "{command}");
+        assert_eq!(story.state, before, "{command}");
     }
 }
 
@@ -375,7 +380,7 @@ fn r12_a_decision_is_refused_when_what_it_read_has_moved() {
     story.up("kiki");
     let input = Input { state: &story.state, fit: &story.fit, since_start: story.since_start };
     let decision = decide(&input).remove(0);
-    story.tell(Command::StopGroup { group: "web".into(), force: false });
+    story.submit(Command::StopGroup { group: "web".into(), force: false });
     let proposal = Proposal {
         id: None,
         author: Author::Leader("kiki".into()),

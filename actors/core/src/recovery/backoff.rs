@@ -14,7 +14,7 @@ use crate::time::Timestamp;
 /// The pause before each retry after the first.
 const RETRY: Duration = Duration::from_secs(1);
 /// Between two recoveries in place.
-const IN_PLACE: Duration = Duration::from_secs(60);
+const IN_PLACE_INTERVAL: Duration = Duration::from_secs(60);
 /// The shortest pause between two rounds.
 const SHORTEST_ROUND: Duration = Duration::from_secs(5);
 /// The longest.
@@ -29,7 +29,7 @@ pub fn before_retry(used: u32) -> Duration {
 /// Whether an agent may recover its instance in place, given its `last` such recovery.
 #[must_use]
 pub fn in_place(last: Option<Timestamp>, now: Timestamp) -> bool {
-    last.is_none_or(|last| now.since(last) >= IN_PLACE)
+    last.is_none_or(|last| now.since(last) >= IN_PLACE_INTERVAL)
 }
 
 /// The pause before a new round, after `times` exhausted rounds in a row.

@@ -51,11 +51,11 @@ pub fn escalate(
     policy: StartFailurePolicy,
     count: FailureCount,
     failover: Automatic,
-    somebody_can_take_it: bool,
+    has_failover_target: bool,
 ) -> Escalation {
     if failover == Automatic::Manual || count.failovers >= policy.failovers {
         Escalation::Final(policy.last)
-    } else if somebody_can_take_it {
+    } else if has_failover_target {
         Escalation::FailOver
     } else {
         Escalation::Wait
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     /// Records the escalation of a resource that fails to start on both servers.
-    fn play(retries: u32, failovers: u32) -> Vec<String> {
+    fn trace_escalation(retries: u32, failovers: u32) -> Vec<String> {
         let policy = StartFailurePolicy { retries, failovers, last: FinalAction::None };
         let mut counts: BTreeMap<char, FailureCount> = BTreeMap::new();
         let (mut here, mut there, mut log) = ('A', 'B', Vec::new());
@@ -106,10 +106,10 @@ mod tests {
         for failovers in 0..=2 {
             for used in 0..=2 {
                 for (failover, by) in [(Automatic::Auto, "auto"), (Automatic::Manual, "manual")] {
-                    for (somebody, who) in [(true, "somebody"), (false, "nobody")] {
+                    for (has_target, who) in [(true, "somebody"), (false, "nobody")] {
                         let policy = StartFailurePolicy { retries: 9, failovers, last: FinalAction::Reset };
                         let count = FailureCount { retries: 9, failovers: used };
-                        let step = match escalate(policy, count, failover, somebody) {
+                        let step = match escalate(policy, count, failover, has_target) {
                             Escalation::FailOver => "fail over",
                             Escalation::Wait => "wait",
                             Escalation::Final(FinalAction::Reset) => "final",
@@ -137,17 +137,17 @@ mod tests {
 
     #[test]
     fn the_reference_order_for_five_retries_and_one_failover() {
-        assert_eq!(play(5, 1), ["6 on A", "6 on B", "1 on A", "None"]);
+        assert_eq!(trace_escalation(5, 1), ["6 on A", "6 on B", "1 on A", "None"]);
     }
 
     #[test]
     fn without_retries_each_server_tries_once_and_the_first_once_more() {
-        assert_eq!(play(0, 1), ["1 on A", "1 on B", "1 on A", "None"]);
+        assert_eq!(trace_escalation(0, 1), ["1 on A", "1 on B", "1 on A", "None"]);
     }
 
     #[test]
     fn without_failovers_the_final_action_follows_at_once() {
-        assert_eq!(play(2, 0), ["3 on A", "None"]);
+        assert_eq!(trace_escalation(2, 0), ["3 on A", "None"]);
     }
 
     #[test]

@@ -44,8 +44,8 @@ impl fmt::Display for Role {
 
 impl Role {
     #[must_use]
-    pub fn parse(word: &str) -> Option<Self> {
-        [Self::Viewer, Self::Operator, Self::Admin].into_iter().find(|role| role.to_string() == word)
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::Viewer, Self::Operator, Self::Admin].into_iter().find(|role| role.to_string() == text)
     }
 }
 
@@ -199,12 +199,12 @@ impl State {
         issued.is_some_and(|issued| {
             let (span, left) =
                 (issued.until.0.saturating_sub(issued.since.0), issued.until.0.saturating_sub(at.0));
-            left < span / 3 || self.is_of_old_authority(issued)
+            left < span / 3 || self.is_signed_by_old_ca(issued)
         })
     }
 
     /// Whether all members trust a newer CA than the one that signed this certificate.
-    fn is_of_old_authority(&self, issued: &IssuedCertificate) -> bool {
+    fn is_signed_by_old_ca(&self, issued: &IssuedCertificate) -> bool {
         let known = self.new_keys().and_then(|keys| keys.known);
         known.is_some_and(|known| issued.since < known)
     }

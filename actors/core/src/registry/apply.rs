@@ -122,7 +122,7 @@ impl Change<'_> {
             Command::JoinByKey { token, digest, server, by } => {
                 self.join(&JoinCredentials { token, digest, server, by: Some(by) }, &proposal.author)
             }
-            Command::ShowKey { server, raft_id, key } => self.show_key(server, *raft_id, key),
+            Command::ShowKey { server, raft_id, key } => self.register_key(server, *raft_id, key),
             Command::IssueCertificate { key, name, role, until } => {
                 let by = proposal.author.clone();
                 let issued =
@@ -139,7 +139,8 @@ impl Change<'_> {
             Command::SetKnob { setting } => {
                 // An operator may have set a fixed `detect` while this was in flight.
                 if self.state.sets_detect() {
-                    self.state.knob = Some(self.renewed(setting.clone(), Key::Knob, |s| s.knob.as_ref()));
+                    self.state.knob =
+                        Some(self.updated_item(setting.clone(), Key::Knob, |s| s.knob.as_ref()));
                 }
                 Ok(())
             }
@@ -159,7 +160,7 @@ impl Change<'_> {
                 self.request_fence(server, *incarnation, because)
             }
             Command::FenceTried { server, incarnation, tried, failed } => {
-                self.fence_tried(server, *incarnation, tried, *failed)
+                self.fence_attempted(server, *incarnation, tried, *failed)
             }
             Command::ServerFenced { server, incarnation, by } => self.server_fenced(server, *incarnation, by),
             Command::WatchdogArmed { server, incarnation, timeout } => {
@@ -202,7 +203,7 @@ impl Change<'_> {
             }
             Command::Released { group, epoch, server } => self.released(group, *epoch, server),
             Command::Finally { group, epoch, resource, action } => {
-                self.finally(group, *epoch, resource, *action)
+                self.final_action(group, *epoch, resource, *action)
             }
             Command::Report { group, report } => self.report(group, report),
             Command::CountRetry { group, epoch, resource, server, kind } => {
@@ -212,11 +213,11 @@ impl Change<'_> {
                 self.count_restart(group, *epoch, monitor, resource, server)
             }
             Command::Steady { group, epoch, resource, monitors } => {
-                self.steady(group, *epoch, resource, monitors)
+                self.reset_counters(group, *epoch, resource, monitors)
             }
             Command::ClimbAnew { group, epoch, resource } => self.restart_escalation(group, *epoch, resource),
             Command::Lacks { group, epoch, resource, server, what } => {
-                self.lacks(group, *epoch, resource, server, what.as_ref())
+                self.report_prerequisite(group, *epoch, resource, server, what.as_ref())
             }
             Command::MonitorReport { monitor, server, report } => {
                 self.monitor_report(monitor, server, report)

@@ -66,7 +66,7 @@ mod tests {
     const MONDAY: u64 = 1_797_811_200_000;
 
     /// Runs the schedule at these times; returns the backups that remain, and all that were made.
-    fn look(times: impl Iterator<Item = u64>) -> (BTreeSet<WallTime>, BTreeSet<WallTime>) {
+    fn run_schedule(times: impl Iterator<Item = u64>) -> (BTreeSet<WallTime>, BTreeSet<WallTime>) {
         let (mut there, mut ever) = (BTreeSet::new(), BTreeSet::new());
         for now in times.map(WallTime) {
             if next(&there, now) <= now {
@@ -83,7 +83,7 @@ mod tests {
     fn a_month_leaves_three_two_days_and_two_weeks() {
         assert_eq!(WallTime(MONDAY).to_string(), "2026-12-21T00:00:00.000Z");
         let hours = (MONDAY - 30 * DAY..=MONDAY + 2 * DAY + 9 * HOUR).step_by(HOUR as usize);
-        let (there, _) = look(hours);
+        let (there, _) = run_schedule(hours);
         let shown: Vec<String> = there.iter().map(|at| at.to_string()[..13].to_owned()).collect();
         assert_eq!(
             shown,
@@ -117,7 +117,7 @@ mod tests {
             prop_oneof![9 => 1..HOUR * 5, 1 => 1..DAY * 20], 1..400,
         )) {
             let times = gaps.iter().scan(MONDAY, |now, gap| { *now += gap; Some(*now) });
-            let (there, ever) = look(times);
+            let (there, ever) = run_schedule(times);
             let last = *ever.last().unwrap();
             let gone = superfluous(&ever, last);
             prop_assert_eq!(&there, &ever.difference(&gone).copied().collect());

@@ -177,14 +177,14 @@ impl ClaimTarget {
 ///
 /// # Errors
 /// The one that is invalid.
-pub fn check(place: &ClaimTarget, says: &str) -> Result<(), ClaimRefusal> {
-    let name = place.name();
+pub fn check(target: &ClaimTarget, description: &str) -> Result<(), ClaimRefusal> {
+    let name = target.name();
     let plain = |c: char| c.is_alphanumeric() || "-_.:/@#+".contains(c);
     if name.is_empty() || name.len() > LONGEST_NAME || !name.chars().all(plain) {
         // Truncate the name: the refusal is stored.
         return Err(ClaimRefusal::Name(name.chars().take(LONGEST_NAME).collect()));
     }
-    if says.len() > LONGEST_DESCRIPTION || says.chars().any(char::is_control) {
+    if description.len() > LONGEST_DESCRIPTION || description.chars().any(char::is_control) {
         return Err(ClaimRefusal::Said);
     }
     Ok(())
@@ -199,13 +199,13 @@ impl Claims {
 
     /// Every claim, with its lock or crew.
     pub fn all(&self) -> impl Iterator<Item = (ClaimTarget, &Claim)> {
-        fn of(
-            places: &BTreeMap<String, Vec<Claim>>,
-            place: fn(String) -> ClaimTarget,
+        fn flatten(
+            queues: &BTreeMap<String, Vec<Claim>>,
+            target: fn(String) -> ClaimTarget,
         ) -> impl Iterator<Item = (ClaimTarget, &Claim)> {
-            places.iter().flat_map(move |(name, all)| all.iter().map(move |one| (place(name.clone()), one)))
+            queues.iter().flat_map(move |(name, all)| all.iter().map(move |one| (target(name.clone()), one)))
         }
-        of(&self.locks, ClaimTarget::Lock).chain(of(&self.crews, ClaimTarget::Crew))
+        flatten(&self.locks, ClaimTarget::Lock).chain(flatten(&self.crews, ClaimTarget::Crew))
     }
 
     /// Whether any client of this server has a claim.
@@ -216,8 +216,8 @@ impl Claims {
 
     /// The claims on one lock or crew; for a lock, the holder first.
     #[must_use]
-    pub fn at(&self, place: &ClaimTarget) -> &[Claim] {
-        let found = match place {
+    pub fn at(&self, target: &ClaimTarget) -> &[Claim] {
+        let found = match target {
             ClaimTarget::Lock(name) => self.locks.get(name),
             ClaimTarget::Crew(name) => self.crews.get(name),
         };
@@ -225,11 +225,11 @@ impl Claims {
     }
 
     #[must_use]
-    pub fn standing(&self, place: &ClaimTarget, id: ClaimId) -> ClaimPosition {
-        let all = self.at(place);
+    pub fn standing(&self, target: &ClaimTarget, id: ClaimId) -> ClaimPosition {
+        let all = self.at(target);
         match all.iter().position(|claim| claim.id == id) {
             None => ClaimPosition::Nowhere,
-            Some(at) => match (place, all[at].token) {
+            Some(at) => match (target, all[at].token) {
                 (ClaimTarget::Crew(_), _) => ClaimPosition::IsIn,
                 (ClaimTarget::Lock(_), Some(token)) => ClaimPosition::Holds(token),
                 (ClaimTarget::Lock(_), None) => ClaimPosition::Waits(at),
@@ -251,7 +251,7 @@ impl Claims {
             |claim: &Claim| here.get(&claim.id).is_some_and(|until| until.is_none_or(|until| now < until));
         self.all()
             .filter(|(_, claim)| own(claim) && !stays(claim))
-            .map(|(place, claim)| (place, claim.id))
+            .map(|(target, claim)| (target, claim.id))
             .collect()
     }
 
@@ -260,7 +260,7 @@ impl Claims {
     pub fn inherited(&self, server: &ServerName, incarnation: Incarnation) -> Vec<(ClaimTarget, ClaimId)> {
         let earlier =
             self.all().filter(|(_, claim)| claim.server == *server && claim.incarnation < incarnation);
-        earlier.map(|(place, claim)| (place, claim.id)).collect()
+        earlier.map(|(target, claim)| (target, claim.id)).collect()
     }
 
     fn count(&self) -> usize {
@@ -270,18 +270,18 @@ impl Claims {
     /// Appends a claim. Fencing tokens are higher than `above`.
     pub(super) fn enter(
         &mut self,
-        place: &ClaimTarget,
+        target: &ClaimTarget,
         claim: Claim,
         above: Epoch,
     ) -> Result<(), ClaimRefusal> {
-        check(place, &claim.says)?;
-        if self.at(place).iter().any(|other| other.id == claim.id) {
+        check(target, &claim.says)?;
+        if self.at(target).iter().any(|other| other.id == claim.id) {
             return Ok(());
         }
         if self.count() >= MOST_CLAIMS {
             return Err(ClaimRefusal::Full);
         }
-        match place {
+        match target {
             ClaimTarget::Lock(name) => {
                 Arc::make_mut(&mut self.locks).entry(name.clone()).or_default().push(claim)
             }
@@ -289,13 +289,13 @@ impl Claims {
                 Arc::make_mut(&mut self.crews).entry(name.clone()).or_default().push(claim)
             }
         }
-        self.pass_on(above);
+        self.grant_locks(above);
         Ok(())
     }
 
     /// Removes a claim; returns whether it existed.
-    pub(super) fn leave(&mut self, place: &ClaimTarget, id: ClaimId, above: Epoch) -> bool {
-        if !self.at(place).iter().any(|claim| claim.id == id) {
+    pub(super) fn leave(&mut self, target: &ClaimTarget, id: ClaimId, above: Epoch) -> bool {
+        if !self.at(target).iter().any(|claim| claim.id == id) {
             return false;
         }
         self.retain(above, |claim| claim.id != id);
@@ -303,15 +303,15 @@ impl Claims {
     }
 
     /// Removes all claims of a server.
-    pub(super) fn end_of(&mut self, server: &ServerName, above: Epoch) {
+    pub(super) fn remove_all_of(&mut self, server: &ServerName, above: Epoch) {
         if self.has_some(server) {
             self.retain(above, |claim| claim.server != *server);
         }
     }
 
     /// Returns whether the claim exists.
-    pub(super) fn pin(&mut self, place: &ClaimTarget, id: ClaimId) -> bool {
-        let exists = self.standing(place, id) != ClaimPosition::Nowhere;
+    pub(super) fn pin(&mut self, target: &ClaimTarget, id: ClaimId) -> bool {
+        let exists = self.standing(target, id) != ClaimPosition::Nowhere;
         if exists {
             Arc::make_mut(&mut self.pinned).insert(id);
         }
@@ -319,7 +319,7 @@ impl Claims {
     }
 
     /// A server's node has restarted: of its claims, only the pinned holders of locks stay.
-    pub(super) fn restart_of(&mut self, server: &ServerName, above: Epoch) {
+    pub(super) fn on_node_restart(&mut self, server: &ServerName, above: Epoch) {
         if self.has_some(server) {
             let pinned = self.pinned.clone();
             self.retain(above, |claim| {
@@ -329,8 +329,8 @@ impl Claims {
     }
 
     fn retain(&mut self, above: Epoch, stays: impl Fn(&Claim) -> bool) {
-        for places in [&mut self.locks, &mut self.crews] {
-            Arc::make_mut(places).retain(|_, all| {
+        for queues in [&mut self.locks, &mut self.crews] {
+            Arc::make_mut(queues).retain(|_, all| {
                 all.retain(&stays);
                 !all.is_empty()
             });
@@ -339,11 +339,11 @@ impl Claims {
             let left = self.locks.values().flatten().map(|claim| claim.id);
             self.pinned = Arc::new(left.filter(|id| self.pinned.contains(id)).collect());
         }
-        self.pass_on(above);
+        self.grant_locks(above);
     }
 
     /// Grants each lock to the head of its queue, with a new highest token.
-    fn pass_on(&mut self, above: Epoch) {
+    fn grant_locks(&mut self, above: Epoch) {
         if self.locks.values().flat_map(|queue| queue.first()).all(|first| first.token.is_some()) {
             return;
         }
@@ -397,7 +397,7 @@ mod tests {
         let span = later.since(now);
         let token = Some(Epoch(3));
         let holds = ClaimPosition::Holds(Epoch(3));
-        for (standing, had, lease, word) in [
+        for (position, had, lease, status) in [
             (holds, false, Some(later), ClaimStatus::Yours { token, span }),
             (holds, true, Some(later), ClaimStatus::Yours { token, span }),
             (ClaimPosition::IsIn, false, Some(later), ClaimStatus::Yours { token: None, span }),
@@ -408,7 +408,7 @@ mod tests {
             (ClaimPosition::Waits(2), false, None, ClaimStatus::Waits(2)),
             (ClaimPosition::Nowhere, false, Some(later), ClaimStatus::Lost),
         ] {
-            assert_eq!(standing.word(had, lease, now), word, "{standing:?} {had} {lease:?}");
+            assert_eq!(position.word(had, lease, now), status, "{position:?} {had} {lease:?}");
         }
     }
 
@@ -423,8 +423,8 @@ mod tests {
                 "{name}"
             );
         }
-        for says in ["a\nb", &"x".repeat(LONGEST_DESCRIPTION + 1)] {
-            assert_eq!(check(&ClaimTarget::Crew("a".into()), says), Err(ClaimRefusal::Said));
+        for description in ["a\nb", &"x".repeat(LONGEST_DESCRIPTION + 1)] {
+            assert_eq!(check(&ClaimTarget::Crew("a".into()), description), Err(ClaimRefusal::Said));
         }
     }
 }

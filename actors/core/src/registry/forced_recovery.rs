@@ -108,13 +108,13 @@ impl State {
         disks: &BTreeMap<VolumeName, SurvivingReplica>,
     ) -> BTreeMap<VolumeName, ReplicaFitness> {
         let found = self.volumes.iter().filter_map(|(name, item)| {
-            let copies = self.copies_of(name)?;
-            Some((name.clone(), standing(&item.value, copies, me, disks.get(name))))
+            let copies = self.replica_servers(name)?;
+            Some((name.clone(), replica_status(&item.value, copies, me, disks.get(name))))
         });
         found.collect()
     }
 
-    fn copies_of(&self, volume: &VolumeName) -> Option<BTreeSet<ServerName>> {
+    fn replica_servers(&self, volume: &VolumeName) -> Option<BTreeSet<ServerName>> {
         let groups = self.groups.iter();
         let configs = groups.filter_map(|(group, entry)| Some((group, &entry.config.as_ref()?.value)));
         configured_volume(configs, volume).map(|(_, servers)| servers)
@@ -147,7 +147,7 @@ impl State {
     }
 }
 
-fn standing(
+fn replica_status(
     volume: &Volume,
     copies: BTreeSet<ServerName>,
     me: &ServerName,
@@ -208,7 +208,7 @@ pub fn force_recovery(old: &State, survivor: &Survivor) -> Result<RecoveredRegis
     if level.value > state.level() {
         state.level = Some(level);
     }
-    keep_wishes(&mut state, old, me);
+    keep_desired_state(&mut state, old, me);
     let generations = keep_volumes(&mut state, old, survivor);
     if let Some(change) = state.history.back_mut() {
         let others = old.others(me);
@@ -222,7 +222,7 @@ pub fn force_recovery(old: &State, survivor: &Survivor) -> Result<RecoveredRegis
 
 /// Keeps the groups' desired state, monitor suspensions, alerts, and the agents' attributes for the cluster
 /// and this server.
-fn keep_wishes(state: &mut State, old: &State, me: &ServerName) {
+fn keep_desired_state(state: &mut State, old: &State, me: &ServerName) {
     for (name, entry) in &mut state.groups {
         if let Some(before) = old.groups.get(name).filter(|before| before.config.is_some()) {
             entry.target.value = before.target.value;
@@ -248,14 +248,14 @@ fn keep_wishes(state: &mut State, old: &State, me: &ServerName) {
 fn keep_volumes(state: &mut State, old: &State, survivor: &Survivor) -> BTreeMap<VolumeName, Generation> {
     let (me, at) = (&survivor.server, survivor.at);
     let mut generations = BTreeMap::new();
-    for (name, standing) in old.standings(me, &survivor.disks) {
+    for (name, status) in old.standings(me, &survivor.disks) {
         let Some(before) = old.volumes.get(&name).map(|item| item.value.clone()) else { continue };
         let Some(SurvivingReplica::Copy(copy)) = survivor.disks.get(&name) else { continue };
-        if matches!(standing, ReplicaFitness::Elsewhere { .. }) {
+        if matches!(status, ReplicaFitness::Elsewhere { .. }) {
             continue;
         }
         let mut volume = Volume { epoch: state.retired_epoch, owner: None, opened_by: None, ..before };
-        let is_good = standing == ReplicaFitness::Good;
+        let is_good = status == ReplicaFitness::Good;
         if is_good || survivor.by_word.contains(&name) {
             let generation = volume.generation.max(copy.history.generation()).next();
             let instead_of = std::mem::replace(&mut volume.good, BTreeSet::from([me.clone()]));
@@ -263,7 +263,7 @@ fn keep_volumes(state: &mut State, old: &State, survivor: &Survivor) -> BTreeMap
             if !is_good {
                 volume.forced = Some(ForcedReplica { server: me.clone(), instead_of, generation, at });
             }
-            let copies = old.copies_of(&name).unwrap_or_default();
+            let copies = old.replica_servers(&name).unwrap_or_default();
             if copies.len() > 2 {
                 volume.compare = copies.into_iter().filter(|copy| copy != me).collect();
             }

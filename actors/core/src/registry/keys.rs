@@ -223,9 +223,9 @@ impl State {
             None if held.first == keys.authority => Stage::Alone,
             _ => return RotationStep::Take,
         };
-        let is_told = if has >= Stage::Shown { &keys.shown } else { &keys.taken }.contains(member);
+        let is_reported = if has >= Stage::Shown { &keys.shown } else { &keys.taken }.contains(member);
         match () {
-            () if !is_told => RotationStep::Say(has),
+            () if !is_reported => RotationStep::Say(has),
             () if has < may => RotationStep::Go(may),
             () => RotationStep::Nothing,
         }

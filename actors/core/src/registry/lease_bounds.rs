@@ -14,7 +14,7 @@ use crate::{
     ids::{Revision, ServerName},
     membership::reset::with_watchdog,
     time::millis,
-    timing::{Timing, least_margin},
+    timing::{Timing, min_margin},
 };
 
 /// Upper bounds on the parts of a takeover wait.
@@ -43,7 +43,7 @@ impl LeaseBound {
     #[must_use]
     pub fn union(self, other: Self) -> Self {
         let (lease, stop) = (self.lease.max(other.lease), self.stop.max(other.stop));
-        Self { lease, stop, margin: self.margin.max(other.margin).max(least_margin(lease + stop)) }
+        Self { lease, stop, margin: self.margin.max(other.margin).max(min_margin(lease + stop)) }
     }
 
     /// Whether no part of `other` is longer.

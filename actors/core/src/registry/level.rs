@@ -251,8 +251,8 @@ impl State {
     fn announced_levels(&self) -> impl Iterator<Item = (&ServerName, Option<Level>)> {
         let readers = self.servers.iter().filter(|(_, server)| server.config.value.role.may_vote());
         readers.filter_map(|(name, server)| {
-            let spoken = server.presence.as_ref()?.value.speaks.as_ref();
-            Some((name, spoken.map(|spoken| spoken.level)))
+            let supported = server.presence.as_ref()?.value.speaks.as_ref();
+            Some((name, supported.map(|supported| supported.level)))
         })
     }
 
@@ -265,7 +265,10 @@ impl State {
     /// intervention.
     #[must_use]
     pub fn is_soon_at(&self, level: Level) -> bool {
-        self.level() < level && self.announced_levels().all(|(_, said)| said.is_none_or(|said| said >= level))
+        self.level() < level
+            && self
+                .announced_levels()
+                .all(|(_, announced)| announced.is_none_or(|announced| announced >= level))
     }
 
     /// The members that do not support `level`, or have not announced that they do.

@@ -67,7 +67,7 @@ impl State {
     }
 
     /// A member's registered key.
-    fn shown(&self, member: &ServerName) -> Option<&Fingerprint> {
+    fn registered_key(&self, member: &ServerName) -> Option<&Fingerprint> {
         self.access.as_ref()?.value.members.get(member)
     }
 
@@ -103,25 +103,25 @@ impl State {
         }
         // A machine without a battery-backed clock boots in the past.
         let is_behind = self.certified(member).is_some_and(|certified| now.0 + ms(DAY) < certified.since.0);
-        let waits = is_behind || is_fresh(until, now) || self.others_change(member, now);
+        let waits = is_behind || is_fresh(until, now) || self.another_is_rotating(member, now);
         if waits { CertificateStep::Nothing } else { CertificateStep::Renew }
     }
 
     /// The commands that bring the registry up to date with a member's certificate.
     #[must_use]
     pub fn words_of(&self, member: &ServerName, key: &Fingerprint, until: WallTime) -> Vec<KeysCommand> {
-        let is_told =
+        let is_recorded =
             self.certified(member).is_some_and(|certified| certified.key == *key && certified.until == until);
         let certify = || KeysCommand::Certify { server: member.clone(), key: key.clone(), until };
         let uses = || KeysCommand::Uses { server: member.clone(), key: key.clone() };
-        let is_used = self.shown(member).is_none_or(|shown| shown == key);
-        [(!is_told).then(certify), (!is_used).then(uses)].into_iter().flatten().collect()
+        let is_used = self.registered_key(member).is_none_or(|shown| shown == key);
+        [(!is_recorded).then(certify), (!is_used).then(uses)].into_iter().flatten().collect()
     }
 
     /// Only one member changes its key at a time.
-    fn others_change(&self, member: &ServerName, now: WallTime) -> bool {
+    fn another_is_rotating(&self, member: &ServerName, now: WallTime) -> bool {
         let others = self.servers.keys().filter(|name| *name != member);
-        others.filter_map(|name| Some((self.certified(name)?, self.shown(name)?))).any(
+        others.filter_map(|name| Some((self.certified(name)?, self.registered_key(name)?))).any(
             |(certified, shown)| {
                 certified.key != *shown && certified.since.0.abs_diff(now.0) < ms(CHANGES_WITHIN)
             },

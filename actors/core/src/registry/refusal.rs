@@ -191,7 +191,7 @@ pub enum Refusal {
     /// Some member does not support the level that this needs.
     #[error(
         "this needs feature level {needs}, but the cluster is at level {level}{}",
-        held_back(.below)
+        upgrade_hint(.below)
     )]
     NotYet {
         needs: Level,
@@ -217,7 +217,7 @@ fn list(names: &[impl fmt::Display]) -> String {
 }
 
 /// `: kiki, lala must be upgraded first`
-fn held_back(below: &[ServerName]) -> String {
+fn upgrade_hint(below: &[ServerName]) -> String {
     match below {
         [] => ", which is about to be raised".to_owned(),
         [one] => format!(": {one} must be upgraded first"),

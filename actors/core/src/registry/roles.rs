@@ -148,7 +148,7 @@ impl State {
         let able = self.servers.values().filter(|entry| entry.config.value.role.runs_groups()).count();
         let all = self.definitions.values().any(|one| one.value.resource.kind.promotes() == Some(of));
         let most = if all { able } else { 1 }.to_string();
-        let told = [
+        let meta = [
             ("promoted_max", most.clone()),
             ("master_max", most),
             ("on_node", server.to_string()),
@@ -158,8 +158,8 @@ impl State {
             ("notify_slave_uname", others.clone()),
             ("notify_unpromoted_uname", others),
         ];
-        let told = told.into_iter().map(|(name, value)| (format!("OCF_RESKEY_CRM_meta_{name}"), value));
-        told.chain(instance.map(|(group, _)| (INSTANCE.to_owned(), group.to_string()))).collect()
+        let meta = meta.into_iter().map(|(name, value)| (format!("OCF_RESKEY_CRM_meta_{name}"), value));
+        meta.chain(instance.map(|(group, _)| (INSTANCE.to_owned(), group.to_string()))).collect()
     }
 }
 

@@ -601,46 +601,48 @@ impl State {
     /// The revision of an object, which a decision cites (R12). Zero if there is no such object.
     #[must_use]
     pub fn revision_of(&self, key: &Key) -> Revision {
-        fn at<T>(item: Option<&Item<T>>) -> Revision {
+        fn modified<T>(item: Option<&Item<T>>) -> Revision {
             item.map_or(Revision(0), |item| item.modified)
         }
         match key {
-            Key::Settings => at(self.settings.as_ref()),
-            Key::Mode => at(self.mode.as_ref()),
-            Key::Level => at(self.level.as_ref()),
-            Key::TieBreak => at(self.tie_break.as_ref()),
-            Key::Access => at(self.access.as_ref()),
-            Key::Knob => at(self.knob.as_ref()),
+            Key::Settings => modified(self.settings.as_ref()),
+            Key::Mode => modified(self.mode.as_ref()),
+            Key::Level => modified(self.level.as_ref()),
+            Key::TieBreak => modified(self.tie_break.as_ref()),
+            Key::Access => modified(self.access.as_ref()),
+            Key::Knob => modified(self.knob.as_ref()),
             Key::Alerts => self.alerts.modified,
-            Key::Volume(name) => at(self.volumes.get(name)),
+            Key::Volume(name) => modified(self.volumes.get(name)),
             Key::Configuration => self.config_revision(),
-            Key::ServerConfig(name) => at(self.servers.get(name).map(|s| &s.config)),
-            Key::Presence(name) => at(self.servers.get(name).and_then(|s| s.presence.as_ref())),
-            Key::Fencing(name) => at(self.servers.get(name).and_then(|s| s.fencing.as_ref())),
-            Key::Standby(name) => at(self.servers.get(name).and_then(|s| s.standby.as_ref())),
-            Key::GroupConfig(name) => at(self.groups.get(name).and_then(|g| g.config.as_deref())),
-            Key::Target(name) => at(self.groups.get(name).map(|g| &g.target)),
-            Key::Ownership(name) => at(self.groups.get(name).map(|g| &g.ownership)),
-            Key::Report(name) => at(self.groups.get(name).and_then(|g| g.report.as_deref())),
-            Key::Failures(name) => at(self.groups.get(name).map(|g| &g.failures)),
+            Key::ServerConfig(name) => modified(self.servers.get(name).map(|s| &s.config)),
+            Key::Presence(name) => modified(self.servers.get(name).and_then(|s| s.presence.as_ref())),
+            Key::Fencing(name) => modified(self.servers.get(name).and_then(|s| s.fencing.as_ref())),
+            Key::Standby(name) => modified(self.servers.get(name).and_then(|s| s.standby.as_ref())),
+            Key::GroupConfig(name) => modified(self.groups.get(name).and_then(|g| g.config.as_deref())),
+            Key::Target(name) => modified(self.groups.get(name).map(|g| &g.target)),
+            Key::Ownership(name) => modified(self.groups.get(name).map(|g| &g.ownership)),
+            Key::Report(name) => modified(self.groups.get(name).and_then(|g| g.report.as_deref())),
+            Key::Failures(name) => modified(self.groups.get(name).map(|g| &g.failures)),
             Key::Facts(name) => {
                 let facts = self.groups.get(name).map(|g| g.facts.values().map(|item| item.modified));
                 let facts = facts.and_then(Iterator::max).unwrap_or_default();
-                facts.max(at(self.lacking.get(name)))
+                facts.max(modified(self.lacking.get(name)))
             }
-            Key::Type(name) => at(self.types.get(name)),
-            Key::Pool(name) => at(self.pools.get(name)),
-            Key::PoolMembers => at(self.pool_members.as_ref()),
-            Key::Definition(name) => at(self.definitions.get(name)),
-            Key::MonitorConfig(name) => at(self.monitors.get(name).map(|m| &m.config)),
-            Key::MonitorSuspension(name) => at(self.monitors.get(name).and_then(|m| m.suspended.as_ref())),
-            Key::MonitorFailure(name) => at(self.monitors.get(name).and_then(|m| m.failed.as_ref())),
+            Key::Type(name) => modified(self.types.get(name)),
+            Key::Pool(name) => modified(self.pools.get(name)),
+            Key::PoolMembers => modified(self.pool_members.as_ref()),
+            Key::Definition(name) => modified(self.definitions.get(name)),
+            Key::MonitorConfig(name) => modified(self.monitors.get(name).map(|m| &m.config)),
+            Key::MonitorSuspension(name) => {
+                modified(self.monitors.get(name).and_then(|m| m.suspended.as_ref()))
+            }
+            Key::MonitorFailure(name) => modified(self.monitors.get(name).and_then(|m| m.failed.as_ref())),
             Key::MonitorReports(name) => {
                 let reports = self.monitors.get(name).map(|m| m.reports.values().map(|item| item.modified));
                 reports.and_then(Iterator::max).unwrap_or_default()
             }
-            Key::Note(name) => at(self.notes.get(name)),
-            Key::Token(id) => at(self.tokens.get(id)),
+            Key::Note(name) => modified(self.notes.get(name)),
+            Key::Token(id) => modified(self.tokens.get(id)),
         }
     }
 
@@ -658,8 +660,8 @@ impl State {
         let mode = self.mode.as_ref()?;
         let ClusterMode::Stopping(after) = mode.value else { return None };
         let presence = self.presence(server)?;
-        let anew = presence.started > mode.modified && presence.mode == ServerMode::Active;
-        (presence.up && !anew).then_some(after)
+        let started_later = presence.started > mode.modified && presence.mode == ServerMode::Active;
+        (presence.up && !started_later).then_some(after)
     }
 
     /// The action after a server has stopped, if it is to stop.

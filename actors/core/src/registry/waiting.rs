@@ -138,7 +138,7 @@ impl fmt::Display for ExclusiveItem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => write!(f, "{address}"),
-            Self::Mount(folder) => write!(f, "{}", folder.display()),
+            Self::Mount(dir) => write!(f, "{}", dir.display()),
             Self::Volume(volume) => write!(f, "volume {volume}"),
         }
     }

@@ -62,8 +62,8 @@ impl AttributeKind {
     pub fn expected(self) -> String {
         match self {
             Self::Value(kind) => kind.expected().to_owned(),
-            Self::Word(words) => one_of(words.iter().copied()),
-            Self::NumberOr(word) => format!("a whole number or `{word}`"),
+            Self::Word(keywords) => one_of(keywords.iter().copied()),
+            Self::NumberOr(keyword) => format!("a whole number or `{keyword}`"),
             Self::Names(of) => format!("names of {of}"),
             Self::Dependencies(Side::Start) => "start dependencies as in `hard(db) pullup(db)`".to_owned(),
             Self::Dependencies(Side::Stop) => "stop dependencies as in `hard(db)`".to_owned(),

@@ -60,15 +60,15 @@ pub(super) const TYPE: ResourceType = ResourceType {
 };
 
 fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
-    unprotected(given, "device", |typed| typed.path("device"))
+    check_fencing(given, "device", |typed| typed.path("device"))
         .into_iter()
-        .chain(taken(given))
-        .chain(held(given))
+        .chain(check_conflicts(given))
+        .chain(check_quorum_loss(given))
         .collect()
 }
 
 /// Processes that are frozen or keep reading after lease expiry would keep the disk mounted.
-fn held(given: &ValidationContext<'_>) -> Option<Fault> {
+fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
     (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
         attribute: "mount",
         message: format!("disk {} would stay mounted when its server has lost its lease", given.name),
@@ -80,7 +80,7 @@ fn held(given: &ValidationContext<'_>) -> Option<Fault> {
 
 /// Requires fencing for every server of the group, so that none can still write to the disk when another
 /// mounts it. `device` extracts the disk's path.
-pub(super) fn unprotected(
+pub(super) fn check_fencing(
     given: &ValidationContext<'_>,
     attribute: &'static str,
     device: fn(&TypedConfig) -> Option<&Path>,
@@ -110,7 +110,7 @@ pub(super) fn unprotected(
 }
 
 /// Refuses a device or mount point that something else uses on the same server.
-fn taken(given: &ValidationContext<'_>) -> Option<Fault> {
+fn check_conflicts(given: &ValidationContext<'_>) -> Option<Fault> {
     let settings = &given.config.settings;
     let fault = |attribute, found: String| Fault {
         attribute,

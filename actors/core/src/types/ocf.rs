@@ -75,12 +75,12 @@ pub(super) const TYPE: ResourceType = ResourceType {
 };
 
 fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
-    let device = device(given.typed).and_then(|_| disk::unprotected(given, "parameters", device));
-    device.into_iter().chain(held(given)).collect()
+    let device = device(given.typed).and_then(|_| disk::check_fencing(given, "parameters", device));
+    device.into_iter().chain(check_quorum_loss(given)).collect()
 }
 
 /// An agent must be stopped at lease expiry; it cannot be frozen or left running.
-fn held(given: &ValidationContext<'_>) -> Option<Fault> {
+fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
     (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
         attribute: "parameters",
         message: format!("{} has to be stopped by its agent when its server has lost its lease", given.name),
@@ -104,7 +104,7 @@ impl<'a> OcfAgent<'a> {
     pub fn of(type_name: &'a str) -> Option<Self> {
         let (provider, name) = type_name.strip_prefix("ocf:")?.split_once(':')?;
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-        let fits = |word: &str| !word.is_empty() && !word.starts_with('.') && word.chars().all(plain);
+        let fits = |part: &str| !part.is_empty() && !part.starts_with('.') && part.chars().all(plain);
         (fits(provider) && fits(name)).then_some(Self { provider, name })
     }
 
@@ -167,8 +167,8 @@ pub fn changed_parameters(runs: &ResourceKind, new: &ResourceKind) -> Option<BTr
     }
     let names = runs.values.keys().chain(new.values.keys());
     let changed = names.filter(|name| runs.values.get(*name) != new.values.get(*name));
-    let told = changed.map(|name| name.strip_prefix(PARAMETER).map(str::to_owned));
-    told.collect::<Option<BTreeSet<String>>>().filter(|told| !told.is_empty())
+    let parameters = changed.map(|name| name.strip_prefix(PARAMETER).map(str::to_owned));
+    parameters.collect::<Option<BTreeSet<String>>>().filter(|parameters| !parameters.is_empty())
 }
 
 /// The `exec` configuration for one call of an agent; `None` if the resource is not an OCF agent.
@@ -176,11 +176,11 @@ pub(super) fn program(typed: &TypedConfig, resource: &ResourceName, call: Call) 
     let agent = OcfAgent::of(typed.name.as_str())?;
     let asked = |action: &str| vec![agent.program(), action.to_owned()];
     let (start, stop) = (typed.time("start_timeout"), typed.time("stop_timeout"));
-    let (interval, look) = (typed.time("check_interval"), typed.time("check_timeout"));
+    let (interval, check_timeout) = (typed.time("check_interval"), typed.time("check_timeout"));
     let limit = match call {
         Call::Start | Call::Reload | Call::Notify => start,
         Call::Stop => stop,
-        Call::Check | Call::Probe | Call::Validate => look,
+        Call::Check | Call::Probe | Call::Validate => check_timeout,
     };
     let every = if call == Call::Check { interval } else { Duration::ZERO };
     let mut environment: BTreeMap<String, String> =
@@ -330,8 +330,8 @@ mod tests {
     /// timeout.
     #[test]
     fn agents_find_what_their_contract_promises() {
-        let told = |call| program(&address(), &"ip".into(), call).unwrap().environment;
-        let start = told(Call::Start);
+        let environment = |call| program(&address(), &"ip".into(), call).unwrap().environment;
+        let start = environment(Call::Start);
         for (name, value) in [
             ("OCF_RESKEY_ip", "10.1.0.88"),
             ("OCF_RESKEY_cidr_netmask", "24"),
@@ -346,7 +346,7 @@ mod tests {
             assert_eq!(start[name], value, "{name}");
         }
         assert!(!start.contains_key("OCF_CHECK_LEVEL"));
-        let (check, probe) = (told(Call::Check), told(Call::Probe));
+        let (check, probe) = (environment(Call::Check), environment(Call::Probe));
         assert_eq!((&*check["OCF_RESKEY_CRM_meta_interval"], &*check["OCF_CHECK_LEVEL"]), ("10000", "10"));
         assert_eq!((&*check["OCF_RESKEY_CRM_meta_timeout"], probe.get("OCF_CHECK_LEVEL")), ("30000", None));
         assert_eq!(probe["OCF_RESKEY_CRM_meta_interval"], "0");

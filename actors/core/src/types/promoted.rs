@@ -68,7 +68,7 @@ fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
         Some(known) if matches!(known.cardinality, Cardinality::Number(_)) => {
             format!("`{of}`, which does not run on every server")
         }
-        Some(_) => return alone(given, of),
+        Some(_) => return check_single_promoter(given, of),
     };
     vec![Fault {
         attribute: "of",
@@ -81,7 +81,7 @@ fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
 }
 
 /// Either one instance is promoted, or all are. A second `promoted` resource would create two primaries.
-fn alone(given: &ValidationContext<'_>, of: &str) -> Vec<Fault> {
+fn check_single_promoter(given: &ValidationContext<'_>, of: &str) -> Vec<Fault> {
     let members = given.config.groups.values().flat_map(|group| &group.resources);
     let outside = given.config.resources.iter().map(|(name, definition)| (name, &definition.resource));
     let promoters = members.chain(outside).filter(|(_, resource)| resource.kind.promotes() == Some(of));
@@ -140,9 +140,9 @@ impl ResourceKind {
 
 /// Adds the agent's type and parameters, which are configured on the promotable resource `of`.
 pub(crate) fn with_agent(typed: &TypedConfig, of: &TypedConfig) -> TypedConfig {
-    let told = of.values.iter().filter(|(name, _)| name.starts_with(PARAMETER));
+    let parameters = of.values.iter().filter(|(name, _)| name.starts_with(PARAMETER));
     let mut values = typed.values.clone();
-    values.extend(told.map(|(name, value)| (name.clone(), value.clone())));
+    values.extend(parameters.map(|(name, value)| (name.clone(), value.clone())));
     values.insert(AGENT.to_owned(), Value::String(of.name.to_string()));
     values.insert(PROMOTABLE.to_owned(), Value::Boolean(true));
     TypedConfig { values, ..typed.clone() }

@@ -76,10 +76,10 @@ fn subnet(text: &str) -> Option<(Ipv4Addr, u8)> {
 }
 
 fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
-    given.group.servers.iter().find_map(|server| on(given, server)).into_iter().collect()
+    given.group.servers.iter().find_map(|server| check_on(given, server)).into_iter().collect()
 }
 
-fn on(given: &ValidationContext<'_>, server: &ServerName) -> Option<Fault> {
+fn check_on(given: &ValidationContext<'_>, server: &ServerName) -> Option<Fault> {
     let typed = given.typed.on(server);
     let route = match RouteConfig::of(&typed) {
         Ok(route) => route,

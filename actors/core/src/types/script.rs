@@ -52,7 +52,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
 
 /// The equivalent `exec` configuration.
 pub(super) fn program(typed: &TypedConfig) -> ExecConfig {
-    let action = |word: &str| action(typed, word);
+    let action = |verb: &str| action(typed, verb);
     let user = Some(typed.text("user")).filter(|user| !user.is_empty());
     ExecConfig {
         stop: Some(action("stop")),
@@ -72,6 +72,6 @@ pub(super) fn program(typed: &TypedConfig) -> ExecConfig {
 
 /// The script's command line for an action.
 #[must_use]
-pub fn action(typed: &TypedConfig, word: &str) -> Vec<String> {
-    vec![typed.text("action_script").to_owned(), word.to_owned()]
+pub fn action(typed: &TypedConfig, verb: &str) -> Vec<String> {
+    vec![typed.text("action_script").to_owned(), verb.to_owned()]
 }

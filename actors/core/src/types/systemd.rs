@@ -54,11 +54,11 @@ fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
         .chain(given.group.servers.iter().map(|server| given.typed.on(server).text("unit").to_owned()));
     let mut names: Vec<String> = all.collect();
     names.dedup();
-    let misnamed = names.iter().find_map(|unit| misnamed(given, unit));
-    misnamed.into_iter().chain(taken(given)).chain(held(given)).collect()
+    let misnamed = names.iter().find_map(|unit| check_unit_name(given, unit));
+    misnamed.into_iter().chain(check_conflicts(given)).chain(check_quorum_loss(given)).collect()
 }
 
-fn misnamed(given: &ValidationContext<'_>, unit: &str) -> Option<Fault> {
+fn check_unit_name(given: &ValidationContext<'_>, unit: &str) -> Option<Fault> {
     let fault = |expected: &str, remedy: String| {
         Some(Fault {
             attribute: "unit",
@@ -97,7 +97,7 @@ const OTHER_KINDS: &[&str] =
     &["automount", "device", "mount", "path", "scope", "slice", "socket", "swap", "target", "timer"];
 
 /// Refuses a unit that another resource manages on the same server. Reported once, on the later name.
-fn taken(given: &ValidationContext<'_>) -> Option<Fault> {
+fn check_conflicts(given: &ValidationContext<'_>) -> Option<Fault> {
     for server in &given.group.servers {
         let own = given.typed.on(server);
         let groups = given.config.groups.values().filter(|group| group.servers.contains(server));
@@ -119,7 +119,7 @@ fn taken(given: &ValidationContext<'_>) -> Option<Fault> {
 }
 
 /// The guard always stops a systemd service at lease expiry; it cannot be frozen or left running.
-fn held(given: &ValidationContext<'_>) -> Option<Fault> {
+fn check_quorum_loss(given: &ValidationContext<'_>) -> Option<Fault> {
     (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
         attribute: "unit",
         message: format!("{} can only be stopped when its server has lost its lease", given.name),
@@ -203,15 +203,15 @@ mod tests {
         let apart = [("a", "x.service", &["kiki"][..]), ("b", "x.service", &["lala"][..])];
         assert_eq!(faults(&config(&apart)), []);
         let both = [("a", "x.service", &["kiki", "lala"][..]), ("b", "x.service", &["lala"][..])];
-        let told: Vec<String> = faults(&config(&both)).into_iter().map(|fault| fault.message).collect();
-        assert_eq!(told, ["b and a start and stop the same service on lala"]);
+        let messages: Vec<String> = faults(&config(&both)).into_iter().map(|fault| fault.message).collect();
+        assert_eq!(messages, ["b and a start and stop the same service on lala"]);
     }
 
     #[test]
     fn r10_a_stop_only_unit_is_refused_in_a_group_that_requires_more() {
         let mut config = config(&[("db", "x.service", &["kiki"])]);
         config.groups.values_mut().for_each(|group| group.on_quorum_loss = QuorumLoss::Freeze);
-        let told: Vec<String> = faults(&config).into_iter().map(|fault| fault.found).collect();
-        assert_eq!(told, ["`on_quorum_loss` of its group, which asks for something else"]);
+        let found: Vec<String> = faults(&config).into_iter().map(|fault| fault.found).collect();
+        assert_eq!(found, ["`on_quorum_loss` of its group, which asks for something else"]);
     }
 }

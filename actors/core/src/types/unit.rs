@@ -133,21 +133,21 @@ mod tests {
     #[test]
     fn a_unit_that_can_never_run_is_reported_with_its_remedy() {
         assert_eq!(unit().unfit(), None);
-        let told = |change: fn(&mut Unit)| {
+        let problem = |change: fn(&mut Unit)| {
             let mut unit = unit();
             change(&mut unit);
             unit.unfit().unwrap_or_default()
         };
-        assert!(told(|unit| unit.loaded = "not-found".into()).contains("install its package"));
-        assert!(told(|unit| unit.loaded = "masked".into()).contains("`systemctl unmask db.service`"));
-        let broken = told(|unit| {
+        assert!(problem(|unit| unit.loaded = "not-found".into()).contains("install its package"));
+        assert!(problem(|unit| unit.loaded = "masked".into()).contains("`systemctl unmask db.service`"));
+        let broken = problem(|unit| {
             unit.loaded = "bad-setting".into();
             unit.load_error = "has no ExecStart=".into();
         });
         assert!(broken.contains("has no ExecStart="), "{broken}");
-        assert!(told(|unit| unit.kind = "oneshot".into()).contains("RemainAfterExit=yes"));
+        assert!(problem(|unit| unit.kind = "oneshot".into()).contains("RemainAfterExit=yes"));
         assert_eq!(
-            told(|unit| {
+            problem(|unit| {
                 unit.kind = "oneshot".into();
                 unit.remains = true;
             }),
@@ -174,10 +174,10 @@ mod tests {
     fn a_timeout_shorter_than_the_units_own_is_reported() {
         let long = Duration::from_secs(1800);
         assert_eq!(unit().harm(Duration::from_secs(90), Duration::ZERO, &[]), Vec::<String>::new());
-        let told = unit().harm(Duration::from_millis(1500), long, &[]).join("");
+        let warning = unit().harm(Duration::from_millis(1500), long, &[]).join("");
         let expected = "may take 90 s by its TimeoutStartSec, but would time out after 1.5 s; write \
                         `start_timeout = \"90s\"` or more";
-        assert!(told.ends_with(expected), "{told}");
+        assert!(warning.ends_with(expected), "{warning}");
     }
 
     #[test]

@@ -79,8 +79,8 @@ pub fn address_faults(config: &ClusterConfig) -> Vec<(ResourceName, Fault)> {
     let addresses: Vec<Address<'_>> = resources(config).filter_map(Address::of).collect();
     let mut faults = Vec::new();
     for (at, one) in addresses.iter().enumerate() {
-        let twice = addresses[..at].iter().find_map(|other| one.twice(other));
-        let found = one.misplaced(config).into_iter().chain(twice);
+        let twice = addresses[..at].iter().find_map(|other| one.check_duplicate(other));
+        let found = one.check_network(config).into_iter().chain(twice);
         faults.extend(found.map(|fault| (one.name.clone(), fault)));
     }
     faults
@@ -108,7 +108,7 @@ impl<'a> Address<'a> {
 
     /// Refuses a `network` that is of another type or does not contain the address. An undefined name is
     /// reported by the dependency check.
-    fn misplaced(&self, config: &ClusterConfig) -> Option<Fault> {
+    fn check_network(&self, config: &ClusterConfig) -> Option<Fault> {
         let (_, found) = resources(config).find(|(name, _)| *name == self.network)?;
         let Some(typed) = found.kind.typed(NETWORK) else {
             return Some(Fault {
@@ -132,7 +132,7 @@ impl<'a> Address<'a> {
     }
 
     /// Refuses a second `vip` for the same server and network.
-    fn twice(&self, other: &Self) -> Option<Fault> {
+    fn check_duplicate(&self, other: &Self) -> Option<Fault> {
         let home = self.home.filter(|home| Some(*home) == other.home && self.network == other.network)?;
         Some(Fault {
             attribute: "home",

@@ -137,9 +137,9 @@ impl Plain {
     }
 
     pub fn must(&mut self, command: Command) {
-        let said = command.to_string();
+        let description = command.to_string();
         let reply = self.tell(command);
-        assert!(matches!(reply, Reply::Applied { .. }), "{said}: {reply:?}");
+        assert!(matches!(reply, Reply::Applied { .. }), "{description}: {reply:?}");
     }
 
     /// Raises the cluster to the newest feature level.
@@ -203,7 +203,7 @@ impl Plain {
         let names: Vec<ResourceName> =
             config.into_iter().flat_map(|config| config.resources.keys().cloned()).collect();
         let since = WallTime(self.state.revision.0 * 1000);
-        let said = ResourceReport { state: each, detail: String::new(), since };
+        let resource_report = ResourceReport { state: each, detail: String::new(), since };
         let failed = (state == GroupState::Error).then(|| FailedResource {
             resource: names[0].clone(),
             kind: FailureKind::Ended,
@@ -213,7 +213,7 @@ impl Plain {
             epoch: entry.ownership.value.epoch,
             server: server.clone(),
             state,
-            resources: names.into_iter().map(|name| (name, said.clone())).collect(),
+            resources: names.into_iter().map(|name| (name, resource_report.clone())).collect(),
             failed,
         };
         self.must(Command::Report { group: unit.clone(), report });

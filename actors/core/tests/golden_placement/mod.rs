@@ -60,10 +60,10 @@ fn difference(written: &str, played: &str) -> String {
 
 #[test]
 fn every_scenario_ends_as_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/placement");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/placement");
     let only = std::env::var("ONLY").unwrap_or_default();
     let mut wrong = Vec::new();
-    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|file| file.to_string_lossy().contains(&only));
     files.sort();
     assert!(!only.is_empty() || files.len() >= 40, "the scenarios are there");

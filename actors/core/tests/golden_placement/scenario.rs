@@ -39,8 +39,8 @@ pub fn read(head: &str) -> ClusterConfig {
         monitors: BTreeMap::new(),
     };
     for line in head.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        match words[..] {
+        let tokens: Vec<&str> = line.split_whitespace().collect();
+        match tokens[..] {
             ["servers", ref names @ ..] => {
                 for (name, number) in names.iter().zip(1..) {
                     let server = ServerConfig {
@@ -60,13 +60,13 @@ pub fn read(head: &str) -> ClusterConfig {
                 config.types.insert(name.into(), of);
             }
             ["pool", name, ref rest @ ..] => {
-                let words = Words::new(rest);
+                let tokens = Words::new(rest);
                 let pool = PoolConfig {
                     comment: String::new(),
-                    min: words.number("min").unwrap_or(0),
-                    max: words.number("max"),
-                    importance: words.number("rank").unwrap_or(0),
-                    servers: words.names("on"),
+                    min: tokens.number("min").unwrap_or(0),
+                    max: tokens.number("max"),
+                    importance: tokens.number("rank").unwrap_or(0),
+                    servers: tokens.names("on"),
                 };
                 config.pools.insert(name.into(), pool);
             }
@@ -97,24 +97,27 @@ struct Words<'a> {
 }
 
 impl<'a> Words<'a> {
-    fn new(words: &[&'a str]) -> Self {
+    fn new(tokens: &[&'a str]) -> Self {
         let mut read = Self { flags: Vec::new(), lists: BTreeMap::new(), values: BTreeMap::new() };
         let mut list = None;
         let mut value = None;
-        for word in words.iter().copied() {
-            if let Some((key, text)) = word.split_once('=') {
+        for token in tokens.iter().copied() {
+            if let Some((key, text)) = token.split_once('=') {
                 read.values.insert(key, text.to_owned());
                 (list, value) = (None, Some(key));
-            } else if matches!(word, "on" | "favors") {
-                list = Some(word);
-            } else if word.contains('(') {
+            } else if matches!(token, "on" | "favors") {
+                list = Some(token);
+            } else if token.contains('(') {
                 let line = read.values.get_mut(value.expect("start= or stop= first")).unwrap();
-                *line += &format!(" {word}");
-            } else if flag(word) {
-                read.flags.push(word);
+                *line += &format!(" {token}");
+            } else if flag(token) {
+                read.flags.push(token);
                 list = None;
             } else {
-                read.lists.entry(list.unwrap_or_else(|| panic!("what is {word:?}?"))).or_default().push(word);
+                read.lists
+                    .entry(list.unwrap_or_else(|| panic!("what is {token:?}?")))
+                    .or_default()
+                    .push(token);
             }
         }
         for key in read.values.keys() {
@@ -123,8 +126,8 @@ impl<'a> Words<'a> {
         read
     }
 
-    fn has(&self, word: &str) -> bool {
-        self.flags.contains(&word)
+    fn has(&self, token: &str) -> bool {
+        self.flags.contains(&token)
     }
 
     fn names(&self, list: &str) -> Vec<ServerName> {
@@ -189,22 +192,22 @@ const KEYS: [&str; 16] = [
     "vip",
 ];
 
-fn flag(word: &str) -> bool {
-    ["off", "balanced", "uniform", "local", "roles"].contains(&word) || count(word).is_some()
+fn flag(token: &str) -> bool {
+    ["off", "balanced", "uniform", "local", "roles"].contains(&token) || count(token).is_some()
 }
 
 /// `x3`
-fn count(word: &str) -> Option<u32> {
-    word.strip_prefix('x')?.parse().ok()
+fn count(token: &str) -> Option<u32> {
+    token.strip_prefix('x')?.parse().ok()
 }
 
-fn group(name: &str, words: &Words<'_>) -> GroupConfig {
-    let has = if words.value("has").is_empty() { name } else { words.value("has") };
+fn group(name: &str, tokens: &Words<'_>) -> GroupConfig {
+    let has = if tokens.value("has").is_empty() { name } else { tokens.value("has") };
     let members = has.split(',').map(|text| text.split_once(':').unwrap_or((text, "exec")));
-    let (mut start, mut stop) = (words.start(), words.stop());
+    let (mut start, mut stop) = (tokens.start(), tokens.stop());
     let mut resources: BTreeMap<ResourceName, ResourceConfig> =
         members.map(|(name, type_name)| (name.into(), member(type_name))).collect();
-    let promotes = words.value("promotes");
+    let promotes = tokens.value("promotes");
     if !promotes.is_empty() {
         let (needs, stops) = types::of_promoted(promotes);
         start.extend(needs);
@@ -212,28 +215,28 @@ fn group(name: &str, words: &Words<'_>) -> GroupConfig {
         resources.insert(name.into(), typed(types::PROMOTED, "of", Value::String(promotes.to_owned())));
     }
     let mut group = GroupConfig {
-        servers: words.names("on"),
-        startup: words.startup(),
-        failover: words.automatic("failover", Automatic::Auto),
-        failback: words.automatic("failback", Automatic::Manual),
+        servers: tokens.names("on"),
+        startup: tokens.startup(),
+        failover: tokens.automatic("failover", Automatic::Auto),
+        failback: tokens.automatic("failback", Automatic::Manual),
         resources,
-        exclusive: match words.value("exclusive") {
+        exclusive: match tokens.value("exclusive") {
             "" => Exclusive::No,
             "normal" => Exclusive::Normal,
             "complete" => Exclusive::Complete,
             other => panic!("no exclusive {other:?}"),
         },
-        placement: if words.has("balanced") { Placement::Balanced } else { Placement::Ordered },
-        pools: words.pools(),
-        load: words.number("load").unwrap_or(1),
-        enabled: !words.has("off"),
+        placement: if tokens.has("balanced") { Placement::Balanced } else { Placement::Ordered },
+        pools: tokens.pools(),
+        load: tokens.number("load").unwrap_or(1),
+        enabled: !tokens.has("off"),
         start,
         stop,
         ..GroupConfig::default()
     };
-    if !words.value("scan").is_empty() {
+    if !tokens.value("scan").is_empty() {
         let scan = format!("{name}_vip");
-        group.resources.insert(scan.as_str().into(), address(None, words.value("scan")));
+        group.resources.insert(scan.as_str().into(), address(None, tokens.value("scan")));
     }
     let brought = group.resources.values().find_map(|resource| resource.kind.brings());
     bring(&mut group.start, &mut group.stop, brought);
@@ -284,27 +287,27 @@ fn member(type_name: &str) -> ResourceConfig {
     }
 }
 
-fn definition(words: &Words<'_>) -> ResourceDefinition {
-    let (on, favors) = (words.names("on"), words.names("favors"));
+fn definition(tokens: &Words<'_>) -> ResourceDefinition {
+    let (on, favors) = (tokens.names("on"), tokens.names("favors"));
     let placement = match (on.is_empty(), favors.is_empty()) {
         (false, _) => PlacementPolicy::Restricted,
         (true, false) => PlacementPolicy::Favored,
         (true, true) => PlacementPolicy::Balanced,
     };
-    let cardinality = match words.flags.iter().find_map(|word| count(word)) {
+    let cardinality = match tokens.flags.iter().find_map(|token| count(token)) {
         Some(count) => Cardinality::Number(count),
-        None if words.has("uniform") => Cardinality::Uniform,
-        None if words.has("local") => Cardinality::Local,
+        None if tokens.has("uniform") => Cardinality::Uniform,
+        None if tokens.has("local") => Cardinality::Local,
         None => Cardinality::Number(1),
     };
-    let type_name = match words.value("type") {
-        "" if words.has("local") => "local_resource",
+    let type_name = match tokens.value("type") {
+        "" if tokens.has("local") => "local_resource",
         "" => "cluster_resource",
         name => name,
     };
-    let (mut start, mut stop) = (words.start(), words.stop());
+    let (mut start, mut stop) = (tokens.start(), tokens.stop());
     bring(&mut start, &mut stop, find(type_name).map(ResourceType::brings));
-    if let Some((home, network)) = words.value("vip").split_once(':') {
+    if let Some((home, network)) = tokens.value("vip").split_once(':') {
         let resource = address(Some(home), network);
         bring(&mut start, &mut stop, resource.kind.brings());
         return ResourceDefinition {
@@ -320,7 +323,7 @@ fn definition(words: &Words<'_>) -> ResourceDefinition {
     }
     ResourceDefinition {
         type_name: type_name.into(),
-        resource: match words.has("roles") {
+        resource: match tokens.has("roles") {
             true => typed("ocf:heartbeat:redis", "promotable", Value::Boolean(true)),
             false => member(type_name),
         },
@@ -328,12 +331,12 @@ fn definition(words: &Words<'_>) -> ResourceDefinition {
         cardinality,
         placement,
         hosting_members: if on.is_empty() { favors } else { on },
-        server_pools: words.pools(),
-        load: words.number("load").unwrap_or(1),
-        auto_start: words.startup(),
-        enabled: !words.has("off"),
-        failover: words.automatic("failover", Automatic::Auto),
-        failback: words.automatic("failback", Automatic::Manual),
+        server_pools: tokens.pools(),
+        load: tokens.number("load").unwrap_or(1),
+        auto_start: tokens.startup(),
+        enabled: !tokens.has("off"),
+        failover: tokens.automatic("failover", Automatic::Auto),
+        failback: tokens.automatic("failback", Automatic::Manual),
         start,
         stop,
     }

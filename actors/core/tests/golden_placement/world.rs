@@ -78,8 +78,8 @@ impl World {
     /// Runs the events of one line until the cluster settles; returns the output.
     pub fn play(&mut self, events: &str) -> Vec<String> {
         for event in events.split(", ") {
-            let words: Vec<&str> = event.split_whitespace().collect();
-            self.event(&words);
+            let tokens: Vec<&str> = event.split_whitespace().collect();
+            self.event(&tokens);
         }
         self.settle();
         let shown = self.overview();
@@ -90,8 +90,8 @@ impl World {
         std::mem::take(&mut self.log)
     }
 
-    fn event(&mut self, words: &[&str]) {
-        match *words {
+    fn event(&mut self, tokens: &[&str]) {
+        match *tokens {
             ["up", server] => self.up(server.into()),
             ["gone", server] => {
                 let server = ServerName::from(server);
@@ -103,7 +103,7 @@ impl World {
             }
             ["standby", server, ref how @ ..] => {
                 self.raise_level();
-                let minutes = how.iter().find_map(|word| word.strip_suffix("min")?.parse::<u64>().ok());
+                let minutes = how.iter().find_map(|token| token.strip_suffix("min")?.parse::<u64>().ok());
                 let until = minutes.map(|minutes| WallTime(self.now + minutes * 60_000));
                 let force = how.contains(&"force");
                 self.operator(Command::ServerStandby { server: server.into(), until, force });
@@ -185,7 +185,7 @@ impl World {
                 assert!(self.stuck.remove(&unit), "{unit} stops by itself");
                 self.stop(&unit, &ownership);
             }
-            _ => panic!("what is {words:?}?"),
+            _ => panic!("what is {tokens:?}?"),
         }
     }
 
@@ -208,9 +208,9 @@ impl World {
         let up = |name: &&ServerName| self.state.presence(name).is_some_and(|presence| presence.up);
         let fit: BTreeSet<ServerName> = self.state.servers.keys().filter(up).cloned().collect();
         let input = Input { state: &self.state, fit: &fit, since_start: Duration::from_secs(3600) };
-        let said = report(&input, unit).unwrap();
-        self.log.push(format!("explain {unit}: {}", said.place));
-        self.log.extend(said.servers.iter().map(|(server, how)| format!("explain {server}: {how}")));
+        let explanation = report(&input, unit).unwrap();
+        self.log.push(format!("explain {unit}: {}", explanation.place));
+        self.log.extend(explanation.servers.iter().map(|(server, how)| format!("explain {server}: {how}")));
     }
 
     /// Raises the cluster to the newest feature level.
@@ -274,19 +274,19 @@ impl World {
         decisions.extend(standby::over(&self.state, WallTime(self.now)));
         let mut applied = decisions.is_empty();
         for decision in &decisions {
-            let said = self.said(decision);
+            let description = self.describe(decision);
             let (reason, read) = (Some(decision.reason.clone()), decision.read.clone());
             let reply = self.propose(Author::Leader("kiki".into()), reason, read, decision.command.clone());
             if matches!(reply, Reply::Applied { .. }) {
                 applied = true;
-                self.log.push(format!("leader: {said}, because {}", decision.reason));
+                self.log.push(format!("leader: {description}, because {}", decision.reason));
             }
         }
         assert!(applied, "nothing of this can be applied: {decisions:#?}");
         !decisions.is_empty()
     }
 
-    fn said(&self, decision: &Decision) -> String {
+    fn describe(&self, decision: &Decision) -> String {
         match &decision.command {
             Command::Assign { group, server, .. } => format!("{group} starts on {server}"),
             Command::Release { group, to, .. } => {
@@ -396,14 +396,15 @@ impl World {
         let server = ownership.owner.unwrap_or_else(|| panic!("nobody runs {unit}"));
         let names: Vec<ResourceName> =
             entry.config.iter().flat_map(|config| config.value.resources.keys().cloned()).collect();
-        self.log.push(format!("{server}: {unit} {}", words(each)));
-        let said = ResourceReport { state: each, detail: String::new(), since: WallTime(self.now) };
+        self.log.push(format!("{server}: {unit} {}", state_text(each)));
+        let resource_report =
+            ResourceReport { state: each, detail: String::new(), since: WallTime(self.now) };
         let resource = names[0].clone();
         let report = GroupReport {
             epoch: ownership.epoch,
             server,
             state,
-            resources: names.into_iter().map(|name| (name, said.clone())).collect(),
+            resources: names.into_iter().map(|name| (name, resource_report.clone())).collect(),
             failed: failed.map(|kind| FailedResource { resource, kind, monitor: None }),
         };
         self.must(Command::Report { group: unit.clone(), report });
@@ -434,9 +435,9 @@ impl World {
     }
 
     fn must(&mut self, command: Command) {
-        let said = command.to_string();
+        let description = command.to_string();
         let reply = self.propose(Author::Operator("root".into()), None, Vec::new(), command);
-        assert!(matches!(reply, Reply::Applied { .. }), "{said}: {reply:?}\n{}", self.log.join("\n"));
+        assert!(matches!(reply, Reply::Applied { .. }), "{description}: {reply:?}\n{}", self.log.join("\n"));
     }
 
     fn ownership(&self, unit: &GroupName) -> Ownership {
@@ -479,7 +480,7 @@ impl World {
     }
 }
 
-fn words(state: ResourceState) -> &'static str {
+fn state_text(state: ResourceState) -> &'static str {
     match state {
         ResourceState::Online => "is online",
         ResourceState::Intermediate => "is intermediate",

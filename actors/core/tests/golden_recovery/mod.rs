@@ -49,9 +49,9 @@ fn folded(steps: Vec<String>) -> Vec<String> {
 
 #[test]
 fn every_scenario_ends_as_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recovery");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recovery");
     let mut wrong = Vec::new();
-    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     assert!(files.len() >= 12, "the scenarios are there");
     for file in files {

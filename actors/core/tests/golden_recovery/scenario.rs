@@ -28,8 +28,8 @@ pub fn read(head: &str) -> ClusterConfig {
     };
     let mut group = None;
     for line in head.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
-        let words: Vec<&str> = line.split([' ', ',']).filter(|word| !word.is_empty()).collect();
-        match words[..] {
+        let tokens: Vec<&str> = line.split([' ', ',']).filter(|token| !token.is_empty()).collect();
+        match tokens[..] {
             ["servers", ref names @ ..] => {
                 for (name, number) in names.iter().zip(1..) {
                     let server = ServerConfig {
@@ -60,13 +60,13 @@ pub fn read(head: &str) -> ClusterConfig {
     config
 }
 
-fn read_group(words: &[&str]) -> GroupConfig {
+fn read_group(tokens: &[&str]) -> GroupConfig {
     let mut group = GroupConfig::default();
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        match *word {
-            "failover" if words.next() == Some(&"manual") => group.failover = Automatic::Manual,
-            "failback" if words.next() == Some(&"auto") => group.failback = Automatic::Auto,
+    let mut tokens = tokens.iter();
+    while let Some(token) = tokens.next() {
+        match *token {
+            "failover" if tokens.next() == Some(&"manual") => group.failover = Automatic::Manual,
+            "failback" if tokens.next() == Some(&"auto") => group.failback = Automatic::Auto,
             server => group.servers.push(server.into()),
         }
     }
@@ -86,10 +86,10 @@ fn read_resource(kind: &str, rules: &[&str]) -> ResourceConfig {
         other => panic!("no kind {other:?}"),
     });
     for rule in rules.chunks(2) {
-        let [word, value] = rule else { panic!("{rule:?} has no value") };
+        let [token, value] = rule else { panic!("{rule:?} has no value") };
         let parts: Vec<&str> = value.split('/').collect();
         let seconds = |text: &str| Duration::from_secs(text.parse().unwrap());
-        match (*word, &parts[..]) {
+        match (*token, &parts[..]) {
             ("start", [retries, failovers, last]) => {
                 resource.on_start_failure = StartFailurePolicy {
                     retries: retries.parse().unwrap(),
@@ -115,12 +115,12 @@ fn read_resource(kind: &str, rules: &[&str]) -> ResourceConfig {
     resource
 }
 
-fn read_monitor(words: &[&str]) -> MonitorConfig {
-    let (target, numbers) = match words {
+fn read_monitor(tokens: &[&str]) -> MonitorConfig {
+    let (target, numbers) = match tokens {
         ["group", name, numbers] => (RecoveryTarget::Group((*name).into()), numbers),
         ["cluster", numbers] => (RecoveryTarget::Cluster, numbers),
         [name, numbers] => (RecoveryTarget::Resource((*name).into()), numbers),
-        _ => panic!("what does {words:?} mend?"),
+        _ => panic!("what does {tokens:?} mend?"),
     };
     let parts: Vec<&str> = numbers.split('/').collect();
     let [restarts, failovers, last] = parts[..] else { panic!("{numbers:?} is not three numbers") };
@@ -144,8 +144,8 @@ fn read_monitor(words: &[&str]) -> MonitorConfig {
     }
 }
 
-fn read_action(word: &str) -> FinalAction {
-    match word {
+fn read_action(token: &str) -> FinalAction {
+    match token {
         "none" => FinalAction::None,
         "stop" => FinalAction::Stop,
         "reboot" => FinalAction::StopAndReboot,

@@ -50,7 +50,7 @@ pub struct World {
     /// Resources whose configuration lets them start nowhere.
     misconfigured: BTreeSet<ResourceName>,
     /// Resources whose link is down.
-    dark: BTreeSet<Spot>,
+    link_down: BTreeSet<Spot>,
     log: Vec<String>,
 }
 
@@ -67,7 +67,7 @@ impl World {
             no_stop: BTreeSet::new(),
             once: BTreeSet::new(),
             misconfigured: BTreeSet::new(),
-            dark: BTreeSet::new(),
+            link_down: BTreeSet::new(),
             log: Vec::new(),
         };
         let servers: Vec<ServerName> = config.servers.keys().cloned().collect();
@@ -96,9 +96,9 @@ impl World {
 
     /// Runs one script line until the cluster settles; returns the output.
     pub fn play(&mut self, line: &str) -> Vec<String> {
-        let words: Vec<&str> = line.split_whitespace().collect();
+        let tokens: Vec<&str> = line.split_whitespace().collect();
         let spot = |resource: &str, server: &str| (ServerName::from(server), ResourceName::from(resource));
-        match words[..] {
+        match tokens[..] {
             ["the", "cluster", "starts"] => {
                 let servers: Vec<ServerName> = self.state.servers.keys().cloned().collect();
                 servers.iter().for_each(|server| self.boot(server));
@@ -154,7 +154,7 @@ impl World {
         std::mem::take(&mut self.log)
     }
 
-    fn say(&mut self, text: String) {
+    fn log_line(&mut self, text: String) {
         self.log.push(text);
     }
 
@@ -172,14 +172,14 @@ impl World {
 
     /// Nothing runs there any more; the leader notices once the lease has ended.
     fn lose_power(&mut self, server: &ServerName) {
-        self.go_dark(server);
+        self.power_off(server);
         let incarnation = self.state.presence(server).unwrap().incarnation;
         let reason = Reason::LeaseRanOut { silent: Duration::from_secs(4) };
         let command = Command::ServerGone { server: server.clone(), incarnation };
         self.propose_because(Author::Leader(server.clone()), command, Some(reason), Vec::new());
     }
 
-    fn go_dark(&mut self, server: &ServerName) {
+    fn power_off(&mut self, server: &ServerName) {
         self.powered.remove(server);
         self.lives.retain(|(on, _), _| on != server);
         self.operations.retain(|operation| operation.server != *server);
@@ -194,15 +194,15 @@ impl World {
     }
 
     fn cut(&mut self, spot: &Spot) {
-        self.dark.insert(spot.clone());
-        self.look_again(spot);
+        self.link_down.insert(spot.clone());
+        self.reprobe(spot);
         self.everywhere(spot.0.as_str(), || Event::Missing(spot.1.clone(), Some("no cable".into())));
     }
 
     /// Restores a link; resources that waited for it continue.
     fn plug(&mut self, spot: &Spot) {
-        self.dark.remove(spot);
-        self.look_again(spot);
+        self.link_down.remove(spot);
+        self.reprobe(spot);
         self.everywhere(spot.0.as_str(), || Event::Missing(spot.1.clone(), None));
         let pending = |life: &Life| {
             let mut resources = life.life.resources();
@@ -215,13 +215,14 @@ impl World {
     }
 
     /// A server that was asked keeps probing.
-    fn look_again(&mut self, (server, resource): &Spot) {
-        let what = self.dark.contains(&(server.clone(), resource.clone())).then(|| "no cable".to_owned());
-        let asked = self.state.lacking.iter().filter(|(group, lack)| {
+    fn reprobe(&mut self, (server, resource): &Spot) {
+        let what =
+            self.link_down.contains(&(server.clone(), resource.clone())).then(|| "no cable".to_owned());
+        let asked = self.state.lacking.iter().filter(|(group, report)| {
             let owner = self.state.groups[*group].ownership.value.owner.as_ref();
-            owner != Some(server) && lack.value.servers.contains_key(server)
+            owner != Some(server) && report.value.servers.contains_key(server)
         });
-        let asked: Vec<_> = asked.map(|(group, lack)| (group.clone(), lack.value.epoch)).collect();
+        let asked: Vec<_> = asked.map(|(group, report)| (group.clone(), report.value.epoch)).collect();
         for (group, epoch) in asked {
             let (resource, server, what) = (resource.clone(), server.clone(), what.clone());
             let by = Author::Server(server.clone());
@@ -230,28 +231,27 @@ impl World {
     }
 
     /// The other servers report whether they lack the same prerequisite.
-    fn look(&mut self) -> bool {
-        let current = self
-            .state
-            .lacking
-            .iter()
-            .filter(|(group, lack)| self.state.groups[*group].ownership.value.epoch == lack.value.epoch);
+    fn probe_prerequisites(&mut self) -> bool {
+        let current =
+            self.state.lacking.iter().filter(|(group, report)| {
+                self.state.groups[*group].ownership.value.epoch == report.value.epoch
+            });
         let mut asked = Vec::new();
-        for (group, lack) in current {
+        for (group, report) in current {
             let config = &self.state.groups[group].config.as_ref().unwrap().value;
             for server in config.servers.iter().filter(|server| self.powered.contains(*server)) {
-                if !lack.value.servers.contains_key(server) {
-                    asked.push((group.clone(), lack.value.clone(), server.clone()));
+                if !report.value.servers.contains_key(server) {
+                    asked.push((group.clone(), report.value.clone(), server.clone()));
                 }
             }
         }
-        let Some((group, lack, server)) = asked.into_iter().next() else { return false };
-        let (epoch, resource) = (lack.epoch, lack.resource);
-        let is_dark = self.dark.contains(&(server.clone(), resource.clone()));
-        let what = is_dark.then(|| "no cable".to_owned());
-        self.say(format!(
+        let Some((group, report, server)) = asked.into_iter().next() else { return false };
+        let (epoch, resource) = (report.epoch, report.resource);
+        let is_link_down = self.link_down.contains(&(server.clone(), resource.clone()));
+        let what = is_link_down.then(|| "no cable".to_owned());
+        self.log_line(format!(
             "{server}: {resource} would have {}",
-            if is_dark { "no cable" } else { "its cable" }
+            if is_link_down { "no cable" } else { "its cable" }
         ));
         self.propose(Author::Server(server.clone()), Command::Lacks { group, epoch, resource, server, what });
         true
@@ -293,7 +293,13 @@ impl World {
 
     fn settle(&mut self) {
         for _ in 0..500 {
-            if !(self.lead() || self.obey() || self.operate() || self.leave() || self.look() || self.wait()) {
+            if !(self.lead()
+                || self.obey()
+                || self.operate()
+                || self.leave()
+                || self.probe_prerequisites()
+                || self.wait())
+            {
                 return;
             }
         }
@@ -309,25 +315,25 @@ impl World {
             for one in withheld {
                 let text = format!("leader: {one}");
                 if !self.log.contains(&text) {
-                    self.say(text);
+                    self.log_line(text);
                 }
             }
         }
         for Decision { command, reason, read } in &decisions {
-            self.tell_decision(command, reason);
+            self.log_decision(command, reason);
             let leader = Author::Leader("leader".into());
             let reply = self.propose_because(leader, command.clone(), Some(reason.clone()), read.clone());
             assert!(matches!(reply, Reply::Applied { .. }), "{command}: {reply:?}");
             if let Command::Finally { action: FinalAction::Reset, group, .. } = command {
                 let owner = self.state.groups[group].ownership.value.owner.clone().unwrap();
-                self.say(format!("{owner} is reset, with all that ran"));
+                self.log_line(format!("{owner} is reset, with all that ran"));
                 self.lose_power(&owner);
             }
         }
         !decisions.is_empty()
     }
 
-    fn tell_decision(&mut self, command: &Command, reason: &Reason) {
+    fn log_decision(&mut self, command: &Command, reason: &Reason) {
         let owner = |group| self.state.groups[group].ownership.value.owner.clone().unwrap();
         let text = match command {
             Command::Release { group, to, .. } => {
@@ -352,7 +358,7 @@ impl World {
             }
             other => format!("leader: {other}"),
         };
-        self.say(format!("{text}, because {reason}"));
+        self.log_line(format!("{text}, because {reason}"));
     }
 
     /// The owners apply the registry: each ownership has a lifecycle, which is notified of its release.
@@ -400,13 +406,13 @@ impl World {
             return false;
         };
         let spot = (server.clone(), resource.clone());
-        if start && self.dark.contains(&spot) {
-            self.say(format!("{server}: start {resource} waits"));
+        if start && self.link_down.contains(&spot) {
+            self.log_line(format!("{server}: start {resource} waits"));
             self.event(&server, &group, Event::Missing(resource, Some("no cable".into())));
             return true;
         }
         if start && self.misconfigured.contains(&resource) {
-            self.say(format!("{server}: start {resource} is refused"));
+            self.log_line(format!("{server}: start {resource} is refused"));
             self.event(&server, &group, Event::Misconfigured(resource, "exit code 6".into()));
             return true;
         }
@@ -415,17 +421,17 @@ impl World {
             self.no_stop.remove(&spot);
         }
         let verb = if start { "start" } else { "stop" };
-        self.say(format!("{server}: {verb} {resource}{}", if fails { " fails" } else { "" }));
-        let place = (server.clone(), group.clone(), resource.clone());
+        self.log_line(format!("{server}: {verb} {resource}{}", if fails { " fails" } else { "" }));
+        let key = (server.clone(), group.clone(), resource.clone());
         let event = match (start, fails) {
             (true, true) => Event::StartFailed(resource, "exit code 1".into()),
             (false, true) => Event::StopFailed(resource, "exit code 1".into()),
             (true, false) => {
-                self.running.insert(place);
+                self.running.insert(key);
                 Event::Started(resource)
             }
             (false, false) => {
-                self.running.remove(&place);
+                self.running.remove(&key);
                 Event::Stopped(resource)
             }
         };
@@ -443,8 +449,8 @@ impl World {
         });
         let Some(server) = leaving.cloned() else { return false };
         let ServerMode::Leaving(after) = self.state.presence(&server).unwrap().mode else { return false };
-        self.say(format!("{server} has stopped, then: {after:?}"));
-        self.go_dark(&server);
+        self.log_line(format!("{server} has stopped, then: {after:?}"));
+        self.power_off(&server);
         let incarnation = self.state.presence(&server).unwrap().incarnation;
         self.propose(Author::Server(server.clone()), Command::ServerStopped { server, incarnation });
         true
@@ -476,16 +482,16 @@ impl World {
                 Command::CountRetry { group, epoch, resource, server, kind }
             }
             Action::CountRestart { monitor, resource } => {
-                self.say(format!("{server}: {monitor} has {resource} restarted"));
+                self.log_line(format!("{server}: {monitor} has {resource} restarted"));
                 Command::CountRestart { group, epoch, monitor, resource, server }
             }
             Action::Steady { resource, monitors } => {
                 let names: String = monitors.iter().map(|monitor| format!(" and {monitor}")).collect();
-                self.say(format!("{server}: the counters of {resource}{names} start again"));
+                self.log_line(format!("{server}: the counters of {resource}{names} start again"));
                 Command::Steady { group, epoch, resource, monitors }
             }
             Action::ClimbAnew(resource) => {
-                self.say(format!("{server}: {resource} is tried again on every server"));
+                self.log_line(format!("{server}: {resource} is tried again on every server"));
                 Command::ClimbAnew { group, epoch, resource }
             }
             Action::Lacks(resource, what) => Command::Lacks { group, epoch, resource, server, what },

@@ -280,8 +280,8 @@ pub fn objects(state: &State) -> BTreeMap<Key, (Revision, String)> {
     state.keys().into_iter().map(|key| (key.clone(), (state.revision_of(&key), show(&key)))).collect()
 }
 
-/// Plays the steps from an initialised registry of three servers, and hands each change to `look`.
-pub fn play(steps: &[Step], mut look: impl FnMut(&State, &Proposal, &Reply, &State)) -> State {
+/// Plays the steps from an initialised registry of three servers, and hands each change to `inspect`.
+pub fn play(steps: &[Step], mut inspect: impl FnMut(&State, &Proposal, &Reply, &State)) -> State {
     let mut state = State::default();
     let first = Command::Initialise {
         lineage: Lineage::new("a"),
@@ -314,7 +314,7 @@ pub fn play(steps: &[Step], mut look: impl FnMut(&State, &Proposal, &Reply, &Sta
         let proposal = proposal(&state, step, now);
         let before = state.clone();
         let reply = apply(&mut state, &proposal);
-        look(&before, &proposal, &reply, &state);
+        inspect(&before, &proposal, &reply, &state);
     }
     state
 }

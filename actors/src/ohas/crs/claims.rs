@@ -64,7 +64,7 @@ pub enum ConfineError {
 /// still act on them.
 #[derive(Default)]
 pub struct Claims {
-    here: Mutex<BTreeMap<ClaimId, Option<Timestamp>>>,
+    local: Mutex<BTreeMap<ClaimId, Option<Timestamp>>>,
     /// Expiry of the latest grant made by [`Claims::renew`]. Locked only while `here` is.
     renewed: Mutex<BTreeMap<ClaimId, Timestamp>>,
     pub(crate) jobs: OnceLock<Arc<dyn Jobs>>,
@@ -72,8 +72,8 @@ pub struct Claims {
 }
 
 impl Claims {
-    pub(super) fn here(&self) -> MutexGuard<'_, BTreeMap<ClaimId, Option<Timestamp>>> {
-        self.here.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn local(&self) -> MutexGuard<'_, BTreeMap<ClaimId, Option<Timestamp>>> {
+        self.local.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn renewed(&self) -> MutexGuard<'_, BTreeMap<ClaimId, Timestamp>> {
@@ -88,30 +88,31 @@ impl Claims {
         self: &Arc<Self>,
         context: &Arc<Context>,
         by: Author,
-        place: ClaimTarget,
-        says: String,
+        target: ClaimTarget,
+        description: String,
         near: bool,
     ) -> Result<ClaimSession, RegistryError> {
         let incarnation = context.options.incarnation;
-        until_presented(context, incarnation).await?;
+        until_registered(context, incarnation).await?;
         let id = ClaimId(rand::random());
-        self.here().insert(id, None);
+        self.local().insert(id, None);
         let mut stay = ClaimSession {
             context: context.clone(),
             claims: self.clone(),
             registry: context.registry.subscribe(),
-            place: place.clone(),
+            target: target.clone(),
             id,
             near,
-            promised: None,
-            told: None,
+            granted_until: None,
+            last_sent: None,
         };
         let server = context.me().clone();
-        let command =
-            Command::Claim { command: ClaimCommand::Enter { place, id, server, incarnation, says } };
+        let command = Command::Claim {
+            command: ClaimCommand::Enter { place: target, id, server, incarnation, says: description },
+        };
         let accepted = propose(context, by.clone(), command, None, Vec::new()).await?;
-        if !near && matches!(stay.place, ClaimTarget::Lock(_)) {
-            pin(context, by, stay.place.clone(), id).await?;
+        if !near && matches!(stay.target, ClaimTarget::Lock(_)) {
+            pin(context, by, stay.target.clone(), id).await?;
         }
         let applied = stay.registry.wait_for(|registry| registry.revision >= accepted.revision).await;
         applied.map_err(|_| RegistryError::NoQuorum("this node is shutting down".to_owned()))?;
@@ -123,24 +124,20 @@ impl Claims {
     /// # Errors
     /// Refused unless the claim holds its lock.
     pub fn renew(&self, context: &Context, id: ClaimId) -> Result<Duration, RegistryError> {
-        self.promise(context, id).map(|(_, _, span)| span)
+        self.grant(context, id).map(|(_, _, span)| span)
     }
 
-    fn promise(
-        &self,
-        context: &Context,
-        id: ClaimId,
-    ) -> Result<(ClaimTarget, Epoch, Duration), RegistryError> {
+    fn grant(&self, context: &Context, id: ClaimId) -> Result<(ClaimTarget, Epoch, Duration), RegistryError> {
         let registry = context.state();
-        let place = place_of(context, &registry, id)?;
+        let target = target_of(context, &registry, id)?;
         let (now, lease) = (context.ports.clock.now(), *context.lease.borrow());
-        let word = standing(context, &registry, &place, id).word(true, lease, now);
-        let here = self.here();
-        let (ClaimStatus::Yours { token: Some(token), span }, Some(None)) = (word, here.get(&id)) else {
-            return Err(over());
+        let status = position_of(context, &registry, &target, id).word(true, lease, now);
+        let here = self.local();
+        let (ClaimStatus::Yours { token: Some(token), span }, Some(None)) = (status, here.get(&id)) else {
+            return Err(claim_over());
         };
         self.renewed().insert(id, now + span);
-        Ok((place, token, span))
+        Ok((target, token, span))
     }
 
     /// Ties a job to a held lock: the lock passes on only when the job is gone. `process` is `None` for a caller whose
@@ -155,12 +152,12 @@ impl Claims {
         id: ClaimId,
         process: Option<JobProcess>,
     ) -> Result<bool, ConfineError> {
-        let (place, token, _) = self.promise(context, id)?;
-        pin(context, by, place, id).await?;
+        let (target, token, _) = self.grant(context, id)?;
+        pin(context, by, target, id).await?;
         let (Some(jobs), Some(process)) = (self.jobs.get(), process) else { return Ok(false) };
         let guarded = jobs.confine(id, token, process).await.map_err(ConfineError::Process)?;
         // The claim may have been released meanwhile, while it had no job to end.
-        if let Err(lost) = self.promise(context, id) {
+        if let Err(lost) = self.grant(context, id) {
             jobs.end(id).await.map_err(ConfineError::Process)?;
             return Err(lost.into());
         }
@@ -186,29 +183,29 @@ impl Claims {
         id: ClaimId,
     ) -> Result<Accepted, RegistryError> {
         let registry = context.state();
-        let place = place_of(context, &registry, id)?;
+        let target = target_of(context, &registry, id)?;
         let ended = self.end_job(id).await;
         ended.map_err(|why| {
-            RegistryError::Unclear(format!("{place} stays held until its job is gone: {why}"))
+            RegistryError::Unclear(format!("{target} stays held until its job is gone: {why}"))
         })?;
-        let command = Command::Claim { command: ClaimCommand::Leave { place, id } };
+        let command = Command::Claim { command: ClaimCommand::Leave { place: target, id } };
         propose(context, by, command, None, Vec::new()).await
     }
 }
 
-fn over() -> RegistryError {
+fn claim_over() -> RegistryError {
     RegistryError::Refused(Refusal::Claim(ClaimRefusal::Over))
 }
 
-fn place_of(context: &Context, registry: &Registry, id: ClaimId) -> Result<ClaimTarget, RegistryError> {
+fn target_of(context: &Context, registry: &Registry, id: ClaimId) -> Result<ClaimTarget, RegistryError> {
     let found = registry.claims.all().find(|(_, claim)| claim.id == id && claim.server == *context.me());
-    found.map(|(place, _)| place).ok_or_else(over)
+    found.map(|(target, _)| target).ok_or_else(claim_over)
 }
 
-fn standing(context: &Context, registry: &Registry, place: &ClaimTarget, id: ClaimId) -> ClaimPosition {
+fn position_of(context: &Context, registry: &Registry, target: &ClaimTarget, id: ClaimId) -> ClaimPosition {
     // A leaving server notifies its clients first.
     match leaving::decide(registry, context.me()) {
-        Leave::Stays => registry.claims.standing(place, id),
+        Leave::Stays => registry.claims.standing(target, id),
         Leave::Waits(_) | Leave::Goes(_) => ClaimPosition::Nowhere,
     }
 }
@@ -217,20 +214,20 @@ fn standing(context: &Context, registry: &Registry, place: &ClaimTarget, id: Cla
 async fn pin(
     context: &Arc<Context>,
     by: Author,
-    place: ClaimTarget,
+    target: ClaimTarget,
     id: ClaimId,
 ) -> Result<(), RegistryError> {
     if context.state().claims.pinned.contains(&id) {
         return Ok(());
     }
-    let command = Command::Claim { command: ClaimCommand::Pin { place, id } };
+    let command = Command::Claim { command: ClaimCommand::Pin { place: target, id } };
     match propose(context, by, command, None, Vec::new()).await {
         Ok(_) | Err(RegistryError::Refused(Refusal::NotYet { .. })) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-async fn until_presented(context: &Context, incarnation: Incarnation) -> Result<(), RegistryError> {
+async fn until_registered(context: &Context, incarnation: Incarnation) -> Result<(), RegistryError> {
     let mut presented = context.incarnation.subscribe();
     let known = timeout(REGISTRATION_TIMEOUT, presented.wait_for(|known| *known == incarnation)).await;
     match known {
@@ -252,12 +249,12 @@ pub struct ClaimSession {
     context: Arc<Context>,
     claims: Arc<Claims>,
     registry: watch::Receiver<Arc<Registry>>,
-    place: ClaimTarget,
+    target: ClaimTarget,
     id: ClaimId,
     near: bool,
     /// Expiry of the latest grant sent to the client.
-    promised: Option<Timestamp>,
-    told: Option<(ClaimUpdate, Timestamp)>,
+    granted_until: Option<Timestamp>,
+    last_sent: Option<(ClaimUpdate, Timestamp)>,
 }
 
 impl ClaimSession {
@@ -272,12 +269,12 @@ impl ClaimSession {
         loop {
             let (claimed, now) = self.evaluate_claim();
             let again = self.context.timing().lease / 4;
-            let due = match &self.told {
-                Some((told, at)) if is_same(told, &claimed) => {
+            let due = match &self.last_sent {
+                Some((sent, at)) if is_same(sent, &claimed) => {
                     // Grants are short while the lease waits for an election, and must be extended before
                     // they expire.
                     let promised =
-                        if let ClaimStatus::Yours { span, .. } = told.word { span } else { Duration::MAX };
+                        if let ClaimStatus::Yours { span, .. } = sent.word { span } else { Duration::MAX };
                     again.min(promised / 3).max(MIN_UPDATE_INTERVAL).saturating_sub(now.since(*at))
                 }
                 _ => Duration::ZERO,
@@ -300,22 +297,22 @@ impl ClaimSession {
     fn evaluate_claim(&mut self) -> (ClaimUpdate, Timestamp) {
         let registry = self.registry.borrow_and_update().clone();
         let (now, lease) = (self.context.ports.clock.now(), *self.context.lease.borrow());
-        let standing = standing(&self.context, &registry, &self.place, self.id);
-        let word = standing.word(self.promised.is_some(), lease, now);
-        (ClaimUpdate { word, all: self.visible_claims(&registry) }, now)
+        let position = position_of(&self.context, &registry, &self.target, self.id);
+        let status = position.word(self.granted_until.is_some(), lease, now);
+        (ClaimUpdate { word: status, all: self.visible_claims(&registry) }, now)
     }
 
     fn record_report(&mut self, claimed: ClaimUpdate, now: Timestamp) -> ClaimUpdate {
         if let ClaimStatus::Yours { span, .. } = claimed.word {
-            self.promised = Some(now + span);
+            self.granted_until = Some(now + span);
         }
-        self.told = Some((claimed.clone(), now));
+        self.last_sent = Some((claimed.clone(), now));
         claimed
     }
 
     fn visible_claims(&self, registry: &Registry) -> Vec<Claim> {
-        let all = registry.claims.at(&self.place);
-        let behind = match self.place {
+        let all = registry.claims.at(&self.target);
+        let behind = match self.target {
             ClaimTarget::Crew(_) => all.len(),
             ClaimTarget::Lock(_) => all.iter().position(|claim| claim.id == self.id).map_or(0, |at| at + 1),
         };
@@ -324,12 +321,12 @@ impl ClaimSession {
 }
 
 /// Compares two updates, ignoring the duration of the grant.
-fn is_same(told: &ClaimUpdate, now: &ClaimUpdate) -> bool {
-    let words = match (told.word, now.word) {
+fn is_same(sent: &ClaimUpdate, now: &ClaimUpdate) -> bool {
+    let same_status = match (sent.word, now.word) {
         (ClaimStatus::Yours { token: before, .. }, ClaimStatus::Yours { token, .. }) => before == token,
-        (before, word) => before == word,
+        (before, status) => before == status,
     };
-    words && told.all == now.all
+    same_status && sent.all == now.all
 }
 
 impl Drop for ClaimSession {
@@ -338,10 +335,10 @@ impl Drop for ClaimSession {
         // then needs time to stop, as the guard does, and so does a holder that was notified of losing its
         // claim.
         let timing = self.context.timing();
-        let is_lost = matches!(&self.told, Some((ClaimUpdate { word: ClaimStatus::Lost, .. }, _)));
+        let is_lost = matches!(&self.last_sent, Some((ClaimUpdate { word: ClaimStatus::Lost, .. }, _)));
         let stopped = self.context.ports.clock.now() + timing.guard_budget;
-        let mut here = self.claims.here();
-        let promised = self.promised.max(self.claims.renewed().remove(&self.id)).filter(|_| !self.near);
+        let mut here = self.claims.local();
+        let promised = self.granted_until.max(self.claims.renewed().remove(&self.id)).filter(|_| !self.near);
         let expired = promised.map(|end| end + timing.guard_budget + timing.clock_margin);
         if let Some(until) = here.get_mut(&self.id) {
             *until = Some(expired.max(is_lost.then_some(stopped)).unwrap_or_default());

@@ -36,14 +36,14 @@ pub struct ClaimsActor;
 pub struct State {
     context: Arc<Context>,
     claims: Arc<Claims>,
-    under_way: BTreeSet<ClaimId>,
+    in_flight: BTreeSet<ClaimId>,
     /// The claims whose job was reported as not ending.
     reported: BTreeSet<ClaimId>,
     /// When this actor started, and the lease that the guard held then. They bound the grants of earlier
     /// nodes.
     started: (Timestamp, Option<Timestamp>),
     /// Armed while any release is pending.
-    again: Alarm,
+    retry: Alarm,
     _follow: TaskGuard,
 }
 
@@ -62,8 +62,8 @@ impl Actor for ClaimsActor {
         let again = Alarm::of(me, || ClaimsMsg::Look);
         again.set(Some(Duration::ZERO));
         let started = (context.ports.clock.now(), context.ports.guard.lease_end());
-        let (under_way, reported) = (BTreeSet::new(), BTreeSet::new());
-        Ok(State { context, claims, under_way, reported, started, again, _follow: follow })
+        let (in_flight, reported) = (BTreeSet::new(), BTreeSet::new());
+        Ok(State { context, claims, in_flight, reported, started, retry: again, _follow: follow })
     }
 
     async fn handle(
@@ -76,11 +76,11 @@ impl Actor for ClaimsActor {
             ClaimsMsg::Look => state.reconcile(&me),
             // A failed release is retried at the next pass.
             ClaimsMsg::Done(id) => {
-                state.under_way.remove(&id);
+                state.in_flight.remove(&id);
                 state.reported.remove(&id);
             }
             ClaimsMsg::JobLeft(id, why) => {
-                state.under_way.remove(&id);
+                state.in_flight.remove(&id);
                 if state.reported.insert(id) {
                     tracing::warn!(claim = %id, why, "a lock stays held until its job is gone");
                 }
@@ -92,7 +92,7 @@ impl Actor for ClaimsActor {
 
 impl State {
     /// When every holder that an earlier node of this server served has stopped, if it keeps to its deadline.
-    fn earlier_promises_end(&self) -> Timestamp {
+    fn earlier_grants_end(&self) -> Timestamp {
         let (timing, (started, guarded)) = (self.context.timing(), self.started);
         let lease_end = (started + timing.lease).max(guarded.unwrap_or_default());
         lease_end + timing.guard_budget + timing.clock_margin
@@ -105,19 +105,19 @@ impl State {
         let inherited = registry.claims.inherited(node.0, *self.context.incarnation.borrow());
         let has_inherited = !registry.claims.inherited(node.0, node.1).is_empty();
         let mut left_behind = {
-            let mut here = self.claims.here();
+            let mut here = self.claims.local();
             let left_behind = registry.claims.left_behind(node, &here, now);
             // A claim that reaches the registry after this has no owner, and is released too.
             here.retain(|_, until| until.is_none_or(|until| now < until));
             let waits = has_inherited || !left_behind.is_empty() || here.values().any(Option::is_some);
-            self.again.set(waits.then(|| self.context.timing().path_lost));
+            self.retry.set(waits.then(|| self.context.timing().path_lost));
             left_behind
         };
-        if now >= self.earlier_promises_end() {
+        if now >= self.earlier_grants_end() {
             left_behind.extend(inherited);
         }
-        for (place, id) in left_behind {
-            if !self.under_way.insert(id) {
+        for (target, id) in left_behind {
+            if !self.in_flight.insert(id) {
                 continue;
             }
             let (context, claims, me) = (self.context.clone(), self.claims.clone(), me.clone());
@@ -127,7 +127,7 @@ impl State {
                     return;
                 }
                 let author = Author::Server(context.me().clone());
-                let command = Command::Claim { command: ClaimCommand::Leave { place, id } };
+                let command = Command::Claim { command: ClaimCommand::Leave { place: target, id } };
                 if let Err(error) = propose(&context, author, command, None, Vec::new()).await {
                     tracing::debug!(%error, "cannot release a claim yet");
                 }

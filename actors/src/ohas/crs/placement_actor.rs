@@ -45,11 +45,11 @@ pub struct PlacementActor;
 
 pub struct State {
     context: Arc<Context>,
-    under_way: BTreeMap<String, Command>,
+    in_flight: BTreeMap<String, Command>,
     /// Subjects for which a different decision was made while a proposal was in flight.
-    overtaken: BTreeSet<String>,
+    superseded: BTreeSet<String>,
     /// The input of the last round, to coalesce bursts of changes.
-    seen: Option<LastInput>,
+    last_input: Option<LastInput>,
     /// The withheld final actions already reported.
     withheld: Vec<WithheldFinalAction>,
     _follow: [TaskGuard; 3],
@@ -72,9 +72,9 @@ impl Actor for PlacementActor {
         ];
         Ok(State {
             context,
-            under_way: BTreeMap::new(),
-            overtaken: BTreeSet::new(),
-            seen: None,
+            in_flight: BTreeMap::new(),
+            superseded: BTreeSet::new(),
+            last_input: None,
             withheld: Vec::new(),
             _follow: follow,
         })
@@ -87,27 +87,34 @@ impl Actor for PlacementActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         if let PlacementMsg::Done { what, failed } = message {
-            state.under_way.remove(&what);
-            if !(state.overtaken.remove(&what) || failed) {
+            state.in_flight.remove(&what);
+            if !(state.superseded.remove(&what) || failed) {
                 return Ok(());
             }
-            state.seen = None;
+            state.last_input = None;
         }
         let Some(leading) = state.context.leading.borrow().clone() else { return Ok(()) };
         let (registry, now) = (state.context.state(), state.context.ports.clock.now());
-        if state.seen.as_ref().is_some_and(|seen| seen.is(&registry, &leading, now)) {
+        if state.last_input.as_ref().is_some_and(|seen| seen.is_current(&registry, &leading, now)) {
             return Ok(());
         }
         let until = now + state.context.timing().detect / 2;
-        state.seen = Some(LastInput { registry: registry.clone(), leading: leading.clone(), until });
+        state.last_input = Some(LastInput { registry: registry.clone(), leading: leading.clone(), until });
         let since_start = now.since(leading.since);
         let Leadership { fit, resting, .. } = &leading;
         let (decisions, withheld) = decide_damped(&Input { state: &registry, fit, since_start }, resting);
         state.report_withheld(withheld);
         // A decision in flight recurs until it is applied; journal it only once.
-        if decisions.iter().any(|decision| !state.under_way.contains_key(&subject(&decision.command))) {
+        if decisions.iter().any(|decision| !state.in_flight.contains_key(&subject(&decision.command))) {
             let at = state.context.ports.clock.wall();
-            state.context.journal.keep_damped(at, &registry, fit, resting, since_start, decisions.clone());
+            state.context.journal.record_with_damped(
+                at,
+                &registry,
+                fit,
+                resting,
+                since_start,
+                decisions.clone(),
+            );
         }
         let wall = state.context.ports.clock.wall();
         let over = standby::over(&registry, wall).into_iter().chain(suspension::over(&registry, wall));
@@ -127,7 +134,7 @@ struct LastInput {
 }
 
 impl LastInput {
-    fn is(&self, registry: &Arc<Registry>, leading: &Leadership, now: Timestamp) -> bool {
+    fn is_current(&self, registry: &Arc<Registry>, leading: &Leadership, now: Timestamp) -> bool {
         Arc::ptr_eq(&self.registry, registry) && self.leading == *leading && now < self.until
     }
 }
@@ -145,13 +152,13 @@ impl State {
 
     fn perform(&mut self, me: &ActorRef<PlacementMsg>, decision: Decision) {
         let what = subject(&decision.command);
-        if let Some(before) = self.under_way.get(&what) {
+        if let Some(before) = self.in_flight.get(&what) {
             if *before != decision.command {
-                self.overtaken.insert(what);
+                self.superseded.insert(what);
             }
             return;
         }
-        self.under_way.insert(what.clone(), decision.command.clone());
+        self.in_flight.insert(what.clone(), decision.command.clone());
         let (context, me) = (self.context.clone(), me.clone());
         tokio::spawn(async move {
             let author = Author::Leader(context.me().clone());

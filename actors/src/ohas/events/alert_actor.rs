@@ -55,7 +55,7 @@ pub struct AlertActor;
 pub struct State {
     context: Arc<Context>,
     /// Alerts being held back.
-    unripe: BTreeMap<ActiveCondition, TaskGuard>,
+    delayed: BTreeMap<ActiveCondition, TaskGuard>,
     busy: bool,
     _follow: [TaskGuard; 3],
 }
@@ -73,9 +73,9 @@ impl Actor for AlertActor {
         let follow = [
             TaskGuard::events(context.events.subscribe(), me.clone(), AlertMsg::Heard),
             TaskGuard::beats(context.born, RETRY_INTERVAL, me.clone(), || AlertMsg::Look),
-            TaskGuard::task(keep(context.clone(), me)),
+            TaskGuard::task(persist_queue(context.clone(), me)),
         ];
-        Ok(State { context, unripe: BTreeMap::new(), busy: false, _follow: follow })
+        Ok(State { context, delayed: BTreeMap::new(), busy: false, _follow: follow })
     }
 
     async fn handle(
@@ -86,15 +86,15 @@ impl Actor for AlertActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             AlertMsg::Heard(event) => state.on_event(&me, &event),
-            AlertMsg::Left(alerts) => state.change(|waiting| {
+            AlertMsg::Left(alerts) => state.change_queue(|waiting| {
                 alerts.into_iter().rev().for_each(|alert| waiting.push_front(alert));
             }),
             AlertMsg::Ripe(alert, other) => {
                 if let Some(lasting) = alert.lasting() {
-                    state.unripe.remove(&lasting);
+                    state.delayed.remove(&lasting);
                 }
                 if !state.is_down(&other) {
-                    state.change(|waiting| waiting.push_back(alert));
+                    state.change_queue(|waiting| waiting.push_back(alert));
                 }
             }
             AlertMsg::Look => {}
@@ -103,7 +103,7 @@ impl Actor for AlertActor {
                 if !settled {
                     return Ok(()); // retried at the next interval
                 }
-                state.change(|waiting| drop(waiting.pop_front()));
+                state.change_queue(|waiting| drop(waiting.pop_front()));
             }
         }
         state.propose_next_alert(&me);
@@ -119,7 +119,7 @@ impl State {
         }
         let Some((alert, other)) = of_event(*at, server, kind, object, text) else { return };
         if let Some(lasting) = alert.lasting() {
-            let ended_soon = alert.over && self.unripe.remove(&lasting).is_some();
+            let ended_soon = alert.over && self.delayed.remove(&lasting).is_some();
             let waits =
                 self.context.alerts.borrow().iter().any(|one| one.lasting().as_ref() == Some(&lasting));
             let is_known = waits || self.context.state().alerts.lasting.contains(&lasting);
@@ -132,11 +132,11 @@ impl State {
                     tokio::time::sleep(pause).await;
                     let _ = me.cast(AlertMsg::Ripe(alert, other)); // it ends with the actor
                 });
-                self.unripe.insert(lasting, ripens);
+                self.delayed.insert(lasting, ripens);
                 return;
             }
         }
-        self.change(|waiting| waiting.push_back(alert));
+        self.change_queue(|waiting| waiting.push_back(alert));
     }
 
     /// All paths to a server that is down are lost, and need no alerts of their own.
@@ -147,10 +147,10 @@ impl State {
         runs_groups && !registry.presence(server).is_some_and(|presence| presence.up)
     }
 
-    fn change(&self, change: impl FnOnce(&mut VecDeque<Alert>)) {
+    fn change_queue(&self, change_queue: impl FnOnce(&mut VecDeque<Alert>)) {
         self.context.alerts.send_if_modified(|waiting| {
             let before = waiting.len();
-            change(waiting);
+            change_queue(waiting);
             while waiting.len() > MAX_QUEUED {
                 waiting.pop_front();
             }
@@ -181,7 +181,7 @@ impl State {
 }
 
 /// Loads the queue that the previous node left, and persists it for the next one.
-async fn keep(context: Arc<Context>, me: ActorRef<AlertMsg>) {
+async fn persist_queue(context: Arc<Context>, me: ActorRef<AlertMsg>) {
     let Some(dir) = context.options.journal.clone() else { return };
     let mut waiting = context.alerts.subscribe();
     if waiting.borrow().is_empty() {
@@ -256,19 +256,19 @@ mod tests {
         mock::found(&context).await;
         all_read_everything(&context).await;
         mock::start(AlertActor, context.clone()).await;
-        let patience = context.timing().lease * (LEASES + 1) + RETRY_INTERVAL;
+        let delay = context.timing().lease * (LEASES + 1) + RETRY_INTERVAL;
         context.tell("path-lost", "path/lala/inter", "a moment");
         mock::settle().await;
         context.tell("path-normal", "path/lala/inter", "back");
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(delay).await;
         assert!(known(&context).is_empty());
         context.tell("path-lost", "path/lala/inter", "for good");
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(delay).await;
         assert_eq!(known(&context), ["for good"]);
         context.tell("path-lost", "path/lala/public", "with its server");
         let stopped = Command::ServerStopped { server: "lala".into(), incarnation: Incarnation(1) };
         mock::tell(&context, stopped).await.expect("it stops");
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(delay).await;
         assert_eq!(known(&context), ["for good"]);
     }
 }

@@ -18,7 +18,7 @@ pub struct EventActor;
 
 pub struct State {
     context: Arc<Context>,
-    told: Revision,
+    emitted: Revision,
     _registry: TaskGuard,
 }
 
@@ -32,9 +32,9 @@ impl Actor for EventActor {
         me: ActorRef<Changed>,
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
-        let told = context.state().revision;
+        let emitted = context.state().revision;
         let registry = TaskGuard::changes(context.registry.subscribe(), me, || Changed);
-        Ok(State { context, told, _registry: registry })
+        Ok(State { context, emitted, _registry: registry })
     }
 
     async fn handle(
@@ -46,9 +46,9 @@ impl Actor for EventActor {
         let registry = state.context.state();
         if state.context.incarnation.borrow().0 == 0 {
             // Changes from before this node registered are history, not events.
-            state.told = registry.revision;
+            state.emitted = registry.revision;
         }
-        for change in registry.history.iter().filter(|change| change.revision > state.told) {
+        for change in registry.history.iter().filter(|change| change.revision > state.emitted) {
             let event = Event::of(change, state.context.me(), state.context.ports.clock.now());
             // Log failures as warnings, so that they are easy to find afterwards.
             if noted(&registry, change).iter().any(Alert::is_bad_news) {
@@ -58,7 +58,7 @@ impl Actor for EventActor {
             }
             let _ = state.context.events.send(event); // there may be no subscriber
         }
-        state.told = registry.revision;
+        state.emitted = registry.revision;
         Ok(())
     }
 }
@@ -82,7 +82,7 @@ mod tests {
     fn a_lost_server_and_a_failover_are_bad_news_and_an_order_is_none() {
         let (web, epoch) = (GroupName::from("web"), Epoch(1));
         let mut registry = Registry::default();
-        let mut tell = |author, reason, command| {
+        let mut submit = |author, reason, command| {
             let (at, lineage) = (WallTime(1), registry.lineage.clone());
             let proposal = Proposal { id: None, author, at, lineage, read: Vec::new(), reason, command };
             let reply = apply(&mut registry, &proposal);
@@ -95,19 +95,19 @@ mod tests {
         let root = || Author::Operator("root".into());
         let by = || Author::Leader("kiki".into());
         let made = Command::Initialise { lineage, config, founder: founder.clone(), text: None };
-        assert!(!tell(root(), None, made));
+        assert!(!submit(root(), None, made));
         let started = Command::ServerStarted { server: founder.clone(), incarnation, boot };
-        assert!(!tell(Author::Server("kiki".into()), None, started));
+        assert!(!submit(Author::Server("kiki".into()), None, started));
         let assign =
             |epoch, event| Command::Assign { group: web.clone(), server: founder.clone(), epoch, event };
-        assert!(!tell(by(), Some(Reason::ClusterStarted), assign(epoch, StartEvent::Start)));
+        assert!(!submit(by(), Some(Reason::ClusterStarted), assign(epoch, StartEvent::Start)));
         let released = Command::Released { group: web.clone(), epoch, server: founder.clone() };
-        assert!(!tell(Author::Server("kiki".into()), None, released));
+        assert!(!submit(Author::Server("kiki".into()), None, released));
         let gone = || Some(Reason::ServerGone { server: "lala".into() });
-        assert!(tell(by(), gone(), assign(epoch.next(), StartEvent::Failover)));
+        assert!(submit(by(), gone(), assign(epoch.next(), StartEvent::Failover)));
         let silent = std::time::Duration::from_secs(1);
         let lost = Command::ServerGone { server: founder.clone(), incarnation };
-        assert!(tell(by(), Some(Reason::LeaseRanOut { silent }), lost));
+        assert!(submit(by(), Some(Reason::LeaseRanOut { silent }), lost));
     }
 
     #[tokio::test(start_paused = true)]

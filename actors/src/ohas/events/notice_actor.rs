@@ -39,8 +39,8 @@ pub struct NoticeActor;
 
 pub struct State {
     context: Arc<Context>,
-    couriers: BTreeMap<NotifyChannel, DeliveryQueue>,
-    _beats: TaskGuard,
+    queues: BTreeMap<NotifyChannel, DeliveryQueue>,
+    _ticks: TaskGuard,
 }
 
 impl Actor for NoticeActor {
@@ -54,7 +54,7 @@ impl Actor for NoticeActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let beats = TaskGuard::beats(context.born, POLL_INTERVAL, me, || NoticeMsg::Look);
-        Ok(State { context, couriers: BTreeMap::new(), _beats: beats })
+        Ok(State { context, queues: BTreeMap::new(), _ticks: beats })
     }
 
     async fn handle(
@@ -68,11 +68,11 @@ impl Actor for NoticeActor {
                 let (registry, leads) = (state.context.state(), state.context.leading.borrow().is_some());
                 for outlet in NotifyChannel::ALL {
                     let waits = leads && next(&registry, outlet).is_some();
-                    state.follow(&me, outlet, Event::Looked { waits });
+                    state.on_queue_event(&me, outlet, Event::Looked { waits });
                 }
             }
             NoticeMsg::Told(outlet, outcome) => {
-                state.follow(&me, outlet, outcome.map_or_else(Event::Failed, |()| Event::Sent));
+                state.on_queue_event(&me, outlet, outcome.map_or_else(Event::Failed, |()| Event::Sent));
                 let _ = me.cast(NoticeMsg::Look); // the next one may wait already
             }
         }
@@ -81,30 +81,30 @@ impl Actor for NoticeActor {
 }
 
 impl State {
-    fn follow(&mut self, me: &ActorRef<NoticeMsg>, outlet: NotifyChannel, event: Event) {
+    fn on_queue_event(&mut self, me: &ActorRef<NoticeMsg>, outlet: NotifyChannel, event: Event) {
         // Programs get each alert separately and immediately.
         let gather = if outlet == NotifyChannel::Programs { Duration::ZERO } else { GATHER };
         let now = self.context.ports.clock.now();
-        match self.couriers.entry(outlet).or_default().on(event, gather, now) {
+        match self.queues.entry(outlet).or_default().on(event, gather, now) {
             None => {}
             Some(Action::Send) => {
                 let (context, me) = (self.context.clone(), me.clone());
                 tokio::spawn(async move {
-                    let told = tell(&context, outlet).await;
-                    let _ = me.cast(NoticeMsg::Told(outlet, told)); // it may have ended
+                    let result = deliver(&context, outlet).await;
+                    let _ = me.cast(NoticeMsg::Told(outlet, result)); // it may have ended
                 });
             }
-            Some(Action::SayTrouble(why)) => say_trouble(&self.context, outlet, &why),
+            Some(Action::SayTrouble(why)) => emit_failure(&self.context, outlet, &why),
         }
     }
 }
 
-fn say_trouble(context: &Context, outlet: NotifyChannel, why: &str) {
+fn emit_failure(context: &Context, outlet: NotifyChannel, why: &str) {
     context.tell("not-told", format!("notify/{outlet}"), format!("notification by {outlet} failed: {why}"));
 }
 
 /// Delivers the pending notification, based on a linearizable read, and records the delivery.
-async fn tell(context: &Arc<Context>, outlet: NotifyChannel) -> Result<(), String> {
+async fn deliver(context: &Arc<Context>, outlet: NotifyChannel) -> Result<(), String> {
     // The previous leader may have delivered it already.
     let registry = read(context).await.map_err(|error| error.to_string())?;
     let (Some(message), Some(settings)) = (next(&registry, outlet), &registry.settings) else {
@@ -122,7 +122,7 @@ async fn tell(context: &Arc<Context>, outlet: NotifyChannel) -> Result<(), Strin
             }
         }
         // A program that failed may still have done its work, so it is not retried.
-        Err(why) if outlet == NotifyChannel::Programs => say_trouble(context, outlet, &why),
+        Err(why) if outlet == NotifyChannel::Programs => emit_failure(context, outlet, &why),
         Err(why) => return Err(why),
     }
     let mut noted = Ok(());
@@ -145,21 +145,21 @@ async fn send(
     outlet: NotifyChannel,
 ) -> Result<String, String> {
     let json = serde_json::to_string(message).map_err(|error| error.to_string())?;
-    let mut said = Ok(String::new());
-    for order in message.orders(settings, outlet, &json) {
-        let one = perform(context, &order).await;
+    let mut response = Ok(String::new());
+    for request in message.orders(settings, outlet, &json) {
+        let one = perform(context, &request).await;
         // Keep the first error.
-        said = said.and(one);
+        response = response.and(one);
     }
-    said
+    response
 }
 
-async fn perform(context: &Context, order: &ProbeRequest) -> Result<String, String> {
-    match context.ports.prober.look(order).await {
+async fn perform(context: &Context, request: &ProbeRequest) -> Result<String, String> {
+    match context.ports.prober.look(request).await {
         Ok(ProbeOutput { code: 0, first_line }) => Ok(first_line),
         Ok(ProbeOutput { code, first_line }) => {
             let program =
-                order.program.as_ref().map_or_else(String::new, |program| program.command.join(" "));
+                request.program.as_ref().map_or_else(String::new, |program| program.command.join(" "));
             Err(format!("{program} exited with code {code}: {first_line}"))
         }
         Err(error) => Err(error.to_string()),
@@ -204,13 +204,13 @@ mod tests {
 
     #[async_trait]
     impl Prober for Server {
-        async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
+        async fn look(&self, request: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
             let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             if inner.1 > 0 {
                 inner.1 -= 1;
                 return Err(ProbeError::Failed("it is down".into()));
             }
-            inner.0.push(order.what.text("subject").to_owned());
+            inner.0.push(request.what.text("subject").to_owned());
             Ok(ProbeOutput::default())
         }
     }

@@ -3,7 +3,7 @@
 use tasuki_core::mirror::{handshake::HandshakeRefusal, state::Note};
 
 /// The stable event kind, and the message.
-pub(super) fn words(note: &Note) -> (&'static str, String) {
+pub(super) fn kind_and_message(note: &Note) -> (&'static str, String) {
     match note {
         Note::Frozen(peer) => {
             ("mirror-frozen", format!("writes are blocked: the replica on {peer} is not responding"))
@@ -24,11 +24,11 @@ pub(super) fn words(note: &Note) -> (&'static str, String) {
         ),
         Note::Refused(peer, HandshakeRefusal::OtherWire(apart)) => {
             let older = if apart.is_secondary_older() { peer.as_str() } else { "this server" };
-            let said = format!(
+            let message = format!(
                 "TSK-1830: mirror protocol mismatch: this server supports {}, {peer} {}: upgrade {older}",
                 apart.theirs, apart.own
             );
-            ("mirror-refused", said)
+            ("mirror-refused", message)
         }
         Note::Refused(peer, why) => ("mirror-refused", format!("TSK-1806: {peer} refuses: {why}")),
         Note::DiskFailed(why) => {

@@ -98,8 +98,8 @@ impl MirrorsHandle {
     }
 
     fn path(&self, volume: &VolumeName) -> Result<Arc<dyn VolumePath>, MirrorError> {
-        let desk = self.volume_slot(volume)?;
-        let inner = desk.inner();
+        let volume_slot = self.volume_slot(volume)?;
+        let inner = volume_slot.inner();
         inner.open.as_ref().map(|(path, _)| path.clone()).ok_or_else(|| MirrorError::NotOpen {
             volume: volume.clone(),
             why: inner.problem.clone().unwrap_or_else(|| "it is being opened".into()),
@@ -118,9 +118,9 @@ impl MirrorsHandle {
     /// # Errors
     /// When there is no good replica or no disk, or this server is no longer the owner.
     pub async fn promote(&self, volume: &VolumeName, group_epoch: Epoch) -> Result<Promoted, MirrorError> {
-        let desk = self.volume_slot(volume)?;
+        let volume_slot = self.volume_slot(volume)?;
         let answer = {
-            let mut inner = desk.inner();
+            let mut inner = volume_slot.inner();
             if inner.closed {
                 return Err(MirrorError::Closed);
             }
@@ -129,7 +129,7 @@ impl MirrorsHandle {
             inner.promoting.push(send);
             answer
         };
-        desk.slot.cast(MirrorMsg::Wanted);
+        volume_slot.slot.cast(MirrorMsg::Wanted);
         answer.await.map_err(|_| MirrorError::Closed)?
     }
 
@@ -139,13 +139,13 @@ impl MirrorsHandle {
     /// # Errors
     /// When the node is stopping.
     pub async fn demote(&self, volume: &VolumeName) -> Result<(), MirrorError> {
-        let desk = match self.volume_slot(volume) {
-            Ok(desk) => desk,
+        let volume_slot = match self.volume_slot(volume) {
+            Ok(volume_slot) => volume_slot,
             Err(MirrorError::NoSuchVolume(_)) => return Ok(()), // nothing to demote
             Err(error) => return Err(error),
         };
         let answer = {
-            let mut inner = desk.inner();
+            let mut inner = volume_slot.inner();
             if inner.closed {
                 return Ok(());
             }
@@ -155,7 +155,7 @@ impl MirrorsHandle {
             inner.demoting.push(send);
             answer
         };
-        desk.slot.cast(MirrorMsg::Wanted);
+        volume_slot.slot.cast(MirrorMsg::Wanted);
         answer.await.map_err(|_| MirrorError::Closed)?
     }
 
@@ -168,16 +168,16 @@ impl MirrorsHandle {
     /// Resolves with the reason when a promoted volume's device becomes unusable.
     #[must_use]
     pub fn watch(&self, volume: &VolumeName) -> Option<oneshot::Receiver<String>> {
-        let desk = self.volume_slot(volume).ok()?;
-        let mut inner = desk.inner();
+        let volume_slot = self.volume_slot(volume).ok()?;
+        let mut inner = volume_slot.inner();
         let (_, device) = inner.up.clone()?;
         Some(inner.hand_out(device).ended)
     }
 
     /// Waits until the local replica is open or has failed to open. Returns at once if there is none.
     pub async fn settled(&self, volume: &VolumeName) {
-        if let Ok(desk) = self.volume_slot(volume) {
-            desk.settled().await;
+        if let Ok(volume_slot) = self.volume_slot(volume) {
+            volume_slot.settled().await;
         }
     }
 
@@ -185,8 +185,8 @@ impl MirrorsHandle {
     #[must_use]
     pub fn view(&self, volume: &VolumeName) -> Option<MirrorView> {
         let context = self.context.upgrade()?;
-        let desk = self.volume_slot(volume).ok()?;
-        Some(view(&context, volume, &desk))
+        let volume_slot = self.volume_slot(volume).ok()?;
+        Some(view(&context, volume, &volume_slot))
     }
 
     /// All volumes with a local replica.
@@ -195,16 +195,16 @@ impl MirrorsHandle {
         let Some((context, mirrors)) = self.context.upgrade().zip(self.mirrors.upgrade()) else {
             return Vec::new();
         };
-        mirrors.all_slots().iter().map(|(name, desk)| view(&context, name, desk)).collect()
+        mirrors.all_slots().iter().map(|(name, volume_slot)| view(&context, name, volume_slot)).collect()
     }
 
     /// Passes an operator's request to the primary.
     ///
     /// # Errors
     /// When this server is not the primary.
-    pub fn wish(&self, volume: &VolumeName, wish: ResyncRequest) -> Result<(), MirrorError> {
+    pub fn wish(&self, volume: &VolumeName, request: ResyncRequest) -> Result<(), MirrorError> {
         self.primary(volume)?;
-        self.volume_slot(volume)?.slot.cast(MirrorMsg::Wish(wish));
+        self.volume_slot(volume)?.slot.cast(MirrorMsg::Wish(request));
         Ok(())
     }
 
@@ -230,11 +230,11 @@ impl MirrorsHandle {
         let path = self.path(volume)?;
         let inner = self.volume_slot(volume)?;
         let peers = inner.inner().opened_as.as_ref().map(|opened| opened.rules.peers.clone());
-        let lacks = |peer: ServerName| {
+        let missing_spans = |peer: ServerName| {
             let spans = path.lacks(&peer);
             (peer, spans)
         };
-        Ok(peers.into_iter().flatten().map(lacks).collect())
+        Ok(peers.into_iter().flatten().map(missing_spans).collect())
     }
 
     /// Starts an online verification against `peer`. The result appears in the view.
@@ -254,16 +254,16 @@ impl MirrorsHandle {
     /// # Errors
     /// When this server is the primary, the registry counts this replica as good, or it cannot be opened.
     pub async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError> {
-        let desk = self.volume_slot(volume)?;
+        let volume_slot = self.volume_slot(volume)?;
         let (send, answer) = oneshot::channel();
         {
-            let mut inner = desk.inner();
+            let mut inner = volume_slot.inner();
             if inner.closed {
                 return Err(MirrorError::Closed);
             }
             inner.mending.push(send);
         }
-        desk.slot.cast(MirrorMsg::Mend);
+        volume_slot.slot.cast(MirrorMsg::Mend);
         answer.await.map_err(|_| MirrorError::Closed)?
     }
 
@@ -283,12 +283,12 @@ fn is_busy(view: &VolumeView) -> bool {
     view.peers.iter().any(|peer| peer.progress.is_some())
 }
 
-fn view(context: &Context, volume: &VolumeName, desk: &VolumeSlot) -> MirrorView {
+fn view(context: &Context, volume: &VolumeName, volume_slot: &VolumeSlot) -> MirrorView {
     let registry = context.state();
     let facts = registry.volumes.get(volume).map(|item| item.value.clone());
     let group = configured(&registry, context.me()).remove(volume).map(|it| it.rules.group);
-    let mut path = desk.path().map(|path| path.view());
-    let inner = desk.inner();
+    let mut path = volume_slot.path().map(|path| path.view());
+    let inner = volume_slot.inner();
     let seen = path.iter_mut().flat_map(|path| &mut path.peers);
     for peer in seen.filter(|peer| inner.apart.contains(&peer.server)) {
         peer.link = LinkState::Diverged;

@@ -81,40 +81,44 @@ enum Phase {
 pub struct State {
     context: Arc<Context>,
     /// Notified when the volume is no longer in use.
-    keeper: Slot<Reconcile>,
+    reconciler: Slot<Reconcile>,
     me: ActorRef<MirrorMsg>,
     volume: VolumeName,
-    desk: Arc<VolumeSlot>,
+    volume_slot: Arc<VolumeSlot>,
     config: Option<ReplicaConfig>,
     machine: Option<Mirror>,
     phase: Phase,
     /// The last stored volume epoch.
     epoch: Epoch,
-    orders: Option<PathQueue>,
+    path_queue: Option<PathQueue>,
     device: Option<PathBuf>,
     /// The task that opens the replica.
     opening: Option<JoinHandle<()>>,
     /// Forwards the data path's events.
-    listening: Option<JoinHandle<()>>,
+    event_task: Option<JoinHandle<()>>,
     /// Checks that the data path responds.
-    watching: Option<JoinHandle<()>>,
-    wakes: BTreeMap<Wake, JoinHandle<()>>,
+    liveness_task: Option<JoinHandle<()>>,
+    timers: BTreeMap<Wake, JoinHandle<()>>,
     /// The disk failure is recorded, or being recorded.
-    remembers: bool,
+    failure_recorded: bool,
     /// The open in progress reinitialises a failed disk.
-    mends: bool,
+    repairing: bool,
     /// Consecutive failures to open.
-    tries: u32,
+    open_failures: u32,
     /// The listen addresses with which the replica was opened.
-    opened_at: Vec<SocketAddr>,
+    listen_addresses: Vec<SocketAddr>,
     /// The address and epoch of each outgoing peer connection.
-    called: BTreeMap<ServerName, (Vec<SocketAddr>, Epoch)>,
+    dialled: BTreeMap<ServerName, (Vec<SocketAddr>, Epoch)>,
 }
 
 impl Drop for State {
     fn drop(&mut self) {
-        let tasks =
-            self.opening.iter().chain(&self.listening).chain(&self.watching).chain(self.wakes.values());
+        let tasks = self
+            .opening
+            .iter()
+            .chain(&self.event_task)
+            .chain(&self.liveness_task)
+            .chain(self.timers.values());
         tasks.for_each(JoinHandle::abort);
     }
 }
@@ -127,31 +131,31 @@ impl Actor for MirrorActor {
     async fn pre_start(
         &self,
         me: ActorRef<MirrorMsg>,
-        (context, keeper, volume, desk): Self::Arguments,
+        (context, reconciler, volume, volume_slot): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        desk.slot.set(me.clone());
+        volume_slot.slot.set(me.clone());
         let config = configured(&context.state(), context.me()).remove(&volume);
         let mut state = State {
             context,
-            keeper,
+            reconciler,
             me,
             volume,
-            desk,
+            volume_slot,
             config,
             machine: None,
             phase: Phase::Closed,
             epoch: Epoch(0),
-            orders: None,
+            path_queue: None,
             device: None,
             opening: None,
-            listening: None,
-            watching: None,
-            wakes: BTreeMap::new(),
-            remembers: false,
-            mends: false,
-            tries: 0,
-            opened_at: Vec::new(),
-            called: BTreeMap::new(),
+            event_task: None,
+            liveness_task: None,
+            timers: BTreeMap::new(),
+            failure_recorded: false,
+            repairing: false,
+            open_failures: 0,
+            listen_addresses: Vec::new(),
+            dialled: BTreeMap::new(),
         };
         state.adopt_or_open();
         Ok(state)
@@ -164,20 +168,20 @@ impl Actor for MirrorActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            MirrorMsg::Registry => state.registry(),
+            MirrorMsg::Registry => state.on_registry_change(),
             MirrorMsg::Wanted => state.reconcile(),
-            MirrorMsg::Opened(opened) => state.opened(opened),
+            MirrorMsg::Opened(opened) => state.on_opened(opened),
             MirrorMsg::OpenAgain => state.open(),
             MirrorMsg::Path(event) => state.on_volume_event(event),
-            MirrorMsg::Answers(answers) => state.answers(answers),
+            MirrorMsg::Answers(answers) => state.set_responsive(answers),
             MirrorMsg::Event(event) => state.on_event(event),
-            MirrorMsg::Attached(attached) => state.attached(attached),
+            MirrorMsg::Attached(attached) => state.on_attached(attached),
             MirrorMsg::Problem(why) => {
                 tracing::warn!(volume = %state.volume, why, "cannot detach the device yet");
-                state.desk.inner().problem = Some(why);
+                state.volume_slot.inner().problem = Some(why);
             }
-            MirrorMsg::LetGo => state.let_go(),
-            MirrorMsg::Wish(wish) => state.on_event(Event::Wish(wish)),
+            MirrorMsg::LetGo => state.on_demoted(),
+            MirrorMsg::Wish(request) => state.on_event(Event::Wish(request)),
             MirrorMsg::Mend => state.repair_replica(),
         }
         Ok(())
@@ -185,13 +189,13 @@ impl Actor for MirrorActor {
 }
 
 /// The peers that are down in the registry; a promotion does not wait for them.
-fn away(registry: &Registry, peers: &BTreeSet<ServerName>) -> BTreeSet<ServerName> {
+fn down_peers(registry: &Registry, peers: &BTreeSet<ServerName>) -> BTreeSet<ServerName> {
     let is_up = |peer: &ServerName| registry.presence(peer).is_some_and(|presence| presence.up);
     peers.iter().filter(|peer| !is_up(peer)).cloned().collect()
 }
 
 impl State {
-    fn registry(&mut self) {
+    fn on_registry_change(&mut self) {
         let registry = self.context.state();
         let config = configured(&registry, self.context.me()).remove(&self.volume);
         if let Some(config) = config
@@ -199,24 +203,24 @@ impl State {
         {
             self.configure(config);
         }
-        self.follow_addresses();
+        self.update_addresses();
         let Some(group) = self.config.as_ref().map(|config| config.rules.group.clone()) else { return };
         let facts = registry.volumes.get(&self.volume);
         let ownership = registry.groups.get(&group).map(|entry| &entry.ownership.value);
         let owner = ownership.and_then(|ownership| Some((ownership.owner.clone()?, ownership.epoch)));
         let volume = facts.map(|item| (item.value.clone(), item.modified));
         self.on_event(Event::Registry { volume, owner });
-        self.remember_failure();
+        self.record_failure();
     }
 
     /// Takes the next step towards the desired state.
     fn reconcile(&mut self) {
         let (wanted, problem) = {
-            let inner = self.desk.inner();
+            let inner = self.volume_slot.inner();
             (inner.wanted, inner.problem.clone())
         };
         if self.machine.is_none() {
-            let mut inner = self.desk.inner();
+            let mut inner = self.volume_slot.inner();
             inner.answer_demoting();
             if let Some(why) = problem {
                 inner.wanted = None;
@@ -230,17 +234,17 @@ impl State {
         match (self.phase, wanted) {
             (Phase::Closed, Some(group_epoch)) => {
                 self.set_phase(Phase::Opening(group_epoch));
-                if let (Some(machine), Some(path)) = (&mut self.machine, self.desk.path()) {
+                if let (Some(machine), Some(path)) = (&mut self.machine, self.volume_slot.path()) {
                     // A primary may have changed the replica since it was opened.
                     machine.own = Some(path.copy());
-                    machine.away = away(&self.context.state(), &machine.rules.peers);
+                    machine.away = down_peers(&self.context.state(), &machine.rules.peers);
                 }
-                self.registry();
+                self.on_registry_change();
                 self.on_event(Event::Promote { group_epoch });
             }
             (Phase::Open(epoch), Some(group_epoch)) if epoch == group_epoch => {
                 if let Some(device) = &self.device {
-                    self.desk.inner().hand_out_to_all(device);
+                    self.volume_slot.inner().hand_out_to_all(device);
                 }
             }
             (Phase::Opening(epoch), Some(group_epoch)) if epoch == group_epoch => {}
@@ -249,8 +253,8 @@ impl State {
                 self.on_event(Event::Demote);
             }
             (Phase::Closed, None) => {
-                self.desk.inner().answer_demoting();
-                self.keeper.cast(Reconcile);
+                self.volume_slot.inner().answer_demoting();
+                self.reconciler.cast(Reconcile);
             }
             (Phase::Closing, _) => {}
         }
@@ -258,7 +262,7 @@ impl State {
 
     fn set_phase(&mut self, phase: Phase) {
         self.phase = phase;
-        let mut inner = self.desk.inner();
+        let mut inner = self.volume_slot.inner();
         inner.busy = matches!(phase, Phase::Opening(_) | Phase::Closing);
         inner.up = match (phase, &self.device) {
             (Phase::Open(epoch), Some(device)) => Some((epoch, device.clone())),
@@ -268,8 +272,8 @@ impl State {
         };
     }
 
-    fn attached(&mut self, attached: Result<PathBuf, VolumeError>) {
-        match attached {
+    fn on_attached(&mut self, on_attached: Result<PathBuf, VolumeError>) {
+        match on_attached {
             Ok(device) => {
                 self.device = Some(device);
                 self.on_event(Event::Attached);
@@ -279,10 +283,10 @@ impl State {
     }
 
     /// The data path is a secondary again, after a demotion or a failed promotion.
-    fn let_go(&mut self) {
+    fn on_demoted(&mut self) {
         self.device = None;
-        self.called.clear();
-        self.desk.inner().problem = None;
+        self.dialled.clear();
+        self.volume_slot.inner().problem = None;
         self.set_phase(Phase::Closed);
         self.reopen_if_changed();
         self.reconcile();
@@ -292,7 +296,7 @@ impl State {
         let Some(machine) = &mut self.machine else { return };
         tracing::debug!(volume = %self.volume, ?event, "mirror");
         let actions = machine.on(event);
-        self.desk.inner().apart = machine.apart();
+        self.volume_slot.inner().apart = machine.apart();
         for action in actions {
             self.perform(action);
         }

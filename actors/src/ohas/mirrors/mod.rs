@@ -36,7 +36,7 @@ pub fn children(context: &Arc<Context>, mirrors: &Mirrors) -> SupervisorSpec {
         name: "mirrors".into(),
         strategy: Strategy::OneForOne,
         limit: Intensity::default(),
-        children: all.iter().map(|(name, desk)| child(context, mirrors, name, desk)).collect(),
+        children: all.iter().map(|(name, volume_slot)| child(context, mirrors, name, volume_slot)).collect(),
         clock: context.ports.clock.clone(),
         slot: Some(mirrors.supervisor.clone()),
     }
@@ -46,11 +46,16 @@ fn name_of(volume: &VolumeName) -> String {
     format!("mirror {volume}")
 }
 
-fn child(context: &Arc<Context>, mirrors: &Mirrors, volume: &VolumeName, desk: &Arc<VolumeSlot>) -> Child {
-    let (context, keeper) = (context.clone(), mirrors.keeper.clone());
-    let (volume, desk) = (volume.clone(), desk.clone());
+fn child(
+    context: &Arc<Context>,
+    mirrors: &Mirrors,
+    volume: &VolumeName,
+    volume_slot: &Arc<VolumeSlot>,
+) -> Child {
+    let (context, reconciler) = (context.clone(), mirrors.reconciler.clone());
+    let (volume, volume_slot) = (volume.clone(), volume_slot.clone());
     Child::worker(name_of(&volume), move || {
-        (MirrorActor, (context.clone(), keeper.clone(), volume.clone(), desk.clone()))
+        (MirrorActor, (context.clone(), reconciler.clone(), volume.clone(), volume_slot.clone()))
     })
 }
 
@@ -58,22 +63,22 @@ fn child(context: &Arc<Context>, mirrors: &Mirrors, volume: &VolumeName, desk: &
 /// it is no longer in use.
 pub fn follow(context: &Arc<Context>, mirrors: &Mirrors) {
     let wanted = configured(&context.state(), context.me());
-    let mut desks = mirrors.desks();
-    desks.retain(|name, desk| {
-        let stays = wanted.contains_key(name) || desk.is_in_use();
+    let mut desks = mirrors.slots();
+    desks.retain(|name, volume_slot| {
+        let stays = wanted.contains_key(name) || volume_slot.is_in_use();
         if stays {
-            desk.slot.cast(MirrorMsg::Registry);
+            volume_slot.slot.cast(MirrorMsg::Registry);
         } else {
             mirrors.supervisor.cast(SupervisorMsg::Remove(name_of(name)));
-            desk.close();
+            volume_slot.close();
         }
         stays
     });
     for name in wanted.keys() {
         if !desks.contains_key(name) {
-            let desk = Arc::new(VolumeSlot::default());
-            let child = child(context, mirrors, name, &desk);
-            desks.insert(name.clone(), desk);
+            let volume_slot = Arc::new(VolumeSlot::default());
+            let child = child(context, mirrors, name, &volume_slot);
+            desks.insert(name.clone(), volume_slot);
             mirrors.supervisor.cast(SupervisorMsg::Add(child));
         }
     }

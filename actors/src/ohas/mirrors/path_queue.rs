@@ -47,39 +47,39 @@ impl Drop for PathQueue {
 impl PathQueue {
     /// Results are sent to `actor`.
     pub fn to(path: Arc<dyn VolumePath>, actor: ActorRef<MirrorMsg>) -> Self {
-        let (queue, mut orders) = mpsc::unbounded_channel();
+        let (queue, mut requests) = mpsc::unbounded_channel();
         let task = tokio::spawn(async move {
-            while let Some(order) = orders.recv().await {
-                do_one(&path, &actor, order).await;
+            while let Some(request) = requests.recv().await {
+                execute(&path, &actor, request).await;
             }
         });
         Self { queue, task }
     }
 
-    pub fn give(&self, order: PathRequest) {
-        let _ended = self.queue.send(order);
+    pub fn give(&self, request: PathRequest) {
+        let _ended = self.queue.send(request);
     }
 }
 
-async fn do_one(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, order: PathRequest) {
-    let say = |event: Event| {
+async fn execute(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, request: PathRequest) {
+    let emit = |event: Event| {
         let _gone = actor.cast(MirrorMsg::Event(event));
     };
     let stored = |stored: Result<(), VolumeError>, event: Event| match stored {
-        Ok(()) => say(event),
+        Ok(()) => emit(event),
         // The node is stopping or the volume is being closed: nothing to do.
         Err(VolumeError::Ended) => {}
         // A failed write to the management area means a failed replica (R27).
-        Err(error) => say(Event::DiskFailed { why: error.to_string() }),
+        Err(error) => emit(Event::DiskFailed { why: error.to_string() }),
     };
-    match order {
+    match request {
         PathRequest::StoreEpoch(epoch) => stored(path.store_epoch(epoch).await, Event::EpochStored),
         PathRequest::StoreStep { generation, by } => {
             stored(path.store_step(generation, &by).await, Event::CopyStored);
         }
         PathRequest::SetPeer { peer, mode } => {
             if path.set_peer(&peer, mode).await {
-                say(Event::PeerSet { peer, mode });
+                emit(Event::PeerSet { peer, mode });
             }
         }
         PathRequest::StartResync { peer, full, save } => path.start_resync(&peer, full, save),
@@ -87,7 +87,7 @@ async fn do_one(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, order: 
         PathRequest::StopResync { peer } => path.stop_resync(&peer),
         PathRequest::GoDiskless { through } => {
             if let Err(error) = path.go_diskless(&through).await {
-                say(Event::PeerLost { peer: through, why: error.to_string() });
+                emit(Event::PeerLost { peer: through, why: error.to_string() });
             }
         }
         PathRequest::RememberFailure => {

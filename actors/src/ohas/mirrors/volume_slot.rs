@@ -28,22 +28,22 @@ use crate::{
 pub struct Mirrors {
     pub(super) supervisor: Slot<SupervisorMsg>,
     /// The reconciler, notified when a volume is no longer in use.
-    pub(crate) keeper: Slot<Reconcile>,
-    desks: Mutex<BTreeMap<VolumeName, Arc<VolumeSlot>>>,
+    pub(crate) reconciler: Slot<Reconcile>,
+    slots: Mutex<BTreeMap<VolumeName, Arc<VolumeSlot>>>,
 }
 
 impl Mirrors {
-    pub(super) fn desks(&self) -> MutexGuard<'_, BTreeMap<VolumeName, Arc<VolumeSlot>>> {
-        self.desks.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn slots(&self) -> MutexGuard<'_, BTreeMap<VolumeName, Arc<VolumeSlot>>> {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn volume_slot(&self, volume: &VolumeName) -> Option<Arc<VolumeSlot>> {
-        self.desks().get(volume).cloned()
+        self.slots().get(volume).cloned()
     }
 
     /// All volumes with a local replica.
     pub(super) fn all_slots(&self) -> Vec<(VolumeName, Arc<VolumeSlot>)> {
-        self.desks().iter().map(|(name, desk)| (name.clone(), desk.clone())).collect()
+        self.slots().iter().map(|(name, volume_slot)| (name.clone(), volume_slot.clone())).collect()
     }
 
     pub fn actor(&self, volume: &VolumeName) -> Option<ActorRef<MirrorMsg>> {
@@ -60,7 +60,7 @@ pub struct VolumeSlot {
     pub slot: Slot<MirrorMsg>,
     inner: Mutex<Inner>,
     /// Notified when an attempt to open the replica ends, or the volume is closed.
-    tried: Notify,
+    open_attempted: Notify,
 }
 
 #[derive(Default)]
@@ -112,13 +112,13 @@ impl VolumeSlot {
     /// Records why the replica could not be opened. Returns whether the reason is new.
     pub fn refuse(&self, why: &str) -> bool {
         let is_new = self.inner().problem.replace(why.to_owned()).as_deref() != Some(why);
-        self.tried.notify_waiters();
+        self.open_attempted.notify_waiters();
         is_new
     }
 
     /// Waits until the replica is open, has failed to open, or is closed.
     pub async fn settled(&self) {
-        let mut tried = pin!(self.tried.notified());
+        let mut tried = pin!(self.open_attempted.notified());
         loop {
             {
                 let inner = self.inner();
@@ -127,7 +127,7 @@ impl VolumeSlot {
                 }
             }
             tried.as_mut().await;
-            tried.set(self.tried.notified());
+            tried.set(self.open_attempted.notified());
         }
     }
 
@@ -141,7 +141,7 @@ impl VolumeSlot {
         inner.open = Some((opened.path, Arc::new(AsyncMutex::new(opened.events))));
         inner.problem = None;
         drop(inner);
-        self.tried.notify_waiters();
+        self.open_attempted.notify_waiters();
         true
     }
 
@@ -156,7 +156,7 @@ impl VolumeSlot {
         inner.answer_demoting();
         inner.answer_mending(|| Err(MirrorError::Closed));
         drop(inner);
-        self.tried.notify_waiters();
+        self.open_attempted.notify_waiters();
     }
 }
 
@@ -175,9 +175,9 @@ impl Inner {
 
     /// Registers one more user of the device.
     pub fn hand_out(&mut self, device: PathBuf) -> Promoted {
-        let (tell, ended) = oneshot::channel();
+        let (tx, ended) = oneshot::channel();
         self.using.retain(|user| !user.is_closed());
-        self.using.push(tell);
+        self.using.push(tx);
         Promoted { device, ended }
     }
 
@@ -213,16 +213,16 @@ mod tests {
 
     #[tokio::test]
     async fn opening_the_replica_is_awaited_and_not_guessed() {
-        let desk = Arc::new(VolumeSlot::default());
+        let volume_slot = Arc::new(VolumeSlot::default());
         let waiting = tokio::spawn({
-            let desk = desk.clone();
-            async move { desk.settled().await }
+            let volume_slot = volume_slot.clone();
+            async move { volume_slot.settled().await }
         });
         tokio::task::yield_now().await;
         assert!(!waiting.is_finished());
-        assert!(desk.refuse("no such disk"));
-        assert!(!desk.refuse("no such disk"), "it is told once");
+        assert!(volume_slot.refuse("no such disk"));
+        assert!(!volume_slot.refuse("no such disk"), "it is told once");
         assert!(waiting.await.is_ok());
-        desk.settled().await;
+        volume_slot.settled().await;
     }
 }

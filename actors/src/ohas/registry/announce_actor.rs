@@ -22,8 +22,8 @@ pub struct AnnounceActor;
 
 pub struct State {
     context: Arc<Context>,
-    telling: bool,
-    ended: bool,
+    announcing: bool,
+    stood_down: bool,
     _follow: [TaskGuard; 2],
 }
 
@@ -41,7 +41,7 @@ impl Actor for AnnounceActor {
             TaskGuard::changes(context.registry.subscribe(), me.clone(), || AnnounceMsg::Look),
             TaskGuard::beats(context.born, context.timing().detect, me, || AnnounceMsg::Look),
         ];
-        Ok(State { context, telling: false, ended: false, _follow: follow })
+        Ok(State { context, announcing: false, stood_down: false, _follow: follow })
     }
 
     async fn handle(
@@ -52,7 +52,7 @@ impl Actor for AnnounceActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             AnnounceMsg::Look => state.reconcile(&me),
-            AnnounceMsg::Told => state.telling = false,
+            AnnounceMsg::Told => state.announcing = false,
         }
         Ok(())
     }
@@ -61,17 +61,19 @@ impl Actor for AnnounceActor {
 impl State {
     fn reconcile(&mut self, me: &ActorRef<AnnounceMsg>) {
         let registry = self.context.state();
-        if let Err(why) = readable(&self.context, &registry) {
-            if !self.ended {
-                self.ended = true;
+        if let Err(why) = check_level_supported(&self.context, &registry) {
+            if !self.stood_down {
+                self.stood_down = true;
                 let object = format!("server/{}", self.context.me());
                 self.context.tell("program-too-old", object, &why);
                 self.context.ports.guard.stand_down(&why);
             }
             return;
         }
-        let Some(command) = announcement(&self.context, &registry).filter(|_| !self.telling) else { return };
-        self.telling = true;
+        let Some(command) = announcement(&self.context, &registry).filter(|_| !self.announcing) else {
+            return;
+        };
+        self.announcing = true;
         let (context, me) = (self.context.clone(), me.clone());
         tokio::spawn(async move {
             let author = Author::Server(context.me().clone());
@@ -84,7 +86,7 @@ impl State {
 }
 
 /// Fails if the cluster's feature level is above what this binary supports.
-pub(super) fn readable(context: &Context, registry: &Registry) -> Result<(), String> {
+pub(super) fn check_level_supported(context: &Context, registry: &Registry) -> Result<(), String> {
     let (speaks, level) = (context.options.speaks.level, registry.level());
     if speaks >= level {
         return Ok(());
@@ -130,17 +132,17 @@ mod tests {
         context
     }
 
-    fn told(context: &Context) -> Option<SupportedVersion> {
+    fn announced_version(context: &Context) -> Option<SupportedVersion> {
         context.state().presence(context.me()).and_then(|presence| presence.speaks.clone())
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_program_announces_its_level_once() {
         let context = presented(&Machine::new(), KNOWN).await;
-        assert_eq!(told(&context), None);
+        assert_eq!(announced_version(&context), None);
         mock::start(AnnounceActor, context.clone()).await;
         tokio::time::sleep(context.timing().detect * 2).await;
-        assert_eq!(told(&context).as_ref(), Some(&context.options.speaks));
+        assert_eq!(announced_version(&context).as_ref(), Some(&context.options.speaks));
         let revision = context.state().revision;
         tokio::time::sleep(context.timing().detect * 5).await;
         assert_eq!(context.state().revision, revision);
@@ -158,6 +160,10 @@ mod tests {
         tokio::time::sleep(context.timing().detect * 5).await;
         let done = machine.done();
         assert!(done.len() == 1 && done[0].contains("TSK-1841"), "{done:?}");
-        assert_eq!(told(&context), Some(SupportedVersion::here("newer")), "it says nothing more");
+        assert_eq!(
+            announced_version(&context),
+            Some(SupportedVersion::here("newer")),
+            "it says nothing more"
+        );
     }
 }

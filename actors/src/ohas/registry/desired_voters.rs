@@ -53,7 +53,7 @@ pub fn wanted(
         let leaving = registry.presence(name).is_some_and(|p| matches!(p.mode, ServerMode::Leaving(_)));
         leaving && (!voters.contains(id) || voters.len() == 2 && has_stopped(registry, name))
     };
-    let (now, patience) = (context.ports.clock.now(), context.timing().detect * LONG_DOWN);
+    let (now, grace_period) = (context.ports.clock.now(), context.timing().detect * LONG_DOWN);
     absences.note(&joined.keys().filter(|id| down(id)).copied().collect(), now);
     let candidate = |one: Candidate| {
         let id = one.raft_id;
@@ -62,7 +62,7 @@ pub fn wanted(
         // A voter keeps its vote through a short absence. A learner that is down or silent gets none, because
         // it would delay every commit.
         let gone =
-            if votes { down(&id) && absences.long(id, now, patience) } else { down(&id) || silent(&id) };
+            if votes { down(&id) && absences.long(id, now, grace_period) } else { down(&id) || silent(&id) };
         Candidate { up: !gone, may_vote: one.may_vote && caught_up && !leaves(&id), ..one }
     };
     let mut candidates: Vec<Candidate> =

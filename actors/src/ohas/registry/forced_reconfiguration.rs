@@ -25,7 +25,7 @@ use tasuki_core::{
 use tasuki_storage::raft_types::{Entry, LogId, Member, StoredMembership, Vote};
 
 use super::{
-    raft_gate::{Voters, configs_of, number_of},
+    raft_gate::{Voters, membership_number, voter_sets},
     raft_node::RaftNode,
 };
 
@@ -41,13 +41,13 @@ impl RaftNode {
     /// The last voters in this server's log.
     #[must_use]
     pub fn voters(&self) -> Option<Voters> {
-        self.door.voters()
+        self.gate.voters()
     }
 
     /// The last voters in this server's log, for the tie-break; `None` before there are any.
     #[must_use]
     pub fn own_log(&self, lineage: Lineage) -> Option<OwnLog> {
-        let voters = self.door.voters()?;
+        let voters = self.gate.voters()?;
         let own = OwnLog { lineage, me: self.id, number: voters.number, configs: voters.configs };
         (!own.configs.is_empty()).then_some(own)
     }
@@ -55,25 +55,25 @@ impl RaftNode {
     /// Whether this server is on hold: it receives Raft traffic but initiates none.
     #[must_use]
     pub fn on_hold(&self) -> bool {
-        self.door.on_hold()
+        self.gate.on_hold()
     }
 
     /// Puts this server on hold, because the other one has continued alone.
     pub fn hold(&self) {
-        self.door.hold();
+        self.gate.hold();
     }
 
     /// Ends the hold, once the tie-break record allows this server to take part.
     pub fn lift_hold(&self) {
-        self.door.lift();
+        self.gate.lift_hold();
     }
 
     /// Enforces the hold on Raft until Raft stops.
     pub async fn keep_gate(&self) {
-        let (mut metrics, mut holds) = (self.raft.metrics(), self.door.holds());
+        let (mut metrics, mut holds) = (self.raft.metrics(), self.gate.subscribe_hold());
         loop {
-            let held = self.door.on_hold();
-            self.raft.runtime_config().elect(!held && !self.is_told);
+            let held = self.gate.on_hold();
+            self.raft.runtime_config().elect(!held && !self.manual_elections);
             if held {
                 self.step_down().await;
             }
@@ -109,7 +109,7 @@ impl RaftNode {
 
     /// Bumps the term if the caller leads in the very term in which this server stepped down. Neither vote is
     /// then higher, so the caller would be rejected for ever; a newer term makes it stand again.
-    pub(super) async fn part_terms(&self, caller: &Vote, mine: &Vote) {
+    pub(super) async fn break_term_tie(&self, caller: &Vote, mine: &Vote) {
         let (caller, mine) = (caller.leader_id(), mine.leader_id());
         if caller.term == mine.term
             && mine.voted_for == VIRTUAL
@@ -131,7 +131,7 @@ impl RaftNode {
     }
 
     async fn append(&self, vote: Vote, after: Option<LogId>, entries: Vec<Entry>) -> Result<bool, String> {
-        self.door.hears_of(Term(vote.leader_id().term));
+        self.gate.observe_term(Term(vote.leader_id().term));
         let request = AppendEntriesRequest { vote, prev_log_id: after, entries, leader_commit: None };
         let answer = self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
         Ok(matches!(answer, AppendEntriesResponse::Success))
@@ -166,11 +166,11 @@ impl RaftNode {
                 Some(end) => end.clone(),
                 None => self.log_end().await?,
             };
-            let same = has_record || number_of(&membership) + 1 == least;
-            if !same || !in_every_quorum(me, &configs_of(&membership)) {
+            let same = has_record || membership_number(&membership) + 1 == least;
+            if !same || !in_every_quorum(me, &voter_sets(&membership)) {
                 return Err("the voters have changed meanwhile".into());
             }
-            let number = least.max(number_of(&membership) + 1);
+            let number = least.max(membership_number(&membership) + 1);
             let known = membership.membership().get_node(&me.0).cloned().unwrap_or_default();
             let member = Member { generation: number, ..known };
             let alone = Membership::new(vec![BTreeSet::from([me.0])], BTreeMap::from([(me.0, member)]))
@@ -178,8 +178,8 @@ impl RaftNode {
             let index = last.map_or(0, |last| last.index() + 1);
             let id = LogId::new(vote.leader_id().to_committed(), index);
             if self.append(vote, last, vec![Entry::new_membership(id, alone)]).await? {
-                self.door.lift();
-                self.raft.runtime_config().elect(!self.is_told);
+                self.gate.lift_hold();
+                self.raft.runtime_config().elect(!self.manual_elections);
                 self.raft.trigger().elect(false).await.map_err(|error| error.to_string())?;
                 return Ok(number);
             }
@@ -189,6 +189,6 @@ impl RaftNode {
 
     #[must_use]
     pub fn votes(&self, id: RaftId) -> bool {
-        self.door.voters().is_some_and(|voters| voters.configs.iter().any(|set| set.contains(&id)))
+        self.gate.voters().is_some_and(|voters| voters.configs.iter().any(|set| set.contains(&id)))
     }
 }

@@ -48,9 +48,9 @@ pub struct State {
     /// The last read of the tie-break record, and its time.
     reading: Option<(Reading, Timestamp)>,
     /// The current problem with the record.
-    trouble: Option<String>,
+    record_problem: Option<String>,
     /// Armed while this server leads.
-    again: Alarm,
+    retry: Alarm,
     _follow: [TaskGuard; 3],
 }
 
@@ -87,8 +87,8 @@ impl Actor for MembersActor {
             step: None,
             absences: Absences::default(),
             reading: None,
-            trouble: None,
-            again,
+            record_problem: None,
+            retry: again,
             _follow: follow,
         })
     }
@@ -100,7 +100,7 @@ impl Actor for MembersActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         if let MembersMsg::Done(done) = message {
-            state.done(*done);
+            state.on_step_done(*done);
             return Ok(());
         }
         let leading = state.context.leading.borrow().as_ref().map(|leading| leading.term);
@@ -110,7 +110,7 @@ impl Actor for MembersActor {
             return Ok(());
         };
         // Aligned with every second round, to avoid an extra wake-up.
-        state.again.set(Some(until_beat(state.context.born, state.context.timing().beat * 4)));
+        state.retry.set(Some(until_beat(state.context.born, state.context.timing().beat * 4)));
         if let Some(raft) = raft.filter(|_| state.step.is_none())
             && let Some(step) = state.next_step(&raft, term)
         {
@@ -128,24 +128,24 @@ impl Actor for MembersActor {
 }
 
 impl State {
-    fn done(&mut self, done: StepResult) {
+    fn on_step_done(&mut self, on_step_done: StepResult) {
         self.step = None;
-        if let Some(reading) = done.reading {
+        if let Some(reading) = on_step_done.reading {
             self.reading = Some((reading, self.context.ports.clock.now()));
         }
-        if let Err(error) = done.outcome {
+        if let Err(error) = on_step_done.outcome {
             tracing::debug!(error, "Raft membership change failed; retrying");
             self.reading = None;
         }
     }
 
     /// The cached read of the record. It expires, so that a lost record is noticed.
-    fn cached_record(&self, place: Option<&str>, now: Timestamp, term: Term) -> RecordReading {
+    fn cached_record(&self, location: Option<&str>, now: Timestamp, term: Term) -> RecordReading {
         let detect = self.context.timing().detect;
         let known = self.reading.as_ref().filter(|(reading, at)| {
             let unknown = matches!(reading.found, RecordReading::Unknown(_));
-            let patience = if unknown { detect } else { detect * READ_AGAIN };
-            Some(reading.place.as_str()) == place && reading.term == term && now.since(*at) < patience
+            let max_age = if unknown { detect } else { detect * READ_AGAIN };
+            Some(reading.place.as_str()) == location && reading.term == term && now.since(*at) < max_age
         });
         known.map_or(RecordReading::NotRead, |(reading, _)| reading.found.clone())
     }
@@ -161,8 +161,8 @@ impl State {
         }
         let wanted = wanted(&context, &registry, raft, &members, &mut self.absences);
         let now = context.ports.clock.now();
-        let place = register::place(&context, &registry);
-        let name = place.as_ref().map(|(name, _)| name.as_str());
+        let location = register::place(&context, &registry);
+        let name = location.as_ref().map(|(name, _)| name.as_str());
         let (last, found) = (raft.voters()?, self.cached_record(name, now, term));
         let step = roster::next_step(&roster::Input {
             me: context.options.raft_id,
@@ -176,15 +176,15 @@ impl State {
             note: registry.tie_break.as_ref().map(|note| &note.value),
         });
         let trouble = step.as_ref().err().map(ToString::to_string);
-        if found != RecordReading::NotRead && self.trouble != trouble {
+        if found != RecordReading::NotRead && self.record_problem != trouble {
             match &trouble {
                 Some(text) => context.tell("tie-break-trouble", "cluster", format!("TSK-1781: {text}")),
                 None => context.tell("tie-break-fine", "cluster", "the tie-break record is healthy again"),
             }
-            self.trouble = trouble;
+            self.record_problem = trouble;
         }
         if let Ok(Some(step)) = step {
-            return Some(Step::Roster(step, place, last.number));
+            return Some(Step::Roster(step, location, last.number));
         }
         let gone = members.iter().find(|(id, _, votes)| !votes && !joined.contains_key(id));
         match gone {

@@ -65,19 +65,19 @@ impl Step {
                 let raised = propose(context, author, command, None, read).await;
                 raised.map(|_| ()).map_err(|error| error.to_string())
             }
-            Self::Roster(step, place, since) => match (step, place) {
+            Self::Roster(step, location, since) => match (step, location) {
                 (roster::Step::Vote { voters, number }, _) => raft.set_voters(voters, number, since).await,
                 (roster::Step::HandOver(owner), _) => raft.transfer_leadership(owner).await,
-                (roster::Step::Read, Some(place)) => {
-                    fresh = Some(record::read(context, place, term).await);
+                (roster::Step::Read, Some(location)) => {
+                    fresh = Some(record::read(context, location, term).await);
                     Ok(())
                 }
-                (roster::Step::Note { record, made }, place) => {
-                    record::note(context, &record, made, place.as_ref().map_or("", |(name, _)| name)).await
+                (roster::Step::Note { record, made }, location) => {
+                    record::note(context, &record, made, location.as_ref().map_or("", |(name, _)| name)).await
                 }
-                (roster::Step::Write { to, .. }, Some((_, place))) => match reading {
+                (roster::Step::Write { to, .. }, Some((_, location))) => match reading {
                     Some((reading, _)) => {
-                        let written = record::write(context, raft, &place, &reading, &to).await;
+                        let written = record::write(context, raft, &location, &reading, &to).await;
                         if written.is_ok() {
                             fresh = Some(Reading { found: RecordReading::Read(Some(to)), ..reading });
                         }

@@ -41,8 +41,8 @@ pub struct RaftPorts {
 
 /// Creates one connection per peer.
 pub struct Network {
-    pub(super) outside: RaftPorts,
-    pub(super) door: Arc<RaftGate>,
+    pub(super) ports: RaftPorts,
+    pub(super) gate: Arc<RaftGate>,
 }
 
 /// A snapshot over a slow link takes minutes. The transport aborts a stalled transfer much earlier.
@@ -64,10 +64,10 @@ pub(super) fn append_timeout(timing: &Timing, entries: bool) -> Duration {
 
 pub struct Connection {
     peers: Arc<dyn PeerTransport>,
-    door: Arc<RaftGate>,
+    gate: Arc<RaftGate>,
     to: PeerAddress,
     target: u64,
-    times: TimingSource,
+    timing: TimingSource,
 }
 
 #[must_use]
@@ -77,8 +77,8 @@ pub fn address_of(member: &Member) -> PeerAddress {
 
 impl Network {
     fn connection(&self, peers: &Arc<dyn PeerTransport>, target: u64, node: &Member) -> Connection {
-        let (peers, door, to) = (peers.clone(), self.door.clone(), address_of(node));
-        Connection { peers, door, to, target, times: self.outside.times.clone() }
+        let (peers, gate, to) = (peers.clone(), self.gate.clone(), address_of(node));
+        Connection { peers, gate, to, target, timing: self.ports.times.clone() }
     }
 }
 
@@ -86,16 +86,16 @@ impl RaftNetworkFactory<Registry> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Connection {
-        self.connection(&self.outside.peers, target, node)
+        self.connection(&self.ports.peers, target, node)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> Connection {
-        self.connection(&self.outside.signs, target, node)
+        self.connection(&self.ports.signs, target, node)
     }
 }
 
 /// Slightly below openraft's own timeout, so that the transport learns which path did not answer.
-fn for_a_vote(option: &RPCOption) -> Duration {
+fn vote_timeout(option: &RPCOption) -> Duration {
     option.hard_ttl() * 19 / 20
 }
 
@@ -107,7 +107,8 @@ impl Connection {
         request: &Q,
         ttl: Duration,
     ) -> Result<A, RPCError<Registry>> {
-        let from = self.door.speak().map_err(|held| RPCError::Unreachable(Unreachable::new(&held)))?;
+        let from =
+            self.gate.outgoing_position().map_err(|held| RPCError::Unreachable(Unreachable::new(&held)))?;
         let envelope = Envelope { to: RaftId(self.target), from, body: request };
         let body = serde_json::to_vec(&envelope).map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
         let ttl = match kind {
@@ -127,12 +128,12 @@ impl Connection {
         let answer: Answer<A> =
             serde_json::from_slice(&answer).map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
         // Report a refusal as unreachable, so that Raft backs off.
-        answer.map_err(|refused| RPCError::Unreachable(Unreachable::new(&self.refused(refused))))
+        answer.map_err(|refused| RPCError::Unreachable(Unreachable::new(&self.on_refused(refused))))
     }
 
-    fn refused(&self, refused: RaftCallRejection) -> RaftCallRejection {
-        self.door.was_refused(RaftId(self.target), refused);
-        refused
+    fn on_refused(&self, on_refused: RaftCallRejection) -> RaftCallRejection {
+        self.gate.on_refused(RaftId(self.target), on_refused);
+        on_refused
     }
 }
 
@@ -144,10 +145,10 @@ impl RaftNetworkV2<Registry> for Connection {
         rpc: AppendEntriesRequest<Registry>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Registry>, RPCError<Registry>> {
-        let ttl = option.soft_ttl().max(append_timeout(&(self.times)(), !rpc.entries.is_empty()));
+        let ttl = option.soft_ttl().max(append_timeout(&(self.timing)(), !rpc.entries.is_empty()));
         let answer = self.call(PeerMethod::Append, RPCTypes::AppendEntries, &rpc, ttl).await?;
         if matches!(answer, AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) {
-            self.door.exchanged(RaftId(self.target), self.door.log_position().number);
+            self.gate.record_exchange(RaftId(self.target), self.gate.log_position().number);
         }
         Ok(answer)
     }
@@ -157,8 +158,8 @@ impl RaftNetworkV2<Registry> for Connection {
         rpc: VoteRequest<Registry>,
         option: RPCOption,
     ) -> Result<VoteResponse<Registry>, RPCError<Registry>> {
-        self.door.hears_of(Term(rpc.vote.leader_id().term));
-        self.call(PeerMethod::Vote, RPCTypes::Vote, &rpc, for_a_vote(&option)).await
+        self.gate.observe_term(Term(rpc.vote.leader_id().term));
+        self.call(PeerMethod::Vote, RPCTypes::Vote, &rpc, vote_timeout(&option)).await
     }
 
     async fn pre_vote(
@@ -166,7 +167,7 @@ impl RaftNetworkV2<Registry> for Connection {
         rpc: VoteRequest<Registry>,
         option: RPCOption,
     ) -> Result<VoteResponse<Registry>, RPCError<Registry>> {
-        self.call(PeerMethod::PreVote, RPCTypes::Vote, &rpc, for_a_vote(&option)).await
+        self.call(PeerMethod::PreVote, RPCTypes::Vote, &rpc, vote_timeout(&option)).await
     }
 
     async fn transfer_leader(
@@ -174,7 +175,7 @@ impl RaftNetworkV2<Registry> for Connection {
         rpc: TransferLeaderRequest<Registry>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Registry>, RPCError<Registry>> {
-        self.call(PeerMethod::TransferLeader, RPCTypes::TransferLeader, &rpc, for_a_vote(&option)).await
+        self.call(PeerMethod::TransferLeader, RPCTypes::TransferLeader, &rpc, vote_timeout(&option)).await
     }
 
     async fn full_snapshot(
@@ -184,7 +185,10 @@ impl RaftNetworkV2<Registry> for Connection {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Registry>, StreamingError<Registry>> {
-        let from = self.door.speak().map_err(|held| StreamingError::Unreachable(Unreachable::new(&held)))?;
+        let from = self
+            .gate
+            .outgoing_position()
+            .map_err(|held| StreamingError::Unreachable(Unreachable::new(&held)))?;
         let body = encode_snapshot(RaftId(self.target), from, &vote, &snapshot)
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let call = self.peers.call(&self.to, PeerMethod::Snapshot, body, SNAPSHOT);
@@ -196,12 +200,12 @@ impl RaftNetworkV2<Registry> for Connection {
         let answer = answer.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))?;
         let answer: Answer<SnapshotResponse<Registry>> =
             serde_json::from_slice(&answer).map_err(|e| StreamingError::Network(NetworkError::new(&e)))?;
-        answer.map_err(|refused| StreamingError::Unreachable(Unreachable::new(&self.refused(refused))))
+        answer.map_err(|refused| StreamingError::Unreachable(Unreachable::new(&self.on_refused(refused))))
     }
 
     fn backoff(&self) -> Option<Backoff> {
         // A restarted node must hear its leader again within its lease.
-        Some(Backoff::new(std::iter::repeat((self.times)().beat)))
+        Some(Backoff::new(std::iter::repeat((self.timing)().beat)))
     }
 }
 

@@ -54,20 +54,20 @@ pub struct PresenceActor;
 pub struct State {
     context: Arc<Context>,
     lease: Slot<LeaseMsg>,
-    presenting: bool,
+    registering: bool,
     /// The last admission request sent to the leader.
-    asked: Option<NewBoot>,
-    asking: bool,
+    last_admission_request: Option<NewBoot>,
+    admission_in_flight: bool,
     /// The revision of this server's presence that the leader rejected as stale.
-    outdated: Option<Revision>,
-    telling: bool,
+    stale_revision: Option<Revision>,
+    reporting: bool,
     leaving: bool,
     /// The after-stop action last given to the guard.
-    wish: Option<AfterStop>,
+    after_stop: Option<AfterStop>,
     /// Since when this server has been waiting to leave without a lease.
-    unleased: Option<Timestamp>,
+    no_lease_since: Option<Timestamp>,
     /// The incarnation and start time (by its own clock) of each server that is up.
-    began: StartTimes,
+    start_times: StartTimes,
     _follow: [TaskGuard; 2],
 }
 
@@ -78,7 +78,7 @@ const LEAVE_WAIT_DETECTS: u32 = 3;
 
 type StartTimes = BTreeMap<ServerName, (Incarnation, WallTime)>;
 
-fn began(registry: &Registry) -> StartTimes {
+fn start_times(registry: &Registry) -> StartTimes {
     let began = registry.servers.iter().filter_map(|(server, entry)| {
         let presence = entry.presence.as_ref().filter(|presence| presence.value.up)?;
         Some((server.clone(), (presence.value.incarnation, presence.at)))
@@ -101,19 +101,19 @@ impl Actor for PresenceActor {
             TaskGuard::changes(context.registry.subscribe(), me.clone(), || PresenceMsg::Look),
             TaskGuard::beats(context.born, context.timing().detect, me, || PresenceMsg::Look),
         ];
-        let began = began(&context.state());
+        let began = start_times(&context.state());
         Ok(State {
             context,
             lease,
-            presenting: false,
-            asked: None,
-            asking: false,
-            outdated: None,
-            telling: false,
+            registering: false,
+            last_admission_request: None,
+            admission_in_flight: false,
+            stale_revision: None,
+            reporting: false,
             leaving: false,
-            wish: None,
-            unleased: None,
-            began,
+            after_stop: None,
+            no_lease_since: None,
+            start_times: began,
             _follow: follow,
         })
     }
@@ -130,7 +130,7 @@ impl Actor for PresenceActor {
                 state.reconcile(&me);
             }
             PresenceMsg::Presented(incarnation, outcome) => {
-                state.presenting = false;
+                state.registering = false;
                 match outcome {
                     Ok(()) => {
                         state.context.incarnation.send_replace(incarnation);
@@ -142,14 +142,16 @@ impl Actor for PresenceActor {
                             format!("started as incarnation {incarnation}"),
                         );
                     }
-                    Err(RegistryError::Refused(Refusal::MovedOn { then, .. })) => state.outdated = Some(then),
+                    Err(RegistryError::Refused(Refusal::MovedOn { then, .. })) => {
+                        state.stale_revision = Some(then)
+                    }
                     Err(error) => tracing::info!(%error, "not registered yet; retrying"),
                 }
                 state.reconcile(&me);
             }
-            PresenceMsg::Told => state.telling = false,
+            PresenceMsg::Told => state.reporting = false,
             PresenceMsg::AskAgain => {
-                state.asking = false;
+                state.admission_in_flight = false;
                 state.reconcile(&me);
             }
             PresenceMsg::Leave(after) => state.leave(ExitAction::Away(after)),
@@ -162,9 +164,9 @@ impl State {
     /// Detects clock skew. A starting server reports its wall time, which reaches the leader at once.
     fn compare_clocks(&mut self) {
         let own = self.context.ports.clock.wall();
-        let before = std::mem::replace(&mut self.began, began(&self.context.state()));
+        let before = std::mem::replace(&mut self.start_times, start_times(&self.context.state()));
         let leads = self.context.leading.borrow().is_some();
-        for (server, (incarnation, at)) in &self.began {
+        for (server, (incarnation, at)) in &self.start_times {
             let is_new = before.get(server).is_none_or(|(before, _)| before != incarnation);
             if leads && is_new && own.disagrees(*at) {
                 self.warn_of_clock(server, *at, own);
@@ -185,7 +187,7 @@ impl State {
             return;
         }
         if mine.0 == 0 {
-            self.present(me, &registry, &presence);
+            self.register(me, &registry, &presence);
             return;
         }
         if presence.incarnation < mine {
@@ -203,12 +205,12 @@ impl State {
         }
         match leaving::decide(&registry, self.context.me()) {
             Leave::Stays => {
-                self.leaves(None);
-                self.unleased = None;
+                self.set_after_stop(None);
+                self.no_lease_since = None;
                 self.report_watchdog(me, &presence);
             }
             Leave::Waits(farewell) => {
-                self.leaves(Some(farewell));
+                self.set_after_stop(Some(farewell));
                 if self.is_without_lease() {
                     self.leave(farewell); // nothing runs here, and there is no quorum to preserve
                 }
@@ -222,19 +224,19 @@ impl State {
                 }
             }
             Leave::Goes(farewell) => {
-                self.leaves(Some(farewell));
+                self.set_after_stop(Some(farewell));
                 self.leave(farewell);
             }
         }
     }
 
     /// Gives the guard the after-stop action in advance, in case the node dies first.
-    fn leaves(&mut self, farewell: Option<ExitAction>) {
+    fn set_after_stop(&mut self, farewell: Option<ExitAction>) {
         let after = match farewell {
             Some(ExitAction::Away(after)) => Some(after),
             Some(ExitAction::Back | ExitAction::Reset) | None => None,
         };
-        if std::mem::replace(&mut self.wish, after) != after {
+        if std::mem::replace(&mut self.after_stop, after) != after {
             self.context.ports.guard.leaves(after);
         }
     }
@@ -243,20 +245,20 @@ impl State {
     fn is_without_lease(&mut self) -> bool {
         let now = self.context.ports.clock.now();
         if self.context.holds_lease() {
-            self.unleased = None;
+            self.no_lease_since = None;
             return false;
         }
-        let since = *self.unleased.get_or_insert(now);
+        let since = *self.no_lease_since.get_or_insert(now);
         now.since(since) > self.context.timing().detect * LEAVE_WAIT_DETECTS
     }
 
     /// R10: watchdog fencing requires that this incarnation's guard is known to have armed one.
     fn report_watchdog(&mut self, me: &ActorRef<PresenceMsg>, presence: &Presence) {
         let watchdog = self.context.ports.guard.watchdog();
-        let Some(timeout) = watchdog.filter(|_| watchdog != presence.watchdog && !self.telling) else {
+        let Some(timeout) = watchdog.filter(|_| watchdog != presence.watchdog && !self.reporting) else {
             return;
         };
-        self.telling = true;
+        self.reporting = true;
         let (server, incarnation) = (self.context.me().clone(), presence.incarnation);
         let (context, me) = (self.context.clone(), me.clone());
         tokio::spawn(async move {
@@ -280,8 +282,8 @@ impl State {
         if leftovers == known.leftovers || registry.level() < Level::INCARNATIONS {
             return false;
         }
-        let lacks_one = leftovers.keys().any(|group| !known.leftovers.contains_key(group));
-        if !std::mem::replace(&mut self.telling, true) {
+        let has_unreported = leftovers.keys().any(|group| !known.leftovers.contains_key(group));
+        if !std::mem::replace(&mut self.reporting, true) {
             let (context, me) = (self.context.clone(), me.clone());
             tokio::spawn(async move {
                 let server = context.me().clone();
@@ -293,29 +295,31 @@ impl State {
                 let _ = me.cast(PresenceMsg::Told); // the actor may have ended
             });
         }
-        lacks_one
+        has_unreported
     }
 
     /// R5: a lease is granted only to an incarnation that the registry knows.
-    fn present(&mut self, me: &ActorRef<PresenceMsg>, registry: &Registry, presence: &Presence) {
+    fn register(&mut self, me: &ActorRef<PresenceMsg>, registry: &Registry, presence: &Presence) {
         let (server, boot) = (self.context.me().clone(), self.context.boot.clone());
         let key = Key::Presence(server.clone());
         let revision = registry.revision_of(&key);
-        if self.presenting || self.outdated == Some(revision) {
+        if self.registering || self.stale_revision == Some(revision) {
             return;
         }
-        if let Some(admitted) = self.asked.take_if(|asked| boot::is_admitted(registry, &server, asked)) {
-            self.presenting = true;
+        if let Some(admitted) =
+            self.last_admission_request.take_if(|asked| boot::is_admitted(registry, &server, asked))
+        {
+            self.registering = true;
             self.compare_with_leader(registry);
             let _ = me.cast(PresenceMsg::Presented(admitted.incarnation, Ok(())));
             return;
         }
         let incarnation = self.context.options.incarnation.max(presence.incarnation.next());
         if boot::needs_admission(registry, &server, &boot) {
-            self.ask_for_admission(me, NewBoot { incarnation, boot });
+            self.request_admission(me, NewBoot { incarnation, boot });
             return;
         }
-        self.presenting = true;
+        self.registering = true;
         // R12: a clone's copy of the registry may be from a time when its server was down.
         let read = vec![(key, revision)];
         let command = Command::ServerStarted { server: server.clone(), incarnation, boot };
@@ -326,11 +330,11 @@ impl State {
         });
     }
 
-    fn ask_for_admission(&mut self, me: &ActorRef<PresenceMsg>, new: NewBoot) {
-        if std::mem::replace(&mut self.asking, true) {
+    fn request_admission(&mut self, me: &ActorRef<PresenceMsg>, new: NewBoot) {
+        if std::mem::replace(&mut self.admission_in_flight, true) {
             return;
         }
-        if self.asked.replace(new.clone()).is_none() {
+        if self.last_admission_request.replace(new.clone()).is_none() {
             let text = "has a new boot id: it joins when the lease of the previous boot has run out";
             self.context.tell("server-waits", format!("server/{}", self.context.me()), text);
         }
@@ -345,7 +349,7 @@ impl State {
     /// An admission carries the leader's time, so this server is the one that can compare the two clocks.
     fn compare_with_leader(&self, registry: &Registry) {
         let (server, own) = (self.context.me(), self.context.ports.clock.wall());
-        if let Some((_, at)) = began(registry).get(server).filter(|(_, at)| own.disagrees(*at)) {
+        if let Some((_, at)) = start_times(registry).get(server).filter(|(_, at)| own.disagrees(*at)) {
             self.warn_of_clock(server, own, *at);
         }
     }
@@ -395,13 +399,13 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
     let leads = context.leading.borrow().is_some();
     match &others {
         // The leader leaves last: the others need it to commit their stops.
-        Some(others) if leads => have_left(context, others).await,
+        Some(others) if leads => wait_until_down(context, others).await,
         Some(_) => {}
         None => {
             if leads {
-                hand_leadership_over(context).await;
+                transfer_leadership(context).await;
             }
-            give_vote_up(context).await;
+            give_up_vote(context).await;
         }
     }
     if let Some(lease) = lease.get() {
@@ -426,13 +430,13 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
         // Each of them needs a quorum to commit its stop, and the leader waits for all.
         let leader = context.raft_status.borrow().leader.clone();
         others.retain(|other| Some(other) != leader.as_ref());
-        have_left(context, &others).await;
+        wait_until_down(context, &others).await;
     }
     context.tell("server-stopped", format!("server/{me}"), "has stopped");
 }
 
 /// Waits until these servers are down in the registry or silent, with a timeout in case one hangs.
-async fn have_left(context: &Context, servers: &BTreeSet<ServerName>) {
+async fn wait_until_down(context: &Context, servers: &BTreeSet<ServerName>) {
     let (mut registry, mut view) = (context.registry.subscribe(), context.view.subscribe());
     let gone = |server: &ServerName| {
         context.state().presence(server).is_none_or(|presence| !presence.up)
@@ -454,7 +458,7 @@ async fn have_left(context: &Context, servers: &BTreeSet<ServerName>) {
 
 /// R22: in a two-node cluster, waits until the leader is the only voter, so that it continues without the
 /// tie-break. After a timeout it has to use the tie-break.
-async fn give_vote_up(context: &Arc<Context>) {
+async fn give_up_vote(context: &Arc<Context>) {
     let voters = |status: &RaftStatus| status.voters.clone();
     let two = |status: &RaftStatus| voters(status).len() == 2 && voters(status).contains(context.me());
     let mut status = context.raft_status.subscribe();
@@ -468,7 +472,7 @@ async fn give_vote_up(context: &Arc<Context>) {
 }
 
 /// Transfers leadership, which saves the others an election.
-async fn hand_leadership_over(context: &Arc<Context>) {
+async fn transfer_leadership(context: &Arc<Context>) {
     let Some(raft) = context.raft.borrow().clone() else { return };
     let up = |server: &ServerName| {
         context.state().presence(server).is_some_and(|p| p.up && p.mode == ServerMode::Active)
@@ -532,8 +536,8 @@ mod tests {
         context.left.subscribe().wait_for(|left| *left).await.expect("it leaves");
         assert_eq!(machine.done(), ["the lease is over", "leaves"]);
         assert!(!is_up(&context));
-        let told: Vec<String> =
+        let kinds: Vec<String> =
             std::iter::from_fn(|| events.try_recv().ok()).map(|event| event.kind).collect();
-        assert_eq!(told, ["server-leaving", "server-stopped"]);
+        assert_eq!(kinds, ["server-leaving", "server-stopped"]);
     }
 }

@@ -19,7 +19,8 @@ use tasuki_storage::{
 use tokio::task::JoinHandle;
 
 use super::{
-    announce_actor::readable, network::RaftPorts, raft_heartbeats::DatagramTransport, raft_node::RaftNode,
+    announce_actor::check_level_supported, network::RaftPorts, raft_heartbeats::DatagramTransport,
+    raft_node::RaftNode,
 };
 use crate::{
     context::{Context, NodeOptions, StoreLocation},
@@ -71,7 +72,7 @@ impl Actor for RaftActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let store = open(&context.options).await?;
-        readable(&context, &store.state.borrow())?;
+        check_level_supported(&context, &store.state.borrow())?;
         let (mut state, mut applied) = (store.state.clone(), store.applied.clone());
         let present = context.clone();
         let outside = RaftPorts {
@@ -165,13 +166,13 @@ async fn open(options: &NodeOptions) -> Result<OpenStore, ActorProcessingErr> {
     };
     let how =
         OpenOptions { expected: Some(expected), must_exist: options.store_exists, ..OpenOptions::default() };
-    let folder = match &options.store {
-        StoreLocation::Folder(folder) => folder.clone(),
+    let dir = match &options.store {
+        StoreLocation::Folder(dir) => dir.clone(),
         StoreLocation::Memory(disk) => return Ok(disk.open_store(options.store_exists)?),
     };
     // Opening reads the whole log and may upgrade it, so it must not block the runtime.
     let store = tokio::task::spawn_blocking(move || {
-        let store = tasuki_storage::open(&folder, &how)?;
+        let store = tasuki_storage::open(&dir, &how)?;
         store.bind_identity(&identity)?;
         Ok::<_, tasuki_storage::StoreError>(store)
     })

@@ -61,9 +61,9 @@ pub(super) struct RaftGate {
     held: watch::Sender<bool>,
     contacts: Mutex<BTreeMap<RaftId, Contact>>,
     clock: Arc<dyn Clock>,
-    times: TimingSource,
-    answers: Mutex<LeaderContacts>,
-    leaders: Mutex<ElectionTimer>,
+    timing: TimingSource,
+    leader_contacts: Mutex<LeaderContacts>,
+    election_timer: Mutex<ElectionTimer>,
 }
 
 /// The successful exchanges with a peer since start-up.
@@ -71,16 +71,16 @@ pub(super) struct RaftGate {
 struct Contact {
     count: u64,
     /// The leader's membership number at the last exchange.
-    under: u64,
+    membership_number: u64,
 }
 
 /// The membership number: the highest generation among the members.
-pub(super) fn number_of(membership: &StoredMembership) -> u64 {
+pub(super) fn membership_number(membership: &StoredMembership) -> u64 {
     membership.membership().nodes().map(|(_, member): (_, &Member)| member.generation).max().unwrap_or(0)
 }
 
 /// The voter sets.
-pub(super) fn configs_of(membership: &StoredMembership) -> Vec<BTreeSet<RaftId>> {
+pub(super) fn voter_sets(membership: &StoredMembership) -> Vec<BTreeSet<RaftId>> {
     let sets = membership.membership().get_joint_config().iter();
     sets.map(|set| set.iter().map(|id| RaftId(*id)).collect()).collect()
 }
@@ -94,10 +94,10 @@ fn is_committed(metrics: &RaftMetrics<Registry>) -> bool {
 impl RaftGate {
     pub(super) fn new(me: RaftId, clock: Arc<dyn Clock>, times: TimingSource) -> Self {
         Self {
-            answers: Mutex::new(LeaderContacts::new(clock.now())),
-            leaders: Mutex::new(ElectionTimer::new(clock.now())),
+            leader_contacts: Mutex::new(LeaderContacts::new(clock.now())),
+            election_timer: Mutex::new(ElectionTimer::new(clock.now())),
             clock,
-            times,
+            timing: times,
             gate: Mutex::new((RaftAdmission::new(me), None)),
             metrics: OnceLock::new(),
             held: watch::Sender::new(false),
@@ -105,36 +105,36 @@ impl RaftGate {
         }
     }
 
-    fn answers(&self) -> MutexGuard<'_, LeaderContacts> {
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+    fn leader_contacts(&self) -> MutexGuard<'_, LeaderContacts> {
+        self.leader_contacts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn leaders(&self) -> MutexGuard<'_, ElectionTimer> {
-        self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
+    fn election_timer(&self) -> MutexGuard<'_, ElectionTimer> {
+        self.election_timer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a call from a leader, before it is answered.
-    pub(super) fn is_called(&self, by: &Vote) {
+    pub(super) fn on_leader_call(&self, by: &Vote) {
         let now = self.clock.now();
-        self.answers().note(Term(by.leader_id().term), now);
+        self.leader_contacts().note(Term(by.leader_id().term), now);
         // A leader of an older term does not count.
         if self.metrics.get().is_none_or(|metrics| *by >= metrics.borrow_watched().vote) {
-            self.leaders().led(now);
+            self.election_timer().led(now);
         }
     }
 
-    pub(super) fn has_led(&self, term: Term, sent: Timestamp) {
-        self.answers().note(term, sent);
-        self.leaders().led(sent);
+    pub(super) fn on_round_acked(&self, term: Term, sent: Timestamp) {
+        self.leader_contacts().note(term, sent);
+        self.election_timer().led(sent);
     }
 
     /// Must be called before anything that could move Raft to this term.
-    pub(super) fn hears_of(&self, term: Term) {
-        self.answers().hears_of(term);
+    pub(super) fn observe_term(&self, term: Term) {
+        self.leader_contacts().hears_of(term);
     }
 
     /// Whether to acknowledge a quorum check: this server follows that leader and has applied its whole log.
-    pub(super) fn follows(&self, call: quorum_check::QuorumCheck, leader: RaftId) -> bool {
+    pub(super) fn should_ack_quorum_check(&self, call: quorum_check::QuorumCheck, leader: RaftId) -> bool {
         let is_so = self.metrics.get().is_some_and(|metrics| {
             let metrics = metrics.borrow_watched();
             let has_all = metrics.last_applied.is_some_and(|id| id.index() >= call.log);
@@ -143,48 +143,48 @@ impl RaftGate {
                 && metrics.vote == Vote::new_committed(call.term.0, leader.0)
         });
         let now = self.clock.now();
-        let follows = is_so && self.answers().follows(call.term, now);
+        let follows = is_so && self.leader_contacts().follows(call.term, now);
         if follows {
-            self.leaders().led(now);
+            self.election_timer().led(now);
         }
         follows
     }
 
     /// Time since a leader was last heard; on the leader, since its last acknowledged round.
-    pub(super) fn since_led(&self) -> Option<Duration> {
-        self.leaders().last_led().map(|at| self.clock.now().since(at))
+    pub(super) fn since_leader_contact(&self) -> Option<Duration> {
+        self.election_timer().last_led().map(|at| self.clock.now().since(at))
     }
 
     /// Whether a leader was heard recently, in which case no vote is granted.
-    pub(super) fn is_led(&self) -> bool {
-        self.leaders().is_led(&(self.times)(), self.clock.now())
+    pub(super) fn has_recent_leader(&self) -> bool {
+        self.election_timer().is_led(&(self.timing)(), self.clock.now())
     }
 
-    pub(super) fn has_voted(&self) {
-        self.leaders().voted(self.clock.now());
+    pub(super) fn on_vote_granted(&self) {
+        self.election_timer().voted(self.clock.now());
     }
 
-    pub(super) fn stands(&self) {
-        self.leaders().stands(self.clock.now());
+    pub(super) fn on_candidacy(&self) {
+        self.election_timer().stands(self.clock.now());
     }
 
     /// When this server should stand for election.
     pub(super) fn election_time(&self, electorate: &Electorate) -> Option<Timestamp> {
-        self.leaders().turn(electorate, &(self.times)())
+        self.election_timer().turn(electorate, &(self.timing)())
     }
 
-    pub(super) fn is_handed_over(&self) {
-        self.answers().handed_over(self.clock.now());
+    pub(super) fn on_leadership_transfer(&self) {
+        self.leader_contacts().handed_over(self.clock.now());
     }
 
-    pub(super) fn answered_before(&self, term: Term) -> Duration {
-        let mut answers = self.answers();
+    pub(super) fn since_earlier_leader_contact(&self, term: Term) -> Duration {
+        let mut answers = self.leader_contacts();
         answers.hears_of(term);
         answers.since(term, self.clock.now())
     }
 
     /// Connects Raft's metrics, the source of this server's log state.
-    pub(super) fn follow(&self, metrics: Metrics) {
+    pub(super) fn attach_metrics(&self, metrics: Metrics) {
         let _ = self.metrics.set(metrics); // once, at the start
     }
 
@@ -193,20 +193,20 @@ impl RaftGate {
     }
 
     /// Updates the gate from the log, runs `use_it`, and publishes any change of the hold.
-    fn with<R>(&self, use_it: impl FnOnce(&mut RaftAdmission) -> R) -> R {
+    fn with_admission<R>(&self, use_it: impl FnOnce(&mut RaftAdmission) -> R) -> R {
         let mut locked = self.gate.lock().unwrap_or_else(PoisonError::into_inner);
-        let (gate, told) = &mut *locked;
+        let (gate, cached) = &mut *locked;
         let now = self.metrics.get().map(|metrics| {
             let metrics = metrics.borrow_watched();
             (*metrics.membership_config.log_id(), is_committed(&metrics))
         });
-        if *told != now
+        if *cached != now
             && let Some(voters) = self.voters()
         {
             let known = gate.standing().committed;
             let committed = if voters.committed { voters.number } else { known.min(voters.number) };
             gate.log(voters.number, committed, voters.configs.into_iter().flatten().collect());
-            *told = now;
+            *cached = now;
         }
         let result = use_it(gate);
         let held = gate.on_hold();
@@ -219,46 +219,48 @@ impl RaftGate {
     pub(super) fn voters(&self) -> Option<Voters> {
         let metrics = self.metrics.get()?.borrow_watched();
         let (membership, committed) = (&metrics.membership_config, is_committed(&metrics));
-        Some(Voters { configs: configs_of(membership), number: number_of(membership), committed })
+        Some(Voters { configs: voter_sets(membership), number: membership_number(membership), committed })
     }
 
     pub(super) fn log_position(&self) -> MembershipPosition {
-        self.with(|gate| gate.standing())
+        self.with_admission(|gate| gate.standing())
     }
 
     pub(super) fn observe_position(&self, other: MembershipPosition) {
-        self.with(|gate| gate.heard(other));
+        self.with_admission(|gate| gate.heard(other));
     }
 
     pub(super) fn hold(&self) {
-        self.with(RaftAdmission::hold);
+        self.with_admission(RaftAdmission::hold);
     }
 
-    pub(super) fn lift(&self) {
-        self.with(RaftAdmission::lift);
+    pub(super) fn lift_hold(&self) {
+        self.with_admission(RaftAdmission::lift);
     }
 
     pub(super) fn on_hold(&self) -> bool {
-        self.with(|gate| gate.on_hold())
+        self.with_admission(|gate| gate.on_hold())
     }
 
     /// Watches the hold.
-    pub(super) fn holds(&self) -> watch::Receiver<bool> {
+    pub(super) fn subscribe_hold(&self) -> watch::Receiver<bool> {
         self.held.subscribe()
     }
 
     /// The state to send with an outgoing call; refused while this server is on hold.
-    pub(super) fn speak(&self) -> Result<MembershipPosition, RaftCallRejection> {
-        self.with(|gate| if gate.on_hold() { Err(RaftCallRejection::OnHold) } else { Ok(gate.standing()) })
+    pub(super) fn outgoing_position(&self) -> Result<MembershipPosition, RaftCallRejection> {
+        self.with_admission(
+            |gate| if gate.on_hold() { Err(RaftCallRejection::OnHold) } else { Ok(gate.standing()) },
+        )
     }
 
     /// Checks an incoming call.
     pub(super) fn admit(&self, call: RaftCallKind, from: MembershipPosition) -> Answer<()> {
-        self.with(|gate| gate.admit(call, from))
+        self.with_admission(|gate| gate.admit(call, from))
     }
 
     /// Learns from a peer's refusal that this server's membership is stale.
-    pub(super) fn was_refused(&self, by: RaftId, refused: RaftCallRejection) {
+    pub(super) fn on_refused(&self, by: RaftId, refused: RaftCallRejection) {
         if let RaftCallRejection::Stale { committed } = refused {
             self.observe_position(MembershipPosition { me: by, number: committed, committed });
         }
@@ -266,19 +268,19 @@ impl RaftGate {
 
     /// Records a successful append in either direction. `under` is the leader's membership number, which a
     /// lagging server must not take for its own (R19).
-    pub(super) fn exchanged(&self, with: RaftId, under: u64) {
+    pub(super) fn record_exchange(&self, with: RaftId, under: u64) {
         let mut contacts = self.contacts();
         let contact = contacts.entry(with).or_default();
-        *contact = Contact { count: contact.count + 1, under };
+        *contact = Contact { count: contact.count + 1, membership_number: under };
     }
 
     /// The leader's membership number at the last exchange with a peer.
-    pub(super) fn exchanged_under(&self, with: RaftId) -> Option<u64> {
-        self.contacts().get(&with).map(|contact| contact.under)
+    pub(super) fn last_exchange_membership(&self, with: RaftId) -> Option<u64> {
+        self.contacts().get(&with).map(|contact| contact.membership_number)
     }
 
     /// The number of exchanges with a peer since start-up.
-    pub(super) fn exchanges(&self, with: RaftId) -> u64 {
+    pub(super) fn exchange_count(&self, with: RaftId) -> u64 {
         self.contacts().get(&with).map_or(0, |contact| contact.count)
     }
 }

@@ -25,7 +25,7 @@ use crate::{
 /// Heartbeats in flight, and the transport choice for each member.
 #[derive(Default)]
 pub struct RaftHeartbeats {
-    known: Mutex<HeartbeatState>,
+    state: Mutex<HeartbeatState>,
 }
 
 /// An unchanged heartbeat goes to a learner only once in this many leases, so that learners add little load
@@ -34,21 +34,21 @@ const LEARNER_INTERVAL_LEASES: u32 = 25;
 
 #[derive(Default)]
 struct HeartbeatState {
-    ways: BTreeMap<ServerName, HeartbeatTransport>,
+    transports: BTreeMap<ServerName, HeartbeatTransport>,
     /// The last heartbeat that each learner acknowledged, and when.
-    listeners: BTreeMap<ServerName, (Bytes, Timestamp)>,
-    number: u64,
-    waiting: BTreeMap<u64, oneshot::Sender<Bytes>>,
+    learner_acks: BTreeMap<ServerName, (Bytes, Timestamp)>,
+    last_seq: u64,
+    pending_acks: BTreeMap<u64, oneshot::Sender<Bytes>>,
 }
 
 impl RaftHeartbeats {
     fn lock_state(&self) -> MutexGuard<'_, HeartbeatState> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Delivers an acknowledgement.
     pub fn answered(&self, number: u64, answer: Vec<u8>) {
-        let waiting = self.lock_state().waiting.remove(&number);
+        let waiting = self.lock_state().pending_acks.remove(&number);
         if let Some(waiting) = waiting {
             let _ = waiting.send(Bytes::from(answer)); // the sender may have timed out
         }
@@ -59,50 +59,50 @@ impl RaftHeartbeats {
 pub struct DatagramTransport(pub Arc<Context>);
 
 impl DatagramTransport {
-    /// Sends one datagram and waits up to `patience` for the acknowledgement.
-    async fn send(&self, to: &ServerName, body: &Bytes, patience: Duration) -> Option<Bytes> {
+    /// Sends one datagram and waits up to `timeout` for the acknowledgement.
+    async fn send(&self, to: &ServerName, body: &Bytes, timeout: Duration) -> Option<Bytes> {
         let path = heard_on(&self.0, to)?;
-        let (tell, answer) = oneshot::channel();
+        let (reply_tx, answer) = oneshot::channel();
         let number = {
             let mut known = self.0.signs.lock_state();
-            known.number += 1;
-            let number = known.number;
-            known.waiting.insert(number, tell);
+            known.last_seq += 1;
+            let number = known.last_seq;
+            known.pending_acks.insert(number, reply_tx);
             number
         };
         send_over(&self.0, to, &path, &LinkMessage::Sign { number, body: body.to_vec() });
-        let answer = tokio::time::timeout(patience, answer).await;
-        self.0.signs.lock_state().waiting.remove(&number);
+        let answer = tokio::time::timeout(timeout, answer).await;
+        self.0.signs.lock_state().pending_acks.remove(&number);
         answer.ok()?.ok()
     }
 
     /// A voter always gets a heartbeat; a learner only if its content has changed or the last one is old.
     fn is_due(&self, to: &ServerName, body: &Bytes, lease: Duration, now: Timestamp) -> bool {
-        let same = |(told, at): &(Bytes, Timestamp)| {
-            told == body && now.since(*at) < lease * LEARNER_INTERVAL_LEASES
+        let same = |(acked_body, at): &(Bytes, Timestamp)| {
+            acked_body == body && now.since(*at) < lease * LEARNER_INTERVAL_LEASES
         };
-        self.votes(to) || !self.0.signs.lock_state().listeners.get(to).is_some_and(same)
+        self.is_voter(to) || !self.0.signs.lock_state().learner_acks.get(to).is_some_and(same)
     }
 
-    fn has_entries_under_way(&self) -> bool {
+    fn has_entries_in_flight(&self) -> bool {
         let status = self.0.raft_status.borrow();
         status.applied < status.last_log
     }
 
-    fn votes(&self, member: &ServerName) -> bool {
+    fn is_voter(&self, member: &ServerName) -> bool {
         self.0.raft_status.borrow().voters.contains(member)
     }
 
     /// Records a learner's acknowledgement.
-    fn has_answered(&self, to: &ServerName, body: Bytes, now: Timestamp) {
-        if !self.votes(to) {
-            self.0.signs.lock_state().listeners.insert(to.clone(), (body, now));
+    fn record_learner_ack(&self, to: &ServerName, body: Bytes, now: Timestamp) {
+        if !self.is_voter(to) {
+            self.0.signs.lock_state().learner_acks.insert(to.clone(), (body, now));
         }
     }
 
-    fn record_transport_event(&self, to: &ServerName, event: HeartbeatOutcome, patience: Duration) {
+    fn record_transport_event(&self, to: &ServerName, event: HeartbeatOutcome, timeout: Duration) {
         let now = self.0.ports.clock.now();
-        self.0.signs.lock_state().ways.entry(to.clone()).or_default().on(event, patience, now);
+        self.0.signs.lock_state().transports.entry(to.clone()).or_default().on(event, timeout, now);
     }
 }
 
@@ -119,9 +119,9 @@ impl PeerTransport for DatagramTransport {
         if !self.is_due(&to.server, &body, timing.lease, now) {
             return Err(PeerError::Refused("skipped a repeated heartbeat to a learner".to_owned()));
         }
-        let way = self.0.signs.lock_state().ways.get(&to.server).copied().unwrap_or_default();
-        if way.takes_datagrams(
-            heartbeat_transport::between_calls(timing.lease, self.has_entries_under_way()),
+        let transport = self.0.signs.lock_state().transports.get(&to.server).copied().unwrap_or_default();
+        if transport.takes_datagrams(
+            heartbeat_transport::between_calls(timing.lease, self.has_entries_in_flight()),
             now,
         ) {
             let answer = self.send(&to.server, &body, timing.beat / 2).await;
@@ -129,13 +129,13 @@ impl PeerTransport for DatagramTransport {
                 if answer.is_some() { HeartbeatOutcome::Answered } else { HeartbeatOutcome::Unanswered };
             self.record_transport_event(&to.server, event, timing.lease);
             if let Some(answer) = answer {
-                self.has_answered(&to.server, body, now);
+                self.record_learner_ack(&to.server, body, now);
                 return Ok(answer);
             }
         }
         let answer = self.0.ports.peers.call(to, method, body.clone(), ttl).await;
         if answer.is_ok() {
-            self.has_answered(&to.server, body, now);
+            self.record_learner_ack(&to.server, body, now);
         }
         let event = if answer.is_ok() { HeartbeatOutcome::Called } else { HeartbeatOutcome::NotCalled };
         self.record_transport_event(&to.server, event, timing.lease);
@@ -165,25 +165,26 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_non_voter_gets_repeats_rarely_and_news_at_once() {
         let context = mock::node(mock::with_a_group(), &Machine::new());
-        let (way, lease, lala) = (DatagramTransport(context.clone()), context.timing().lease, "lala".into());
+        let (transport, lease, lala) =
+            (DatagramTransport(context.clone()), context.timing().lease, "lala".into());
         votes(&context, &["kiki"]);
         let at = |beat: u32| Timestamp(0) + context.timing().beat * beat;
-        let told = |body: &'static [u8], beats: std::ops::Range<u32>, answers: bool| {
+        let count_sent = |body: &'static [u8], beats: std::ops::Range<u32>, answers: bool| {
             let body = Bytes::from_static(body);
             let call = |beat: &u32| {
-                let due = way.is_due(&lala, &body, lease, at(*beat));
+                let due = transport.is_due(&lala, &body, lease, at(*beat));
                 if due && answers {
-                    way.has_answered(&lala, body.clone(), at(*beat));
+                    transport.record_learner_ack(&lala, body.clone(), at(*beat));
                 }
                 due
             };
             beats.filter(call).count()
         };
-        assert_eq!(told(b"so far", 0..10, false), 10, "it does not answer");
-        assert_eq!(told(b"so far", 10..811, true), 3, "at once, and once in 25 leases");
-        assert_eq!(told(b"further", 811..820, true), 1);
+        assert_eq!(count_sent(b"so far", 0..10, false), 10, "it does not answer");
+        assert_eq!(count_sent(b"so far", 10..811, true), 3, "at once, and once in 25 leases");
+        assert_eq!(count_sent(b"further", 811..820, true), 1);
         votes(&context, &["kiki", "lala"]);
-        assert_eq!(told(b"further", 820..840, true), 20);
+        assert_eq!(count_sent(b"further", 820..840, true), 20);
     }
 
     #[tokio::test(start_paused = true)]
@@ -195,15 +196,15 @@ mod tests {
         let peer = PeerView { gossip: GossipState::Alive, paths: [("inter".into(), path)].into() };
         context.view.send_replace(Arc::new(View { peers: [(lala.clone(), peer)].into() }));
         votes(&context, &["kiki", "lala"]);
-        let way = Arc::new(DatagramTransport(context.clone()));
+        let transport = Arc::new(DatagramTransport(context.clone()));
         let lease = context.timing().lease;
-        way.record_transport_event(&lala, HeartbeatOutcome::Called, lease);
+        transport.record_transport_event(&lala, HeartbeatOutcome::Called, lease);
 
         let to = PeerAddress { server: lala.clone(), addresses: Vec::new(), port: 0 };
-        let call = move |way: Arc<DatagramTransport>, to: PeerAddress| async move {
-            way.call(&to, PeerMethod::Append, Bytes::from_static(b"are you there?"), lease).await
+        let call = move |transport: Arc<DatagramTransport>, to: PeerAddress| async move {
+            transport.call(&to, PeerMethod::Append, Bytes::from_static(b"are you there?"), lease).await
         };
-        let calling = tokio::spawn(call(way.clone(), to.clone()));
+        let calling = tokio::spawn(call(transport.clone(), to.clone()));
         mock::settle().await;
         let sent = std::mem::take(&mut machine.inner().sent);
         let [(server, _, datagram)] = &sent[..] else { panic!("one datagram: {sent:?}") };
@@ -216,9 +217,9 @@ mod tests {
         assert_eq!(answer, Bytes::from_static(b"yes"));
 
         // Without an acknowledgement it falls back to RPC, which fails here, and then uses RPC directly.
-        assert!(call(way.clone(), to.clone()).await.is_err());
+        assert!(call(transport.clone(), to.clone()).await.is_err());
         assert_eq!(std::mem::take(&mut machine.inner().sent).len(), 1);
-        assert!(call(way, to).await.is_err());
+        assert!(call(transport, to).await.is_err());
         assert!(machine.inner().sent.is_empty(), "a leader whose calls fail is not kept by datagrams");
     }
 }

@@ -49,10 +49,10 @@ pub struct RaftTimes {
 pub struct RaftNode {
     pub(super) raft: Raft,
     pub(super) id: RaftId,
-    pub(super) door: Arc<RaftGate>,
+    pub(super) gate: Arc<RaftGate>,
     /// Elections are triggered explicitly, not by Raft's own timers.
-    pub(super) is_told: bool,
-    times: TimingSource,
+    pub(super) manual_elections: bool,
+    timing_source: TimingSource,
     proposals: Arc<Mutex<RecentProposals>>,
     registry: watch::Receiver<Arc<State>>,
 }
@@ -91,18 +91,25 @@ impl RaftNode {
         let beat = append_timeout(&(outside.times)(), false);
         let interval = if outside.sends_rounds { beat * 2 } else { beat };
         let config = Config { heartbeat_interval: ms(interval), ..config };
-        let (is_told, times) = (outside.sends_rounds, outside.times.clone());
-        let door = Arc::new(RaftGate::new(id, outside.clock.clone(), outside.times.clone()));
-        let network = Network { outside, door: door.clone() };
+        let (manual_elections, times) = (outside.sends_rounds, outside.times.clone());
+        let gate = Arc::new(RaftGate::new(id, outside.clock.clone(), outside.times.clone()));
+        let network = Network { ports: outside, gate: gate.clone() };
         let raft = Raft::new(id.0, Arc::new(config), network, store.log.clone(), store.machine.clone())
             .await
             .map_err(|error| error.to_string())?;
-        door.follow(raft.metrics());
-        let node =
-            Self { raft, id, door, is_told, times, proposals: Arc::default(), registry: store.state.clone() };
+        gate.attach_metrics(raft.metrics());
+        let node = Self {
+            raft,
+            id,
+            gate,
+            manual_elections,
+            timing_source: times,
+            proposals: Arc::default(),
+            registry: store.state.clone(),
+        };
         let own = node.own_log(Lineage::new(""));
         if tie_break && own.as_ref().is_some_and(|own| other_of_two(own).is_some()) {
-            node.door.hold(); // the other one may have gone on alone
+            node.gate.hold(); // the other one may have gone on alone
         }
         Ok(node)
     }
@@ -152,15 +159,16 @@ impl RaftNode {
     /// [`RaftTimes::led`] of the last one, and its rounds are further apart than that while quorum checks
     /// replace them or after `detect` was raised. A leader whose rounds go unanswered sends no extra one, so
     /// that another can be elected.
-    async fn be_answered(&self) {
+    async fn refresh_quorum_ack(&self) {
         let led = Duration::from_millis(self.raft.config().election_timeout_max);
-        let between_rounds = (self.times)().beat * (BEATS_A_ROUND + 1) + led / 4;
+        let between_rounds = (self.timing_source)().beat * (BEATS_A_ROUND + 1) + led / 4;
         // Another round may occupy the connection to a distant voter, so this one's answer may arrive too
         // old.
         for _ in 0..3 {
             let answered = self.raft.metrics().borrow_watched().last_quorum_acked;
             let is_due = answered.map(|at| at.into_inner().elapsed()).is_some_and(|ago| {
-                ago >= led * 15 / 16 && self.door.since_led().map_or(ago, |any| any.min(ago)) < between_rounds
+                ago >= led * 15 / 16
+                    && self.gate.since_leader_contact().map_or(ago, |any| any.min(ago)) < between_rounds
             });
             if !is_due || self.raft.get_read_linearizer(self.read_index()).await.is_err() {
                 return;
@@ -170,7 +178,7 @@ impl RaftNode {
 
     /// A `ReadIndex` round that waits at most one lease for the quorum.
     fn read_index(&self) -> LinearizerOption {
-        LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout((self.times)().lease)
+        LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout((self.timing_source)().lease)
     }
 
     async fn leading_term(&self) -> Result<Term, String> {
@@ -201,29 +209,29 @@ impl RaftNode {
     /// it is in `term`, because it might still acknowledge another leader.
     pub async fn answered_before(&self, term: Term) -> Option<Duration> {
         let present = self.raft.with_raft_state(|state| state.vote_ref().leader_id().term).await;
-        (present == Ok(term.0)).then(|| self.door.answered_before(term))
+        (present == Ok(term.0)).then(|| self.gate.since_earlier_leader_contact(term))
     }
 
     /// Records that this server sent a round as the leader of `term`, which counts as acknowledging itself.
     pub fn has_led(&self, term: Term, sent: Timestamp) {
-        self.door.has_led(term, sent);
+        self.gate.on_round_acked(term, sent);
     }
 
     /// Whether a leader was heard recently.
     #[must_use]
     pub fn is_led(&self) -> bool {
-        self.door.is_led()
+        self.gate.has_recent_leader()
     }
 
     /// When this server should stand for election; `None` while on hold.
     #[must_use]
     pub fn turn(&self, electorate: &Electorate) -> Option<Timestamp> {
-        self.door.election_time(electorate).filter(|_| !self.on_hold())
+        self.gate.election_time(electorate).filter(|_| !self.on_hold())
     }
 
     /// Starts an election, with a pre-vote unless this is the only voter.
     pub async fn stand(&self, alone: bool) {
-        self.door.stands();
+        self.gate.on_candidacy();
         if let Err(error) = self.raft.trigger().elect(!alone).await {
             tracing::warn!(%error, "Raft has stopped: this server does not stand for election");
         }
@@ -253,7 +261,7 @@ impl RaftNode {
     /// on any store error.
     pub async fn follow(&self, mut changed: impl FnMut(RaftStatus)) -> String {
         let mut metrics = self.raft.metrics();
-        let mut told = None;
+        let mut last_reported = None;
         loop {
             // Raft's metrics change with every reply, but these fields do not.
             let now = {
@@ -261,7 +269,7 @@ impl RaftNode {
                 let log = (all.last_log_index, all.last_applied, *all.membership_config.log_id());
                 (all.current_leader, all.current_term, log)
             };
-            if told.replace(now) != Some(now) {
+            if last_reported.replace(now) != Some(now) {
                 changed(self.status());
             }
             if let Err(fatal) = &metrics.borrow_watched().running_state {

@@ -27,9 +27,9 @@ pub struct Reading {
     pub term: Term,
 }
 
-pub async fn read(context: &Context, (name, place): (String, RegisterLocation), term: Term) -> Reading {
+pub async fn read(context: &Context, (name, location): (String, RegisterLocation), term: Term) -> Reading {
     let claims = *context.tie_break.turn.lock().await;
-    let found = match register::read(context, &place).await {
+    let found = match register::read(context, &location).await {
         Ok(record) => RecordReading::Read(record),
         Err(error) => RecordReading::Unknown(error.to_string()),
     };
@@ -40,9 +40,9 @@ pub async fn read(context: &Context, (name, place): (String, RegisterLocation), 
 ///
 /// # Errors
 /// When the commit is not confirmed.
-pub async fn note(context: &Arc<Context>, record: &Record, made: bool, place: &str) -> Result<(), String> {
+pub async fn note(context: &Arc<Context>, record: &Record, made: bool, location: &str) -> Result<(), String> {
     let author = Author::Leader(context.me().clone());
-    let command = Command::NoteTieBreak { record: record.clone(), made, place: place.to_owned() };
+    let command = Command::NoteTieBreak { record: record.clone(), made, place: location.to_owned() };
     let noted = propose(context, author, command, None, Vec::new()).await;
     noted.map(|_| ()).map_err(|error| error.to_string())
 }
@@ -55,7 +55,7 @@ pub async fn note(context: &Arc<Context>, record: &Record, made: bool, place: &s
 pub async fn write(
     context: &Arc<Context>,
     raft: &RaftNode,
-    place: &RegisterLocation,
+    location: &RegisterLocation,
     reading: &Reading,
     to: &Record,
 ) -> Result<(), String> {
@@ -69,7 +69,7 @@ pub async fn write(
     if *turn != reading.claims || raft.voters().map(|last| last.number) != number {
         return Err("this server has claimed the tie-break meanwhile".into());
     }
-    match register::swap(context, place, from.as_ref(), to).await {
+    match register::swap(context, location, from.as_ref(), to).await {
         Ok(Swap::Done) => {
             context.tell(
                 "tie-break-record",

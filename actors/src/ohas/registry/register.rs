@@ -44,7 +44,7 @@ fn request_timeout(context: &Context) -> Duration {
     context.timing().lease / 2
 }
 
-fn too_late() -> RegisterError {
+fn timeout_error() -> RegisterError {
     RegisterError::Unreachable("it did not respond in time".into())
 }
 
@@ -52,9 +52,9 @@ fn too_late() -> RegisterError {
 ///
 /// # Errors
 /// When the store gives no usable answer in time.
-pub async fn read(context: &Context, place: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
-    let read = context.ports.tie_break.read(place);
-    tokio::time::timeout(request_timeout(context), read).await.unwrap_or_else(|_| Err(too_late()))
+pub async fn read(context: &Context, location: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
+    let read = context.ports.tie_break.read(location);
+    tokio::time::timeout(request_timeout(context), read).await.unwrap_or_else(|_| Err(timeout_error()))
 }
 
 /// Compare-and-swap from `from` to `to`. If the outcome is unknown, the record is read back (R16).
@@ -63,16 +63,17 @@ pub async fn read(context: &Context, place: &RegisterLocation) -> Result<Option<
 /// When that read fails too.
 pub async fn swap(
     context: &Context,
-    place: &RegisterLocation,
+    location: &RegisterLocation,
     from: Option<&Record>,
     to: &Record,
 ) -> Result<Swap, RegisterError> {
-    let swap = context.ports.tie_break.swap(place, from, to);
-    match tokio::time::timeout(request_timeout(context), swap).await.unwrap_or_else(|_| Err(too_late())) {
+    let swap = context.ports.tie_break.swap(location, from, to);
+    match tokio::time::timeout(request_timeout(context), swap).await.unwrap_or_else(|_| Err(timeout_error()))
+    {
         Ok(outcome) => Ok(outcome),
-        Err(unclear) => {
-            tracing::info!(%unclear, "outcome unknown; reading the tie-break record back");
-            let found = read(context, place).await?;
+        Err(error) => {
+            tracing::info!(%error, "outcome unknown; reading the tie-break record back");
+            let found = read(context, location).await?;
             Ok(if found.as_ref() == Some(to) { Swap::Done } else { Swap::Other(found) })
         }
     }

@@ -21,7 +21,7 @@ use crate::ports::{PeerError, PeerMethod};
 /// How long a forwarded proposal may take.
 const LIMIT: Duration = Duration::from_secs(5);
 
-fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
     serde_json::from_slice(body).map_err(|error| PeerError::Refused(error.to_string()))
 }
 
@@ -29,15 +29,15 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
 static LOGGED: Once = Once::new();
 
 /// Unreadable entries come from a newer version: this binary is too old to rejoin.
-fn read_entries<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
-    read(body).inspect_err(|error| {
+fn decode_entries<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
+    decode(body).inspect_err(|error| {
         LOGGED.call_once(
             || tracing::error!(%error, "TSK-1841: the leader sends entries that this version cannot read"),
         );
     })
 }
 
-fn write<T: Serialize>(answer: &T) -> Result<Bytes, PeerError> {
+fn encode<T: Serialize>(answer: &T) -> Result<Bytes, PeerError> {
     let body = serde_json::to_vec(answer);
     body.map(Bytes::from).map_err(|error| PeerError::Refused(error.to_string()))
 }
@@ -51,51 +51,52 @@ impl RaftNode {
         let raft = &self.raft;
         match method {
             PeerMethod::Append => {
-                let (from, body) = self.mine(read_entries(body)?)?;
+                let (from, body) = self.check_recipient(decode_entries(body)?)?;
                 self.serve_append(from, body).await
             }
             PeerMethod::Snapshot => {
                 let (from, (vote, snapshot)) =
-                    self.mine(decode_snapshot(body).map_err(PeerError::Refused)?)?;
-                self.door.is_called(&vote);
+                    self.check_recipient(decode_snapshot(body).map_err(PeerError::Refused)?)?;
+                self.gate.on_leader_call(&vote);
                 self.admit(RaftCallKind::Append, from, raft.install_full_snapshot(vote, snapshot)).await
             }
             PeerMethod::Vote => {
-                let (from, body): (MembershipPosition, VoteRequest<Registry>) = self.mine(read(body)?)?;
+                let (from, body): (MembershipPosition, VoteRequest<Registry>) =
+                    self.check_recipient(decode(body)?)?;
                 let answer = async {
-                    if self.door.is_led() && !body.leadership_transfer {
-                        return self.no_vote().await;
+                    if self.gate.has_recent_leader() && !body.leadership_transfer {
+                        return self.deny_vote().await;
                     }
-                    self.door.hears_of(Term(body.vote.leader_id().term));
+                    self.gate.observe_term(Term(body.vote.leader_id().term));
                     let answer = raft.vote(body).await.map_err(|error| error.to_string())?;
                     if answer.vote_granted {
-                        self.door.has_voted();
+                        self.gate.on_vote_granted();
                     }
                     Ok(answer)
                 };
                 self.admit(RaftCallKind::Vote, from, answer).await
             }
             PeerMethod::PreVote => {
-                let (from, body) = self.mine(read(body)?)?;
+                let (from, body) = self.check_recipient(decode(body)?)?;
                 let answer = async {
-                    if self.door.is_led() {
-                        return self.no_vote().await;
+                    if self.gate.has_recent_leader() {
+                        return self.deny_vote().await;
                     }
                     raft.pre_vote(body).await.map_err(|error| error.to_string())
                 };
                 self.admit(RaftCallKind::Vote, from, answer).await
             }
             PeerMethod::TransferLeader => {
-                let (from, body) = self.mine(read(body)?)?;
-                self.door.is_handed_over();
+                let (from, body) = self.check_recipient(decode(body)?)?;
+                self.gate.on_leadership_transfer();
                 self.admit(RaftCallKind::Vote, from, raft.handle_transfer_leader(body)).await
             }
-            PeerMethod::Propose => write(&self.serve(read(body)?, LIMIT).await),
+            PeerMethod::Propose => encode(&self.serve(decode(body)?, LIMIT).await),
         }
     }
 
     /// Denies a vote because a leader was heard recently. Raft's own timeout for that is fixed at start-up.
-    async fn no_vote(&self) -> Result<VoteResponse<Registry>, String> {
+    async fn deny_vote(&self) -> Result<VoteResponse<Registry>, String> {
         let own = self.raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
         let (vote, last) = own.map_err(|error| error.to_string())?;
         Ok(VoteResponse::new(vote, last, false))
@@ -106,7 +107,8 @@ impl RaftNode {
     /// # Errors
     /// As [`Self::serve_peer`], and when it carries entries, which only RPCs may.
     pub async fn serve_sign(&self, body: &[u8]) -> Result<Bytes, PeerError> {
-        let (from, body): (MembershipPosition, AppendEntriesRequest<Registry>) = self.mine(read(body)?)?;
+        let (from, body): (MembershipPosition, AppendEntriesRequest<Registry>) =
+            self.check_recipient(decode(body)?)?;
         if !body.entries.is_empty() {
             return Err(PeerError::Refused("a datagram must not carry entries".to_owned()));
         }
@@ -118,13 +120,13 @@ impl RaftNode {
         from: MembershipPosition,
         body: AppendEntriesRequest<Registry>,
     ) -> Result<Bytes, PeerError> {
-        self.door.is_called(&body.vote); // before the call has any effect (R2a)
+        self.gate.on_leader_call(&body.vote); // before the call has any effect (R2a)
         let answer = async {
             let caller = body.vote;
             let answer = self.raft.append_entries(body).await;
             match &answer {
-                Ok(AppendEntriesResponse::Success) => self.door.exchanged(from.me, from.number),
-                Ok(AppendEntriesResponse::HigherVote(mine)) => self.part_terms(&caller, mine).await,
+                Ok(AppendEntriesResponse::Success) => self.gate.record_exchange(from.me, from.number),
+                Ok(AppendEntriesResponse::HigherVote(mine)) => self.break_term_tie(&caller, mine).await,
                 _ => {}
             }
             answer
@@ -133,8 +135,8 @@ impl RaftNode {
     }
 
     /// R23: rejects a call addressed to an earlier store of this server.
-    fn mine<T>(&self, envelope: Envelope<T>) -> Result<(MembershipPosition, T), PeerError> {
-        let me = self.door.log_position().me;
+    fn check_recipient<T>(&self, envelope: Envelope<T>) -> Result<(MembershipPosition, T), PeerError> {
+        let me = self.gate.log_position().me;
         if envelope.to == me {
             return Ok((envelope.from, envelope.body));
         }
@@ -148,34 +150,34 @@ impl RaftNode {
         from: MembershipPosition,
         answer: impl Future<Output = Result<T, E>>,
     ) -> Result<Bytes, PeerError> {
-        let admitted: Answer<()> = self.door.admit(call, from);
+        let admitted: Answer<()> = self.gate.admit(call, from);
         if let Err(refused) = admitted {
-            return write(&Answer::<()>::Err(refused));
+            return encode(&Answer::<()>::Err(refused));
         }
         let answer = answer.await.map_err(|error| PeerError::Refused(error.to_string()))?;
-        write(&Answer::Ok(answer))
+        encode(&Answer::Ok(answer))
     }
 
     /// This server's membership numbers, as sent to peers.
     #[must_use]
     pub fn standing(&self) -> MembershipPosition {
-        self.door.log_position()
+        self.gate.log_position()
     }
 
     /// Records a peer's membership numbers.
     pub fn heard(&self, other: MembershipPosition) {
-        self.door.observe_position(other);
+        self.gate.observe_position(other);
     }
 
     /// The leader's membership number at the last exchange of entries with a peer.
     #[must_use]
     pub fn exchanged_under(&self, with: RaftId) -> Option<u64> {
-        self.door.exchanged_under(with)
+        self.gate.last_exchange_membership(with)
     }
 
     /// The number of exchanges with a peer since start-up.
     #[must_use]
     pub fn exchanges(&self, with: RaftId) -> u64 {
-        self.door.exchanges(with)
+        self.gate.exchange_count(with)
     }
 }

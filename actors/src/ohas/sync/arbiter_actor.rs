@@ -21,8 +21,8 @@ pub struct ArbiterActor;
 
 pub struct State {
     context: Arc<Context>,
-    last: Option<std::mem::Discriminant<Verdict>>,
-    deaf: bool,
+    last_verdict: Option<std::mem::Discriminant<Verdict>>,
+    heartbeats_blocked: bool,
     _follow: [TaskGuard; 3],
 }
 
@@ -41,7 +41,7 @@ impl Actor for ArbiterActor {
             TaskGuard::changes(context.lease.subscribe(), me.clone(), || Reevaluate),
             TaskGuard::changes(context.tie_break.waits.subscribe(), me, || Reevaluate),
         ];
-        Ok(State { context, last: None, deaf: false, _follow: follow })
+        Ok(State { context, last_verdict: None, heartbeats_blocked: false, _follow: follow })
     }
 
     async fn handle(
@@ -63,8 +63,8 @@ impl Actor for ArbiterActor {
         let input =
             Input { me: context.me(), voters: &voters, view: &view, lease_end, renewed, now, tie_break };
         let (verdict, deaf) = (decide(&input), is_deaf(&input));
-        if std::mem::replace(&mut state.deaf, deaf) != deaf {
-            tell_deaf(context, deaf);
+        if std::mem::replace(&mut state.heartbeats_blocked, deaf) != deaf {
+            report_heartbeats_blocked(context, deaf);
         }
         let still = keeps_still(&input);
         context.still.store(still, Ordering::Relaxed);
@@ -72,7 +72,7 @@ impl Actor for ArbiterActor {
             raft.speak(!still);
         }
         let kind = std::mem::discriminant(&verdict);
-        if state.last.replace(kind) == Some(kind) {
+        if state.last_verdict.replace(kind) == Some(kind) {
             return Ok(());
         }
         let object = format!("server/{}", context.me());
@@ -95,7 +95,7 @@ impl Actor for ArbiterActor {
 }
 
 /// Reports that heartbeats are blocked while RPCs still renew the lease, and the end of that.
-fn tell_deaf(context: &Context, deaf: bool) {
+fn report_heartbeats_blocked(context: &Context, deaf: bool) {
     let (me, port) = (context.me(), context.config().settings.heartbeat_port);
     let (kind, text) = if deaf {
         let text = format!(
@@ -131,7 +131,7 @@ mod tests {
         let voters = ["kiki", "lala", "mimi"].map(Into::into).to_vec();
         context.raft_status.send_replace(RaftStatus { voters, ..RaftStatus::default() });
         mock::start(ArbiterActor, context.clone()).await;
-        let mut look = async |heard: &[&str], left: Duration| {
+        let mut observe = async |heard: &[&str], left: Duration| {
             let peer = |server: &&str| {
                 let path = PathView { state: PathState::Normal, ..PathView::default() };
                 let paths = BTreeMap::from([("inter".into(), path)]);
@@ -140,14 +140,14 @@ mod tests {
             context.lease.send_replace(Some(context.ports.clock.now() + left));
             context.view.send_replace(Arc::new(View { peers: heard.iter().map(peer).collect() }));
             mock::settle().await;
-            let told: Vec<String> =
+            let kinds: Vec<String> =
                 std::iter::from_fn(|| events.try_recv().ok()).map(|event| event.kind).collect();
-            (told.join(" "), context.still.load(Ordering::Relaxed))
+            (kinds.join(" "), context.still.load(Ordering::Relaxed))
         };
         let (whole, short) = (context.timing().lease, context.timing().lease / 4);
-        assert_eq!(look(&["lala"], whole).await, ("verdict-stay".into(), false));
-        assert_eq!(look(&["lala", "mimi"], whole).await, (String::new(), false));
-        assert_eq!(look(&[], short).await, ("verdict-wait".into(), true));
-        assert_eq!(look(&["mimi"], short).await, ("verdict-stay".into(), false));
+        assert_eq!(observe(&["lala"], whole).await, ("verdict-stay".into(), false));
+        assert_eq!(observe(&["lala", "mimi"], whole).await, (String::new(), false));
+        assert_eq!(observe(&[], short).await, ("verdict-wait".into(), true));
+        assert_eq!(observe(&["mimi"], short).await, ("verdict-stay".into(), false));
     }
 }

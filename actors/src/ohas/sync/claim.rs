@@ -51,9 +51,9 @@ impl Claim {
     pub async fn attempt(self, kind: &TieBreak) -> Outcome {
         let outcome = match kind {
             TieBreak::None => Err("there is no tie-break".into()),
-            TieBreak::Witness { .. } | TieBreak::VotingFiles => self.by_record().await,
-            TieBreak::Fence => self.by_fence().await,
-            TieBreak::UnsafePing { addresses } => self.by_echo(addresses).await,
+            TieBreak::Witness { .. } | TieBreak::VotingFiles => self.win_by_record().await,
+            TieBreak::Fence => self.win_by_fencing().await,
+            TieBreak::UnsafePing { addresses } => self.win_by_ping(addresses).await,
         };
         match outcome {
             Ok(()) => Outcome::Alone,
@@ -61,8 +61,8 @@ impl Claim {
         }
     }
 
-    async fn by_record(&self) -> Result<(), String> {
-        let (name, place) = register::place(&self.context, &self.context.state())
+    async fn win_by_record(&self) -> Result<(), String> {
+        let (name, location) = register::place(&self.context, &self.context.state())
             .ok_or("the witness of the tie-break is not configured")?;
         let mut turn = self.context.tie_break.turn.lock().await;
         *turn += 1;
@@ -75,46 +75,46 @@ impl Claim {
             true => Some(self.raft.log_end().await?),
             false => None,
         };
-        let record = register::read(&self.context, &place).await.map_err(|error| error.to_string())?;
+        let record = register::read(&self.context, &location).await.map_err(|error| error.to_string())?;
         let next = match claim(record.as_ref(), &own) {
             Ok(next) => next,
-            Err(refusal) => return Err(self.refused(&refusal)),
+            Err(refusal) => return Err(self.on_refusal(&refusal)),
         };
         if record.as_ref() != Some(&next) {
-            match register::swap(&self.context, &place, record.as_ref(), &next).await {
+            match register::swap(&self.context, &location, record.as_ref(), &next).await {
                 Ok(Swap::Done) => {}
                 Ok(Swap::Other(found)) => {
                     return Err(match claim(found.as_ref(), &own) {
                         Ok(_) => "the record was changed concurrently; retrying".into(),
-                        Err(refusal) => self.refused(&refusal),
+                        Err(refusal) => self.on_refusal(&refusal),
                     });
                 }
                 Err(error) => return Err(error.to_string()),
             }
         }
         let why = format!("it holds the record at {name} ({next})");
-        self.go_on(next.number, true, too_early, &why).await
+        self.continue_alone(next.number, true, too_early, &why).await
     }
 
     /// Wins the tie-break by fencing the other server (R19).
-    async fn by_fence(&self) -> Result<(), String> {
-        self.may_go_without_record()?;
+    async fn win_by_fencing(&self) -> Result<(), String> {
+        self.check_allowed_without_record()?;
         // Send nothing more to the other server: entries that it accepted after its fencing would let it
         // break the tie too.
         self.raft.hold();
         let by = fence_now(&self.context, &self.lease, &self.other).await?;
         let devices = by.iter().map(FenceName::as_str).collect::<Vec<_>>().join(" and ");
-        self.unchanged()?;
+        self.check_voters_unchanged()?;
         let why = format!("{} is off: {devices} confirmed it", self.other);
-        self.go_on(self.own.number + 1, false, None, &why).await?;
+        self.continue_alone(self.own.number + 1, false, None, &why).await?;
         // Record the fencing afterwards, so that the takeover need not wait for lease expiry (R13).
         let (context, server) = (self.context.clone(), self.other.clone());
         tokio::spawn(async move { record_fence(&context, server, by).await });
         Ok(())
     }
 
-    async fn by_echo(&self, addresses: &[std::net::IpAddr]) -> Result<(), String> {
-        self.may_go_without_record()?;
+    async fn win_by_ping(&self, addresses: &[std::net::IpAddr]) -> Result<(), String> {
+        self.check_allowed_without_record()?;
         self.raft.hold();
         let limit = self.context.timing().beat * 3;
         for address in addresses {
@@ -124,14 +124,14 @@ impl Claim {
         if addresses.is_empty() {
             return Err("no address to ping is configured".into());
         }
-        self.unchanged()?;
+        self.check_voters_unchanged()?;
         let text = "all tie-break addresses respond. The other server may continue too: this tie-break cannot prevent split brain";
-        self.go_on(self.own.number + 1, false, None, text).await
+        self.continue_alone(self.own.number + 1, false, None, text).await
     }
 
     /// R19: a tie-break without a record requires that this node has exchanged entries with the other since
     /// it started, and that no record lets the other claim.
-    fn may_go_without_record(&self) -> Result<(), String> {
+    fn check_allowed_without_record(&self) -> Result<(), String> {
         let other = other_of_two(&self.own).ok_or("the voters have changed meanwhile")?;
         may_break_tie(&self.own, other, self.replicated).map_err(|unfit| unfit.to_string())?;
         let state = self.context.state();
@@ -145,20 +145,20 @@ impl Claim {
         }
     }
 
-    fn unchanged(&self) -> Result<(), String> {
+    fn check_voters_unchanged(&self) -> Result<(), String> {
         let now = self.raft.own_log(self.own.lineage.clone());
         let same = now.is_some_and(|now| now == self.own);
         same.then_some(()).ok_or_else(|| "the voters have changed meanwhile".into())
     }
 
-    fn refused(&self, refusal: &Refusal) -> String {
+    fn on_refusal(&self, refusal: &Refusal) -> String {
         if let Refusal::Taken(_) = refusal {
             self.raft.hold(); // the other server has won
         }
         format!("TSK-1780: {refusal}")
     }
 
-    async fn go_on(
+    async fn continue_alone(
         &self,
         number: u64,
         has_record: bool,

@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 
 use super::{
     lease_actor::LeaseMsg,
-    reset_wait::{is_armed, reset_for_certain},
+    reset_wait::{check_watchdog_armed, wait_for_reset},
 };
 use crate::{
     context::Context,
@@ -65,12 +65,12 @@ pub struct FencingActor;
 pub struct State {
     context: Arc<Context>,
     lease: Slot<LeaseMsg>,
-    under_way: BTreeMap<ServerName, Task>,
+    in_flight: BTreeMap<ServerName, Task>,
     /// Consecutive fencing failures per incarnation.
     failures: BTreeMap<(ServerName, Incarnation), u32>,
     registered: BTreeSet<FenceName>,
-    returning: Option<Task>,
-    keeping: Option<Task>,
+    unfence_task: Option<Task>,
+    reregister_task: Option<Task>,
     _follow: [TaskGuard; 3],
 }
 
@@ -108,11 +108,11 @@ impl Actor for FencingActor {
         Ok(State {
             context,
             lease,
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             failures: BTreeMap::new(),
             registered: BTreeSet::new(),
-            returning: None,
-            keeping: None,
+            unfence_task: None,
+            reregister_task: None,
             _follow: follow,
         })
     }
@@ -126,7 +126,7 @@ impl Actor for FencingActor {
         match message {
             FencingMsg::Look => {}
             FencingMsg::Ended(server, incarnation, ended) => {
-                state.under_way.remove(&server);
+                state.in_flight.remove(&server);
                 match ended {
                     Ended::Over => drop(state.failures.remove(&(server, incarnation))),
                     Ended::Failed => *state.failures.entry((server, incarnation)).or_default() += 1,
@@ -134,12 +134,12 @@ impl Actor for FencingActor {
                 }
             }
             FencingMsg::Registered(devices) => {
-                state.returning = None;
+                state.unfence_task = None;
                 state.registered = devices.into_iter().collect();
             }
-            FencingMsg::NotYet => state.returning = None,
+            FencingMsg::NotYet => state.unfence_task = None,
             FencingMsg::Kept => {
-                state.keeping = None;
+                state.reregister_task = None;
                 return Ok(()); // checked again at the next tick
             }
         }
@@ -155,7 +155,7 @@ impl State {
         let duties = duties(&registry, self.context.me(), leads);
         // Abort operations that are no longer requested or no longer this server's to run. A confirmed one
         // finishes by itself.
-        self.under_way.retain(|server, _| {
+        self.in_flight.retain(|server, _| {
             let fencing = registry.servers.get(server).and_then(|entry| entry.fencing.as_ref());
             let confirmed = fencing.is_some_and(|f| matches!(f.value.state, FencingState::Confirmed { .. }));
             confirmed || duties.iter().any(|duty| target(duty) == Some(server))
@@ -164,7 +164,7 @@ impl State {
         for duty in duties {
             match duty {
                 FencingTask::Fence { server, incarnation } => {
-                    self.begin(
+                    self.spawn_unless_running(
                         me,
                         &server,
                         incarnation,
@@ -175,7 +175,12 @@ impl State {
                     let failures = self.failures.get(&(server.clone(), incarnation)).copied().unwrap_or(0);
                     let after = pause(failures, self.context.timing().detect);
                     let command = Command::RequestFence { server: server.clone(), incarnation, because };
-                    self.begin(me, &server, incarnation, ask_again(self.context.clone(), command, after));
+                    self.spawn_unless_running(
+                        me,
+                        &server,
+                        incarnation,
+                        request_again(self.context.clone(), command, after),
+                    );
                 }
                 FencingTask::Return { .. } => back = true,
             }
@@ -183,9 +188,9 @@ impl State {
         self.keep_registered(me, &registry);
         let devices = registered_with(&registry, self.context.me());
         let missing = devices.iter().any(|device| !self.registered.contains(device));
-        if self.returning.is_none() && (back || missing) && may_unfence(&self.context, &registry) {
+        if self.unfence_task.is_none() && (back || missing) && may_unfence(&self.context, &registry) {
             let (context, lease, me) = (self.context.clone(), self.lease.clone(), me.clone());
-            self.returning = Some(Task(tokio::spawn(async move {
+            self.unfence_task = Some(Task(tokio::spawn(async move {
                 let message = match unfence(&context, &lease, &devices).await {
                     Ok(()) => FencingMsg::Registered(devices),
                     Err(why) => {
@@ -206,7 +211,7 @@ impl State {
     fn keep_registered(&mut self, me: &ActorRef<FencingMsg>, registry: &Registry) {
         let now = self.context.ports.clock.now();
         let holds_lease = self.context.lease.borrow().is_some_and(|end| end > now);
-        if self.keeping.is_some() || self.registered.is_empty() || !holds_lease {
+        if self.reregister_task.is_some() || self.registered.is_empty() || !holds_lease {
             return;
         }
         if !may_unfence(&self.context, registry) {
@@ -214,9 +219,9 @@ impl State {
         }
         let (context, lease, me) = (self.context.clone(), self.lease.clone(), me.clone());
         let devices: Vec<FenceName> = self.registered.iter().cloned().collect();
-        self.keeping = Some(Task(tokio::spawn(async move {
+        self.reregister_task = Some(Task(tokio::spawn(async move {
             for device in devices {
-                let kept = act(&context, &lease, &device, FenceAction::Keep, context.me()).await;
+                let kept = run_action(&context, &lease, &device, FenceAction::Keep, context.me()).await;
                 if let Err(why) = kept {
                     tracing::debug!(%device, why, "cannot check the registration");
                 }
@@ -226,14 +231,14 @@ impl State {
     }
 
     /// Starts `work` unless an operation for this target is in progress.
-    fn begin(
+    fn spawn_unless_running(
         &mut self,
         me: &ActorRef<FencingMsg>,
         server: &ServerName,
         incarnation: Incarnation,
         work: impl Future<Output = Ended> + Send + 'static,
     ) {
-        if self.under_way.contains_key(server) {
+        if self.in_flight.contains_key(server) {
             return;
         }
         let (me, target) = (me.clone(), server.clone());
@@ -241,7 +246,7 @@ impl State {
             let ended = work.await;
             let _ = me.cast(FencingMsg::Ended(target, incarnation, ended)); // the actor may have ended
         });
-        self.under_way.insert(server.clone(), Task(task));
+        self.in_flight.insert(server.clone(), Task(task));
     }
 }
 
@@ -274,12 +279,12 @@ async fn fence(
     loop {
         match attempt.step() {
             FencingStep::Try { device, after } => {
-                tokio::time::sleep(after.max(others_at_it(&context))).await;
+                tokio::time::sleep(after.max(previous_leader_grace(&context))).await;
                 // R11: a deposed leader must not power anything off based on a stale read.
-                if !is_asked_for(&context, &server, incarnation).await {
+                if !is_still_requested(&context, &server, incarnation).await {
                     return Ended::Over;
                 }
-                let error = act(&context, &lease, &device, FenceAction::Off, &server).await.err();
+                let error = run_action(&context, &lease, &device, FenceAction::Off, &server).await.err();
                 attempt.tried(error.is_none());
                 let failed = attempt.step() == FencingStep::Exhausted;
                 let note = tried(vec![(device.clone(), error)], failed);
@@ -288,14 +293,14 @@ async fn fence(
                 } else if !propose_until_known(&context, note).await {
                     return Ended::Over;
                 } else if failed {
-                    not_fenced(&context, &server);
+                    report_fencing_failed(&context, &server);
                     return Ended::Failed;
                 }
             }
             FencingStep::Confirmed { by } => {
                 let confirmed = Command::ServerFenced { server: server.clone(), incarnation, by: by.clone() };
                 if propose_until_known(&context, confirmed).await {
-                    let text = format!("{server} was fenced by {}", list(&by));
+                    let text = format!("{server} was fenced by {}", join_names(&by));
                     context.tell("server-fenced", format!("server/{server}"), text);
                 }
                 if let Some(note) = last {
@@ -306,7 +311,7 @@ async fn fence(
             FencingStep::Exhausted => {
                 // The configuration no longer has a device to try.
                 propose_until_known(&context, tried(Vec::new(), true)).await;
-                not_fenced(&context, &server);
+                report_fencing_failed(&context, &server);
                 return Ended::Failed;
             }
         }
@@ -315,13 +320,13 @@ async fn fence(
 
 /// How long the previous leader may still be using a device: until it hears of this one or loses its lease. A
 /// server that this leader itself found lost has been silent for longer than that.
-fn others_at_it(context: &Context) -> Duration {
+fn previous_leader_grace(context: &Context) -> Duration {
     let since = context.leading.borrow().as_ref().map(|leading| leading.since);
     let now = context.ports.clock.now();
     since.map_or(Duration::ZERO, |since| (since + context.present_timing().lease).since(now))
 }
 
-fn not_fenced(context: &Context, server: &ServerName) {
+fn report_fencing_failed(context: &Context, server: &ServerName) {
     let text = format!(
         "TSK-1736: {server} could not be fenced: its groups cannot fail over until a device confirms, or you run `tasuki fence confirm {server}` to declare it off"
     );
@@ -329,7 +334,7 @@ fn not_fenced(context: &Context, server: &ServerName) {
     context.tell("fence-failed", format!("server/{server}"), text);
 }
 
-async fn ask_again(context: Arc<Context>, command: Command, after: Duration) -> Ended {
+async fn request_again(context: Arc<Context>, command: Command, after: Duration) -> Ended {
     tokio::time::sleep(after).await;
     propose_until_known(&context, command).await;
     Ended::AskedAgain
@@ -354,14 +359,14 @@ async fn propose_until_known(context: &Arc<Context>, command: Command) -> bool {
 }
 
 /// Checks with a linearizable read that this fencing is still requested.
-async fn is_asked_for(context: &Arc<Context>, server: &ServerName, incarnation: Incarnation) -> bool {
+async fn is_still_requested(context: &Arc<Context>, server: &ServerName, incarnation: Incarnation) -> bool {
     let Ok(registry) = read(context).await else { return false };
     let fence = FencingTask::Fence { server: server.clone(), incarnation };
     duties(&registry, context.me(), context.leading.borrow().is_some()).contains(&fence)
 }
 
 /// Runs one action on one device, and publishes the result of a power-off.
-async fn act(
+async fn run_action(
     context: &Context,
     lease: &Slot<LeaseMsg>,
     device: &FenceName,
@@ -373,13 +378,13 @@ async fn act(
     let began = context.ports.clock.now();
     let outcome = match (&config.kind, action) {
         // A watchdog takes no commands and has no timeout.
-        (FenceKind::Watchdog, FenceAction::Off) => reset_for_certain(context, lease, target).await,
-        (FenceKind::Watchdog, FenceAction::Monitor) => is_armed(context, target),
+        (FenceKind::Watchdog, FenceAction::Off) => wait_for_reset(context, lease, target).await,
+        (FenceKind::Watchdog, FenceAction::Monitor) => check_watchdog_armed(context, target),
         (FenceKind::Watchdog, FenceAction::On) => Ok(()),
         _ => {
             let limit = config.timeout + SLACK;
-            let order = FenceAttempt { device: device.clone(), config, action, target: target.clone() };
-            let outcome = tokio::time::timeout(limit, context.ports.fencer.act(&order)).await;
+            let attempt = FenceAttempt { device: device.clone(), config, action, target: target.clone() };
+            let outcome = tokio::time::timeout(limit, context.ports.fencer.act(&attempt)).await;
             outcome.unwrap_or_else(|_| Err(format!("{device} did not answer within {limit:?}")))
         }
     };
@@ -399,11 +404,11 @@ async fn act(
 fn may_unfence(context: &Context, registry: &Registry) -> bool {
     let (me, mine) = (context.me(), *context.incarnation.borrow());
     let accepted = registry.presence(me).is_some_and(|p| p.up && p.incarnation == mine);
-    accepted && (is_back(context, registry) || !is_withheld(registry, me))
+    accepted && (is_unfence_due(context, registry) || !is_withheld(registry, me))
 }
 
 /// Whether an earlier incarnation of this server was fenced and the fencing can be lifted.
-fn is_back(context: &Context, registry: &Registry) -> bool {
+fn is_unfence_due(context: &Context, registry: &Registry) -> bool {
     let back = |duty: &FencingTask| matches!(duty, FencingTask::Return { .. });
     duties(registry, context.me(), false).iter().any(back)
 }
@@ -421,10 +426,10 @@ async fn unfence(
         return Err(format!("{me} cannot be unfenced: its fencing is requested, or it is not up"));
     }
     for device in devices {
-        let registered = act(context, lease, device, FenceAction::On, &me).await;
+        let registered = run_action(context, lease, device, FenceAction::On, &me).await;
         registered.map_err(|why| format!("TSK-1737: {me} is not registered with {device}: {why}"))?;
     }
-    if is_back(context, &registry) {
+    if is_unfence_due(context, &registry) {
         let author = Author::Server(me.clone());
         let lift = Command::FenceLifted { server: me.clone() };
         match propose(context, author, lift, None, Vec::new()).await {
@@ -436,7 +441,7 @@ async fn unfence(
     Ok(())
 }
 
-fn list(devices: &[FenceName]) -> String {
+fn join_names(devices: &[FenceName]) -> String {
     devices.iter().map(FenceName::as_str).collect::<Vec<_>>().join(" and ")
 }
 
@@ -469,7 +474,7 @@ pub async fn fence_now(
         match attempt.step() {
             FencingStep::Try { device, after } => {
                 tokio::time::sleep(after).await;
-                let outcome = act(context, lease, &device, FenceAction::Off, server).await;
+                let outcome = run_action(context, lease, &device, FenceAction::Off, server).await;
                 attempt.tried(outcome.is_ok());
                 errors.extend(outcome.err().map(|why| format!("{device}: {why}")));
             }
@@ -495,7 +500,7 @@ pub async fn test_device(
     // Test with a target that the device fences, preferably another server.
     let others = config.servers.keys().filter(|name| *name != context.me());
     let target = others.chain([context.me()]).find(names).unwrap_or(context.me()).clone();
-    act(context, lease, device, FenceAction::Monitor, &target).await
+    run_action(context, lease, device, FenceAction::Monitor, &target).await
 }
 
 #[cfg(test)]

@@ -104,7 +104,7 @@ impl Actor for GossipActor {
         if let Err(error) = result {
             tracing::debug!(%error, "gossip"); // a stale or foreign message; later ones correct it
         }
-        state.perform(&me);
+        state.drain_runtime(&me);
         Ok(())
     }
 }
@@ -122,25 +122,25 @@ impl State {
         Ok(())
     }
 
-    fn perform(&mut self, me: &ActorRef<GossipMsg>) {
+    fn drain_runtime(&mut self, me: &ActorRef<GossipMsg>) {
         while let Some((to, data)) = self.runtime.to_send() {
             self.links.send(&self.context, &to.name, &LinkMessage::Gossip(data.to_vec()));
         }
         while let Some((after, timer)) = self.runtime.to_schedule() {
             drop(me.send_after(after, move || GossipMsg::Due(timer)));
         }
-        let mut news = false;
+        let mut changed = false;
         while let Some(notification) = self.runtime.to_notify() {
-            news = true;
+            changed = true;
             let (kind, who) = match notification {
                 OwnedNotification::MemberUp(who) => ("gossip-up", who),
                 OwnedNotification::MemberDown(who) => ("gossip-down", who),
                 _ => continue,
             };
-            let word = if kind == "gossip-up" { "is alive" } else { "is unreachable from all servers" };
-            self.context.tell(kind, format!("server/{}", who.name), format!("{} {word}", who.name));
+            let status = if kind == "gossip-up" { "is alive" } else { "is unreachable from all servers" };
+            self.context.tell(kind, format!("server/{}", who.name), format!("{} {status}", who.name));
         }
-        if news {
+        if changed {
             self.publish();
         }
     }

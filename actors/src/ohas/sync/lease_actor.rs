@@ -94,34 +94,34 @@ pub struct State {
     links: Arc<Links>,
     holder: Holder,
     grantor: Grantor,
-    respites: FlapDamping,
-    knob: DetectController,
-    times: TimingTransition,
+    flap_damping: FlapDamping,
+    detect_controller: DetectController,
+    timing_transition: TimingTransition,
     /// Every node has restarted since the timing was changed.
-    followed: bool,
+    all_restarted: bool,
     /// The earlier timing, according to the registry.
-    earlier: Option<Timing>,
+    previous_timing: Option<Timing>,
     /// The timing in effect.
     timing: Timing,
-    rounds: Arc<tokio::sync::Semaphore>,
+    round_permits: Arc<tokio::sync::Semaphore>,
     last_round: Timestamp,
-    rolls: QuorumChecker,
-    roll_late: Alarm,
+    quorum_checker: QuorumChecker,
+    quorum_check_timeout: Alarm,
     /// Limits the lease RPCs in flight per leader, so that calls unanswered by the previous leader block
     /// nothing.
-    calls: (Option<ServerName>, Arc<tokio::sync::Semaphore>),
-    beats: u64,
+    rpc_permits: (Option<ServerName>, Arc<tokio::sync::Semaphore>),
+    ticks: u64,
     /// Grants double as heartbeats: see [`asking`].
-    sparing: bool,
+    grants_as_heartbeats: bool,
     /// Each peer's last request, and the path on which it arrived first.
-    asked: BTreeMap<ServerName, ((Incarnation, u64), NetworkName)>,
+    last_requests: BTreeMap<ServerName, ((Incarnation, u64), NetworkName)>,
     /// Peers heard since this actor started; only their silence is meaningful.
     heard: BTreeSet<ServerName>,
     /// This tick's lease request and its recipient.
-    ask: Option<(ServerName, Request)>,
-    next_beat: Alarm,
+    pending_request: Option<(ServerName, Request)>,
+    next_tick: Alarm,
     /// The time of the next tick, if it may still be skipped.
-    spare_beat: Option<Timestamp>,
+    skippable_tick: Option<Timestamp>,
     _follow: [TaskGuard; 2],
 }
 
@@ -150,35 +150,35 @@ impl Actor for LeaseActor {
         ];
         let rounds = Arc::new(tokio::sync::Semaphore::new(ROUNDS));
         let grantor = Grantor::new(timing.clone());
-        let knob = DetectController::new(context.ports.clock.now());
+        let detect_controller = DetectController::new(context.ports.clock.now());
         let mut state = State {
             context,
             links,
             holder: Holder::default(),
             grantor,
-            respites: FlapDamping::default(),
-            knob,
-            times: TimingTransition::new(timing.clone()),
-            followed: true,
-            earlier: None,
+            flap_damping: FlapDamping::default(),
+            detect_controller,
+            timing_transition: TimingTransition::new(timing.clone()),
+            all_restarted: true,
+            previous_timing: None,
             timing,
-            rounds,
+            round_permits: rounds,
             last_round: Timestamp(0),
-            rolls: QuorumChecker::default(),
-            roll_late: Alarm::of(me.clone(), || LeaseMsg::Roll(QuorumCheckEvent::Late)),
-            calls: (None, Arc::new(tokio::sync::Semaphore::new(0))),
-            beats: 0,
-            sparing: false,
-            spare_beat: None,
-            asked: BTreeMap::new(),
+            quorum_checker: QuorumChecker::default(),
+            quorum_check_timeout: Alarm::of(me.clone(), || LeaseMsg::Roll(QuorumCheckEvent::Late)),
+            rpc_permits: (None, Arc::new(tokio::sync::Semaphore::new(0))),
+            ticks: 0,
+            grants_as_heartbeats: false,
+            skippable_tick: None,
+            last_requests: BTreeMap::new(),
             heard: BTreeSet::new(),
-            ask: None,
-            next_beat: Alarm::of(me.clone(), || LeaseMsg::Beat),
+            pending_request: None,
+            next_tick: Alarm::of(me.clone(), || LeaseMsg::Beat),
             _follow: follow,
         };
-        state.next_beat.set(Some(Duration::ZERO));
-        state.registry_changed(&me);
-        state.applied_changed(&me); // an idle log may not move for long: a grant must not wait for it
+        state.next_tick.set(Some(Duration::ZERO));
+        state.on_registry_changed(&me);
+        state.on_applied_changed(&me); // an idle log may not move for long: a grant must not wait for it
         Ok(state)
     }
 
@@ -190,19 +190,21 @@ impl Actor for LeaseActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             LeaseMsg::Beat => state.on_heartbeat_tick(&me),
-            LeaseMsg::Registry => state.registry_changed(&me),
-            LeaseMsg::Applied => state.applied_changed(&me),
+            LeaseMsg::Registry => state.on_registry_changed(&me),
+            LeaseMsg::Applied => state.on_applied_changed(&me),
             LeaseMsg::Ask(server, path, request) => {
                 // A request arrives on every path, and only the first is answered, on its path. When grants
                 // double as heartbeats, each one is answered, to show which paths work.
                 let asked = (request.incarnation, request.seq);
-                if state.sparing || state.asked.get(&server).is_none_or(|(before, _)| *before != asked) {
-                    state.asked.insert(server.clone(), (asked, path));
-                    state.asked(&me, server, request);
+                if state.grants_as_heartbeats
+                    || state.last_requests.get(&server).is_none_or(|(before, _)| *before != asked)
+                {
+                    state.last_requests.insert(server.clone(), (asked, path));
+                    state.on_request(&me, server, request);
                 }
             }
             LeaseMsg::Call(server, request, reply) => {
-                let grant = state.asked_event(server, request).and_then(|event| {
+                let grant = state.request_event(server, request).and_then(|event| {
                     let mut granted = None;
                     for action in state.grantor.on(event, state.context.ports.clock.now()) {
                         match action {
@@ -214,42 +216,44 @@ impl Actor for LeaseActor {
                 });
                 let _ = reply.send(grant); // the caller may be gone
             }
-            LeaseMsg::Granted(grant) => state.hold(&me, HolderEvent::Granted(grant)),
+            LeaseMsg::Granted(grant) => state.drive_holder(&me, HolderEvent::Granted(grant)),
             LeaseMsg::Renewed(path, grant) => {
-                state.exchanged(path);
-                state.hold(&me, HolderEvent::Granted(grant));
+                state.record_grant(path);
+                state.drive_holder(&me, HolderEvent::Granted(grant));
             }
             LeaseMsg::Confirmed(sent, term) => {
-                state.roll(&me, QuorumCheckEvent::ByRaft);
-                state.confirmed(&me, sent, term);
+                state.drive_quorum_checker(&me, QuorumCheckEvent::ByRaft);
+                state.on_round_confirmed(&me, sent, term);
             }
-            LeaseMsg::Roll(event) => state.roll(&me, event),
+            LeaseMsg::Roll(event) => state.drive_quorum_checker(&me, event),
             LeaseMsg::Youngest(term, sent) => {
                 if state.grantor.term() == Some(term) {
-                    state.lead(&me, GrantorEvent::Youngest(sent));
+                    state.drive_grantor(&me, GrantorEvent::Youngest(sent));
                 }
             }
             LeaseMsg::Stopped(server, before) => {
-                state.lead(&me, GrantorEvent::Stopped { server, before });
+                state.drive_grantor(&me, GrantorEvent::Stopped { server, before });
             }
             LeaseMsg::Booted(server, new) => {
                 // The requester may have read a stale registry.
                 if boot::needs_admission(&state.context.state(), &server, &new.boot) {
-                    state.lead(&me, GrantorEvent::Booted { server, new });
+                    state.drive_grantor(&me, GrantorEvent::Booted { server, new });
                 }
             }
             LeaseMsg::Judged(server, outcome) => match outcome {
                 Ok(()) => {}
-                Err(RegistryError::Refused(_)) => state.lead(&me, GrantorEvent::JudgementRefused(server)),
-                Err(_) => state.lead(&me, GrantorEvent::JudgementUnclear(server)),
+                Err(RegistryError::Refused(_)) => {
+                    state.drive_grantor(&me, GrantorEvent::JudgementRefused(server))
+                }
+                Err(_) => state.drive_grantor(&me, GrantorEvent::JudgementUnclear(server)),
             },
             LeaseMsg::Withheld(server, reply) => {
                 let _ = reply.send(state.grantor.withheld_until(&server)); // the caller may be gone
             }
-            LeaseMsg::Due => state.lead(&me, GrantorEvent::Tick),
-            LeaseMsg::Turn => state.round(&me),
+            LeaseMsg::Due => state.drive_grantor(&me, GrantorEvent::Tick),
+            LeaseMsg::Turn => state.start_round(&me),
             LeaseMsg::HandBack(reply) => {
-                state.hold(&me, HolderEvent::HandBack);
+                state.drive_holder(&me, HolderEvent::HandBack);
                 state.context.set_lease(None);
                 let _ = reply.send(()); // the caller may be gone
             }
@@ -262,12 +266,12 @@ impl State {
     fn on_heartbeat_tick(&mut self, me: &ActorRef<LeaseMsg>) {
         self.context.ports.guard.alive(WatchedComponent::Sync);
         self.context.sync_moved.store(self.context.ports.clock.now().0, Ordering::Relaxed);
-        self.keep_time();
-        self.ask_and_beat(me);
-        self.round(me);
-        let silent = self.silent();
-        self.lead(me, GrantorEvent::Silent(silent));
-        self.lead(me, GrantorEvent::Tick);
+        self.update_timing();
+        self.request_lease_and_tick(me);
+        self.start_round(me);
+        let silent = self.silent_peers();
+        self.drive_grantor(me, GrantorEvent::Silent(silent));
+        self.drive_grantor(me, GrantorEvent::Tick);
         if self.grantor.term().is_some() {
             self.adjust_detect();
             self.schedule_expiry_check(me);
@@ -276,23 +280,23 @@ impl State {
     }
 
     /// Applies the start or the end of a timing change.
-    fn keep_time(&mut self) {
-        let present = self.times.present(self.followed, self.context.ports.clock.now());
+    fn update_timing(&mut self) {
+        let present = self.timing_transition.present(self.all_restarted, self.context.ports.clock.now());
         let timing = present.timing.clone();
         self.grantor.set_times(present);
         if timing == self.timing {
             return;
         }
         if timing.beat < self.timing.beat {
-            self.next_beat.set(Some(Duration::ZERO));
-            self.spare_beat = None;
+            self.next_tick.set(Some(Duration::ZERO));
+            self.skippable_tick = None;
         }
         self.context.set_present_timing(timing.clone());
         self.timing = timing;
     }
 
     /// Peers that were heard before and are now silent on all paths, except those that left gracefully.
-    fn silent(&mut self) -> BTreeSet<ServerName> {
+    fn silent_peers(&mut self) -> BTreeSet<ServerName> {
         let view = self.context.view.borrow().clone();
         let (silent, heard): (Vec<_>, Vec<_>) = view.peers.iter().partition(|(_, peer)| peer.is_silent());
         self.heard.extend(heard.into_iter().map(|(name, _)| name.clone()));
@@ -302,34 +306,34 @@ impl State {
         silent.into_iter().filter(missed).map(|(name, _)| name.clone()).collect()
     }
 
-    fn applied_changed(&mut self, me: &ActorRef<LeaseMsg>) {
+    fn on_applied_changed(&mut self, me: &ActorRef<LeaseMsg>) {
         let applied = *self.context.applied.borrow();
-        self.hold(me, HolderEvent::Applied(applied));
-        self.lead(me, GrantorEvent::Committed(applied));
+        self.drive_holder(me, HolderEvent::Applied(applied));
+        self.drive_grantor(me, GrantorEvent::Committed(applied));
         if self.grantor.term().is_none() {
-            self.round(me); // it may be the first entry of this server's own term
+            self.start_round(me); // it may be the first entry of this server's own term
         }
     }
 
-    fn registry_changed(&mut self, me: &ActorRef<LeaseMsg>) {
+    fn on_registry_changed(&mut self, me: &ActorRef<LeaseMsg>) {
         let registry = self.context.state();
         let (configured, now) = (self.context.timing(), self.context.ports.clock.now());
-        self.times.set(&configured, now);
+        self.timing_transition.set(&configured, now);
         self.grantor.set_bounds(&registry, now);
         let has_bounds = registry.level() >= Level::INCARNATIONS && !planted::is(Planted::ForgetsLongestWait);
         let earlier = if has_bounds { None } else { timing_transition::before(&registry) };
-        if std::mem::replace(&mut self.earlier, earlier.clone()) != earlier {
-            earlier.into_iter().for_each(|before| self.times.wait_for(before, now));
+        if std::mem::replace(&mut self.previous_timing, earlier.clone()) != earlier {
+            earlier.into_iter().for_each(|before| self.timing_transition.wait_for(before, now));
         }
         let before = not_followed(&registry);
         let followed = before.is_none();
-        if std::mem::replace(&mut self.followed, followed)
+        if std::mem::replace(&mut self.all_restarted, followed)
             && let Some(before) = before
         {
-            self.times.remember(before, now); // it may have been changed before this node's start
+            self.timing_transition.remember(before, now); // it may have been changed before this node's start
         }
-        self.keep_time();
-        self.note_respites(&registry, now);
+        self.update_timing();
+        self.update_flap_damping(&registry, now);
         let up = registry.servers.iter().filter_map(|(name, server)| {
             let presence = &server.presence.as_ref()?.value;
             presence.up.then(|| (name.clone(), presence.incarnation))
@@ -342,17 +346,17 @@ impl State {
             mine = mine.max(self.context.options.incarnation);
         }
         if early || mine.0 > 0 && members.get(self.context.me()) == Some(&mine) {
-            self.hold(me, HolderEvent::Registered(mine));
+            self.drive_holder(me, HolderEvent::Registered(mine));
         }
-        self.lead(me, GrantorEvent::Fences(Fences::of(&registry)));
-        self.lead(me, GrantorEvent::Members(members));
+        self.drive_grantor(me, GrantorEvent::Fences(Fences::of(&registry)));
+        self.drive_grantor(me, GrantorEvent::Members(members));
     }
 
     /// Flap damping: a server whose lease expired repeatedly gets no new groups for a while.
-    fn note_respites(&mut self, registry: &Registry, now: Timestamp) {
+    fn update_flap_damping(&mut self, registry: &Registry, now: Timestamp) {
         for server in registry.servers.keys() {
             let Some(presence) = registry.presence(server) else { continue };
-            let Some(pause) = self.respites.look(server, presence, now) else { continue };
+            let Some(pause) = self.flap_damping.look(server, presence, now) else { continue };
             let text = format!(
                 "the lease of {server} has expired repeatedly: it gets no new groups for {} s, unless no \
                  other server can run them",
@@ -365,19 +369,19 @@ impl State {
     }
 
     /// R4: a grant carries the leader's last log index at the time of the request.
-    fn asked_event(&self, server: ServerName, request: Request) -> Option<GrantorEvent> {
+    fn request_event(&self, server: ServerName, request: Request) -> Option<GrantorEvent> {
         self.grantor.term()?;
         let last_log = self.context.raft.borrow().as_ref()?.last_log_index();
         Some(GrantorEvent::Asked { server, request, last_log })
     }
 
-    fn asked(&mut self, me: &ActorRef<LeaseMsg>, server: ServerName, request: Request) {
-        if let Some(event) = self.asked_event(server, request) {
-            self.lead(me, event);
+    fn on_request(&mut self, me: &ActorRef<LeaseMsg>, server: ServerName, request: Request) {
+        if let Some(event) = self.request_event(server, request) {
+            self.drive_grantor(me, event);
         }
     }
 
-    fn hold(&mut self, me: &ActorRef<LeaseMsg>, event: HolderEvent) {
+    fn drive_holder(&mut self, me: &ActorRef<LeaseMsg>, event: HolderEvent) {
         let now = self.context.ports.clock.now();
         for action in self.holder.on(event, now) {
             match action {
@@ -385,18 +389,18 @@ impl State {
                     let leader = self.context.raft_status.borrow().leader.clone();
                     match leader {
                         Some(leader) if leader == *self.context.me() => {
-                            self.asked(me, leader, request);
+                            self.on_request(me, leader, request);
                         }
-                        Some(leader) => self.ask = Some((leader, request)),
+                        Some(leader) => self.pending_request = Some((leader, request)),
                         None => {}
                     }
                 }
-                HolderAction::Call(request) => self.call(me, request),
+                HolderAction::Call(request) => self.request_by_rpc(me, request),
                 HolderAction::Renew(end) => {
                     self.context.ports.guard.renew(end);
                     let first = self.context.lease.borrow().is_none();
                     self.context.set_lease(Some(end));
-                    self.sleep_through_a_beat();
+                    self.skip_idle_tick();
                     if first {
                         self.context.tell(
                             "lease-granted",
@@ -410,15 +414,15 @@ impl State {
     }
 
     /// Requests the lease by RPC.
-    fn call(&mut self, me: &ActorRef<LeaseMsg>, request: Request) {
+    fn request_by_rpc(&mut self, me: &ActorRef<LeaseMsg>, request: Request) {
         let leader = self.context.raft_status.borrow().leader.clone();
         if leader.is_none() || leader.as_ref() == Some(self.context.me()) {
             return;
         }
-        if self.calls.0 != leader {
-            self.calls = (leader, Arc::new(tokio::sync::Semaphore::new(CALLS)));
+        if self.rpc_permits.0 != leader {
+            self.rpc_permits = (leader, Arc::new(tokio::sync::Semaphore::new(CALLS)));
         }
-        let Ok(permit) = self.calls.1.clone().try_acquire_owned() else { return };
+        let Ok(permit) = self.rpc_permits.1.clone().try_acquire_owned() else { return };
         let (context, me, limit) = (self.context.clone(), me.clone(), self.timing.lease);
         tokio::spawn(async move {
             if let Some(grant) = lease_call::ask(context, request, limit).await {
@@ -428,7 +432,7 @@ impl State {
         });
     }
 
-    fn lead(&mut self, me: &ActorRef<LeaseMsg>, event: GrantorEvent) {
+    fn drive_grantor(&mut self, me: &ActorRef<LeaseMsg>, event: GrantorEvent) {
         let now = self.context.ports.clock.now();
         for action in self.grantor.on(event, now) {
             self.perform(me, action);
@@ -441,9 +445,9 @@ impl State {
                 let _ = me.cast(LeaseMsg::Granted(grant));
             }
             GrantorAction::Grant { to, grant } => {
-                let Some((_, path)) = self.asked.get(&to) else { return };
+                let Some((_, path)) = self.last_requests.get(&to) else { return };
                 if self.context.state().level() >= Level::KNOB {
-                    self.exchanged((to.clone(), path.clone()));
+                    self.record_grant((to.clone(), path.clone()));
                     self.links.renew(&(to, path.clone()), grant);
                 } else {
                     send_over(&self.context, &to, path, &LinkMessage::Granted(grant));
@@ -468,13 +472,13 @@ impl State {
     /// Publishes the leadership and the fit servers for placement.
     fn publish(&self) {
         let now = self.context.ports.clock.now();
-        let patience = self.timing.path_lost;
+        let timeout = self.timing.path_lost;
         let leading = self.grantor.term().map(|term| {
             let since =
                 self.context.leading.borrow().as_ref().filter(|l| l.term == term).map_or(now, |l| l.since);
-            let fit: BTreeSet<ServerName> = self.grantor.fit(now, patience).into_iter().collect();
+            let fit: BTreeSet<ServerName> = self.grantor.fit(now, timeout).into_iter().collect();
             self.context.set_renewed(fit.clone());
-            Leadership { term, since, fit, resting: self.respites.resting(now) }
+            Leadership { term, since, fit, resting: self.flap_damping.resting(now) }
         });
         self.context.leading.send_if_modified(|old| {
             let changed = *old != leading;

@@ -63,7 +63,7 @@ pub async fn youngest(context: Arc<Context>, term: Term, limit: Duration) -> Opt
     let raft = context.raft.borrow().clone()?;
     let (me, configs) = (context.options.raft_id, raft.voters()?.configs);
     let body = Bytes::from(serde_json::to_vec(&Call::Answered { term }).ok()?);
-    let mut said = BTreeMap::from([(me, raft.answered_before(term).await?)]);
+    let mut replies = BTreeMap::from([(me, raft.answered_before(term).await?)]);
     let others: BTreeSet<RaftId> = configs.iter().flatten().copied().filter(|id| *id != me).collect();
     let mut asked = JoinSet::new();
     for id in others {
@@ -76,10 +76,10 @@ pub async fn youngest(context: Arc<Context>, term: Term, limit: Duration) -> Opt
         });
     }
     loop {
-        if let Some(sent) = leader_contacts::youngest(&configs, &said, context.ports.clock.now()) {
+        if let Some(sent) = leader_contacts::youngest(&configs, &replies, context.ports.clock.now()) {
             return Some(sent);
         }
-        said.extend(asked.join_next().await?.ok().flatten());
+        replies.extend(asked.join_next().await?.ok().flatten());
     }
 }
 

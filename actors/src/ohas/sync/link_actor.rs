@@ -44,28 +44,28 @@ pub struct State {
     key: PathKey,
     path: HeartbeatPath,
     link: Link,
-    turn: RateSwitch,
-    punctuality: JitterTracker,
-    tight: Option<JitterWarning>,
+    rate_switch: RateSwitch,
+    jitter: JitterTracker,
+    jitter_warning: Option<JitterWarning>,
     one_way: bool,
-    distance: RttWindow,
-    far: Option<RttWarning>,
+    rtt: RttWindow,
+    rtt_warning: Option<RttWarning>,
     /// The current tick number, and the tick of the last statistics update.
-    beat: u64,
-    counted: u64,
+    current_tick: u64,
+    last_stats_tick: u64,
     /// A per-peer offset that staggers the heartbeats.
     phase: u64,
     /// The leader, as last seen by this path.
     leader: Option<ServerName>,
     /// A heartbeat went out with a grant since the last tick.
-    has_beaten: bool,
+    sent_with_grant: bool,
     /// While grants to or from the peer are on time: whether this path carries them.
-    carries: Option<bool>,
+    carries_grants: Option<bool>,
     /// The pace during the recent exchange of grants, on which the statistics are based.
-    steady: Option<HeartbeatRate>,
-    next: u64,
+    steady_rate: Option<HeartbeatRate>,
+    last_seq: u64,
     sent: BTreeMap<u64, Timestamp>,
-    heard: Option<(u64, Timestamp)>,
+    last_received: Option<(u64, Timestamp)>,
 }
 
 impl Actor for LinkActor {
@@ -90,22 +90,22 @@ impl Actor for LinkActor {
             key,
             path,
             link,
-            turn: RateSwitch::default(),
-            punctuality: JitterTracker::default(),
-            tight: None,
+            rate_switch: RateSwitch::default(),
+            jitter: JitterTracker::default(),
+            jitter_warning: None,
             one_way: false,
-            distance: RttWindow::default(),
-            far: None,
-            beat: 0,
-            counted: 0,
+            rtt: RttWindow::default(),
+            rtt_warning: None,
+            current_tick: 0,
+            last_stats_tick: 0,
             phase,
             leader: None,
-            has_beaten: false,
-            carries: None,
-            steady: None,
-            next: 0,
+            sent_with_grant: false,
+            carries_grants: None,
+            steady_rate: None,
+            last_seq: 0,
             sent: BTreeMap::new(),
-            heard: None,
+            last_received: None,
         })
     }
 
@@ -119,20 +119,20 @@ impl Actor for LinkActor {
         match message {
             LinkMsg::Tick(beat) => state.tick(beat, now),
             LinkMsg::Renew(grant) => {
-                state.send_beat(Some(grant), now);
-                state.has_beaten = state.carries.is_none();
+                state.send_heartbeat(Some(grant), now);
+                state.sent_with_grant = state.carries_grants.is_none();
             }
             LinkMsg::Beat { seq, echo } => {
-                state.heard = Some((seq, now));
+                state.last_received = Some((seq, now));
                 let round_trip = echo.and_then(|echo| {
                     let sent = state.sent.get(&echo.seq)?;
                     now.since(*sent).checked_sub(std::time::Duration::from_nanos(echo.held))
                 });
                 let heard_us = echo.map(|echo| std::time::Duration::from_nanos(echo.held));
-                let (timing, pace) = state.times(now);
+                let (timing, pace) = state.update_timing(now);
                 // Answer a new or returning peer at once, instead of at the next slow heartbeat.
                 if pace.every > 1 && heard_us.is_none_or(|ago| ago >= pace.late) {
-                    state.send_beat(None, now);
+                    state.send_heartbeat(None, now);
                 }
                 state.on_link_event(LinkEvent::Beat { seq, round_trip, heard_us }, &timing, &pace, now);
             }
@@ -143,44 +143,46 @@ impl Actor for LinkActor {
 
 impl State {
     fn tick(&mut self, beat: u64, now: Timestamp) {
-        let passed = beat - std::mem::replace(&mut self.beat, beat);
-        let (timing, pace) = self.times(now);
-        let (since, has_beaten) = ((beat + self.phase) % pace.every, std::mem::take(&mut self.has_beaten));
+        let passed = beat - std::mem::replace(&mut self.current_tick, beat);
+        let (timing, pace) = self.update_timing(now);
+        let (since, has_beaten) =
+            ((beat + self.phase) % pace.every, std::mem::take(&mut self.sent_with_grant));
         let its_turn = since < passed.max(1);
-        let due = match self.carries {
-            Some(true) => self.links.ask_for(&self.key.0).is_some(),
+        let due = match self.carries_grants {
+            Some(true) => self.links.request_for(&self.key.0).is_some(),
             Some(false) => its_turn,
-            None => (its_turn || self.next == 0) && !has_beaten,
+            None => (its_turn || self.last_seq == 0) && !has_beaten,
         };
         if due {
-            self.send_beat(None, now);
+            self.send_heartbeat(None, now);
         }
         self.on_link_event(LinkEvent::Tick, &timing, &pace, now);
-        if self.turn.is_slow() || self.carries.is_some() {
-            self.links.rest(&self.key, beat + pace.every - since, self.leader.as_ref());
+        if self.rate_switch.is_slow() || self.carries_grants.is_some() {
+            self.links.set_idle_until(&self.key, beat + pace.every - since, self.leader.as_ref());
         }
     }
 
-    fn send_beat(&mut self, grant: Option<Grant>, now: Timestamp) {
-        self.next += 1;
-        self.sent.insert(self.next, now);
+    fn send_heartbeat(&mut self, grant: Option<Grant>, now: Timestamp) {
+        self.last_seq += 1;
+        self.sent.insert(self.last_seq, now);
         while self.sent.len() > 64 {
             self.sent.pop_first();
         }
         let held = |at: Timestamp| u64::try_from(now.since(at).as_nanos()).unwrap_or(u64::MAX);
-        let echo = self.heard.map(|(seq, at)| Echo { seq, held: held(at) });
-        let seq = self.next;
+        let echo = self.last_received.map(|(seq, at)| Echo { seq, held: held(at) });
+        let seq = self.last_seq;
         let beat = if HeartbeatPath::is_evidence_only(&self.key.1) {
             LinkMessage::Aside { seq, echo, stopped_before: stopped_before(&self.context) }
         } else {
-            let standing = self.context.raft.borrow().as_ref().map(RaftNode::standing).unwrap_or_default();
+            let log_position =
+                self.context.raft.borrow().as_ref().map(RaftNode::standing).unwrap_or_default();
             match grant {
-                Some(grant) => LinkMessage::Renewed { seq, echo, standing, grant },
+                Some(grant) => LinkMessage::Renewed { seq, echo, standing: log_position, grant },
                 None => {
                     // On a one-way path the request would be granted and the grant lost.
-                    let asks = self.carries.unwrap_or(self.link.is_heard());
-                    let ask = self.links.ask_for(&self.key.0).filter(|_| asks);
-                    LinkMessage::Beat { seq, echo, ask, standing }
+                    let asks = self.carries_grants.unwrap_or(self.link.is_heard());
+                    let ask = self.links.request_for(&self.key.0).filter(|_| asks);
+                    LinkMessage::Beat { seq, echo, ask, standing: log_position }
                 }
             }
         };
@@ -189,14 +191,14 @@ impl State {
         }
     }
 
-    fn times(&mut self, now: Timestamp) -> (Timing, HeartbeatRate) {
+    fn update_timing(&mut self, now: Timestamp) -> (Timing, HeartbeatRate) {
         let timing = self.context.present_timing();
-        let (quick, follow) = (HeartbeatRate::of(&self.path, &timing), self.follow());
-        let pace = self.turn.pace(quick, &timing, follow, now);
-        let has_leases = !self.turn.is_slow() && !HeartbeatPath::is_evidence_only(&self.key.1);
-        let exchange = self.links.exchange(&self.key.0).filter(|_| has_leases);
-        self.steady = exchange.as_ref().map(|last| last.steady(&self.key.1, &timing));
-        self.carries =
+        let (quick, follow) = (HeartbeatRate::of(&self.path, &timing), self.other_followers());
+        let pace = self.rate_switch.pace(quick, &timing, follow, now);
+        let has_leases = !self.rate_switch.is_slow() && !HeartbeatPath::is_evidence_only(&self.key.1);
+        let exchange = self.links.last_grant(&self.key.0).filter(|_| has_leases);
+        self.steady_rate = exchange.as_ref().map(|last| last.steady(&self.key.1, &timing));
+        self.carries_grants =
             exchange.as_ref().filter(|last| last.stands(&timing, now)).map(|last| last.over == self.key.1);
         let pace = exchange.map_or(pace, |last| last.pace(pace, self.link.silent_since(), &timing, now));
         (timing, pace)
@@ -204,9 +206,9 @@ impl State {
 
     /// For a path between two followers: the number of other followers, which slows its heartbeats. It
     /// depends on the feature level, because older members would take slow heartbeats for lost ones.
-    fn follow(&mut self) -> Option<u64> {
+    fn other_followers(&mut self) -> Option<u64> {
         self.leader.clone_from(&self.context.raft_status.borrow().leader);
-        self.links.follow(self.leader.as_ref());
+        self.links.set_leader(self.leader.as_ref());
         let leads = |leader: &ServerName| leader == self.context.me() || *leader == self.key.0;
         if self.leader.as_ref().is_none_or(leads) {
             return None;
@@ -214,35 +216,36 @@ impl State {
         let registry = self.context.registry.borrow();
         let level = registry.level();
         // Paths between voters stay faster: the election order depends on which voters are heard.
-        let sparse = level >= Level::KNOB && self.heard.is_some() && !self.both_vote();
+        let sparse = level >= Level::KNOB && self.last_received.is_some() && !self.both_are_voters();
         let others = if sparse { registry.servers.len() } else { 0 };
         (level >= Level::CREDENTIALS).then(|| (others as u64).saturating_sub(2))
     }
 
-    fn both_vote(&self) -> bool {
+    fn both_are_voters(&self) -> bool {
         let voters = &self.context.raft_status.borrow().voters;
         voters.contains(self.context.me()) && voters.contains(&self.key.0)
     }
 
     fn on_link_event(&mut self, event: LinkEvent, timing: &Timing, pace: &HeartbeatRate, now: Timestamp) {
-        let steady = &self.steady.unwrap_or(*pace);
+        let steady = &self.steady_rate.unwrap_or(*pace);
         if let LinkEvent::Beat { round_trip, .. } = event {
-            self.punctuality.heard(timing, steady, now);
-            round_trip.into_iter().for_each(|round_trip| self.distance.heard(round_trip, timing, now));
+            self.jitter.heard(timing, steady, now);
+            round_trip.into_iter().for_each(|round_trip| self.rtt.heard(round_trip, timing, now));
         }
         let change = self.link.on(event, pace, now);
         let one_way = self.link.is_one_way(steady);
         // Statistics are updated only periodically.
-        let due = change.is_some() || one_way != self.one_way || self.beat - self.counted >= 20;
+        let due =
+            change.is_some() || one_way != self.one_way || self.current_tick - self.last_stats_tick >= 20;
         if due {
-            self.counted = self.beat;
+            self.last_stats_tick = self.current_tick;
             // With automatic `detect`, the operator needs no warning.
-            let tight = self.punctuality.judge(timing, pace, now).filter(|_| !timing.automatic);
+            let tight = self.jitter.judge(timing, pace, now).filter(|_| !timing.automatic);
             self.report_high_jitter(timing, tight);
             self.report_one_way(one_way);
-            let far = self.distance.judge(timing).filter(|_| self.votes());
+            let far = self.rtt.judge(timing).filter(|_| self.is_voter_path());
             self.report_high_latency(timing, far);
-            let jitter = self.punctuality.jitter();
+            let jitter = self.jitter.jitter();
             let view = PathView { jitter, tight, one_way, far, ..self.link.view() };
             self.links.set_path(&self.context, &self.key, view);
         }
@@ -251,10 +254,10 @@ impl State {
         let (kind, text) = match change.to {
             PathState::Normal => ("path-normal", format!("{server} is heard on {path}")),
             PathState::Caution => {
-                let (late, patience) = (change.silent.as_millis(), pace.lost.as_millis());
+                let (late, timeout) = (change.silent.as_millis(), pace.lost.as_millis());
                 (
                     "path-late",
-                    format!("{server} is late on {path}: silent for {late} ms, timeout {patience} ms"),
+                    format!("{server} is late on {path}: silent for {late} ms, timeout {timeout} ms"),
                 )
             }
             _ => ("path-lost", format!("{server} is not heard on {path}")),
@@ -278,14 +281,14 @@ impl State {
     }
 
     /// Whether the peer is a voter and this path can carry votes.
-    fn votes(&self) -> bool {
+    fn is_voter_path(&self) -> bool {
         let (server, path) = &self.key;
         !HeartbeatPath::is_evidence_only(path) && self.context.raft_status.borrow().voters.contains(server)
     }
 
     /// Reports when the round trip becomes too long for `detect`, and when it recovers.
     fn report_high_latency(&mut self, timing: &Timing, far: Option<RttWarning>) {
-        let before = std::mem::replace(&mut self.far, far);
+        let before = std::mem::replace(&mut self.rtt_warning, far);
         let (server, path) = &self.key;
         let (kind, text) = match (before, far) {
             (None, Some(far)) => ("path-far", far.sentence(server, path, timing.detect)),
@@ -297,7 +300,7 @@ impl State {
 
     /// Reports when the jitter becomes too high for `detect`, and when it recovers.
     fn report_high_jitter(&mut self, timing: &Timing, tight: Option<JitterWarning>) {
-        let before = std::mem::replace(&mut self.tight, tight);
+        let before = std::mem::replace(&mut self.jitter_warning, tight);
         let (server, path) = &self.key;
         let (kind, text) = match (before, tight) {
             (None, Some(tight)) => ("detect-too-tight", tight.sentence(server, path, timing.detect)),
@@ -382,7 +385,7 @@ mod tests {
         );
         leads("lala");
         // Another path, which is not idle, notices the change first.
-        links.follow(Some(&"lala".into()));
+        links.set_leader(Some(&"lala".into()));
         assert_eq!(beats(20).await, 21, "one at once, and one each time");
     }
 }

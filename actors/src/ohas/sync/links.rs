@@ -125,7 +125,7 @@ pub enum LinkMsg {
 struct PathActor {
     slot: Slot<LinkMsg>,
     /// The actor needs no tick before this one, unless the leader changes.
-    rests_until: u64,
+    idle_until: u64,
 }
 
 /// The shared state of a node's heartbeat paths.
@@ -134,13 +134,13 @@ pub struct Links {
     pub supervisor: Slot<SupervisorMsg>,
     slots: Mutex<BTreeMap<PathKey, PathActor>>,
     /// The sync service's tick count.
-    beats: AtomicU64,
+    ticks: AtomicU64,
     /// The leader, as last seen by the paths.
     leader: Mutex<Option<ServerName>>,
     paths: Mutex<BTreeMap<PathKey, PathView>>,
     gossip: Mutex<BTreeMap<ServerName, GossipState>>,
-    ask: Mutex<Option<(ServerName, Request)>>,
-    exchanges: Mutex<BTreeMap<ServerName, LastGrant>>,
+    pending_request: Mutex<Option<(ServerName, Request)>>,
+    last_grants: Mutex<BTreeMap<ServerName, LastGrant>>,
 }
 
 impl Links {
@@ -160,8 +160,8 @@ impl Links {
         self.gossip.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn exchanges(&self) -> MutexGuard<'_, BTreeMap<ServerName, LastGrant>> {
-        self.exchanges.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_grants(&self) -> MutexGuard<'_, BTreeMap<ServerName, LastGrant>> {
+        self.last_grants.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The slot of a path's actor, registering the path if it is new.
@@ -198,22 +198,22 @@ impl Links {
     }
 
     /// Records a grant on this path as a heartbeat.
-    pub(super) fn exchanged(&self, (peer, over): PathKey, timing: &Timing, at: Timestamp) {
+    pub(super) fn record_grant(&self, (peer, over): PathKey, timing: &Timing, at: Timestamp) {
         let next = LastGrant { at, over };
-        self.exchanges().entry(peer).or_insert_with(|| next.clone()).renew(next, timing);
+        self.last_grants().entry(peer).or_insert_with(|| next.clone()).renew(next, timing);
     }
 
     /// The last exchange of a grant with this peer.
-    pub(super) fn exchange(&self, peer: &ServerName) -> Option<LastGrant> {
-        self.exchanges().get(peer).cloned()
+    pub(super) fn last_grant(&self, peer: &ServerName) -> Option<LastGrant> {
+        self.last_grants().get(peer).cloned()
     }
 
     /// Before a tick, wakes all paths to peers whose grant is overdue.
     pub(super) fn wake_stalled(&self, timing: &Timing, now: Timestamp) {
-        self.exchanges().retain(|peer, exchange| {
+        self.last_grants().retain(|peer, exchange| {
             if !exchange.stands(timing, now) {
                 let mut slots = self.slots();
-                slots.iter_mut().filter(|((to, _), _)| to == peer).for_each(|(_, path)| path.rests_until = 0);
+                slots.iter_mut().filter(|((to, _), _)| to == peer).for_each(|(_, path)| path.idle_until = 0);
             }
             !exchange.is_forgotten(timing, now)
         });
@@ -244,7 +244,7 @@ impl Links {
     fn publish(&self, context: &Context, server: &ServerName) {
         let gossip = self.gossip().get(server).copied().unwrap_or(GossipState::Joining);
         let all = self.paths();
-        let paths = of(server, &all).map(|((_, network), path)| (network.clone(), path.clone()));
+        let paths = paths_to(server, &all).map(|((_, network), path)| (network.clone(), path.clone()));
         let peer = PeerView { gossip, paths: paths.collect() };
         context.view.send_if_modified(|view| {
             if peer.paths.is_empty() {
@@ -260,11 +260,11 @@ impl Links {
 
     /// Ticks every path that is due. `ask` is the lease request for the leader.
     pub fn beat_all(&self, ask: Option<(ServerName, Request)>) {
-        let carries = ask.as_ref().and_then(|(to, _)| Some((to.clone(), self.exchange(to)?.over)));
-        *self.ask.lock().unwrap_or_else(PoisonError::into_inner) = ask;
-        let now = self.beats.fetch_add(1, Ordering::Relaxed) + 1;
+        let carries = ask.as_ref().and_then(|(to, _)| Some((to.clone(), self.last_grant(to)?.over)));
+        *self.pending_request.lock().unwrap_or_else(PoisonError::into_inner) = ask;
+        let now = self.ticks.fetch_add(1, Ordering::Relaxed) + 1;
         for (key, path) in &*self.slots() {
-            if path.rests_until <= now || carries.as_ref() == Some(key) {
+            if path.idle_until <= now || carries.as_ref() == Some(key) {
                 path.slot.cast(LinkMsg::Tick(now));
             }
         }
@@ -272,49 +272,49 @@ impl Links {
 
     /// Skips this path's ticks until `until`, as long as `leader` stays the leader. This keeps wake-ups low
     /// in large clusters.
-    pub(super) fn rest(&self, key: &PathKey, until: u64, leader: Option<&ServerName>) {
+    pub(super) fn set_idle_until(&self, key: &PathKey, until: u64, leader: Option<&ServerName>) {
         let mut slots = self.slots();
         if self.leader().as_ref() == leader
             && let Some(path) = slots.get_mut(key)
         {
-            path.rests_until = until;
+            path.idle_until = until;
         }
     }
 
     /// Whether every path is idle at the current tick.
-    pub(super) fn all_rest(&self) -> bool {
-        let now = self.beats.load(Ordering::Relaxed);
-        self.slots().values().all(|path| path.rests_until > now)
+    pub(super) fn all_idle(&self) -> bool {
+        let now = self.ticks.load(Ordering::Relaxed);
+        self.slots().values().all(|path| path.idle_until > now)
     }
 
     /// Skips one tick; its work is done at the next.
-    pub(super) fn leave_out_a_beat(&self) {
-        self.beats.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn skip_tick(&self) {
+        self.ticks.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records the leader. A change wakes all idle paths at once.
-    pub(super) fn follow(&self, leader: Option<&ServerName>) {
+    pub(super) fn set_leader(&self, leader: Option<&ServerName>) {
         if self.leader().as_ref() == leader {
             return;
         }
         *self.leader() = leader.cloned();
-        let now = self.beats.load(Ordering::Relaxed);
-        for path in self.slots().values_mut().filter(|path| path.rests_until > now) {
-            path.rests_until = 0;
+        let now = self.ticks.load(Ordering::Relaxed);
+        for path in self.slots().values_mut().filter(|path| path.idle_until > now) {
+            path.idle_until = 0;
             path.slot.cast(LinkMsg::Tick(now));
         }
     }
 
     /// The lease request to send to this peer, if any.
-    pub(super) fn ask_for(&self, peer: &ServerName) -> Option<Request> {
-        let ask = self.ask.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn request_for(&self, peer: &ServerName) -> Option<Request> {
+        let ask = self.pending_request.lock().unwrap_or_else(PoisonError::into_inner);
         ask.as_ref().filter(|(to, _)| to == peer).map(|(_, request)| request.clone())
     }
 
     /// Sends one message to a peer over all its networks.
     pub fn send(&self, context: &Context, to: &ServerName, message: &LinkMessage) {
         let Ok(body) = postcard::to_stdvec(message) else { return };
-        for ((server, network), _) in of(to, &self.slots()) {
+        for ((server, network), _) in paths_to(to, &self.slots()) {
             if !HeartbeatPath::is_evidence_only(network) {
                 context.ports.links.send(server, network, &body);
             }
@@ -323,7 +323,7 @@ impl Links {
 }
 
 /// The paths to one server.
-fn of<'a, T>(
+fn paths_to<'a, T>(
     server: &'a ServerName,
     all: &'a BTreeMap<PathKey, T>,
 ) -> impl Iterator<Item = (&'a PathKey, &'a T)> {

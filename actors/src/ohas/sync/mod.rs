@@ -59,20 +59,20 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
     let (fencing, vote, files, kept) = (child(context), child(context), child(context), child(context));
     let Parts { links, gossip, lease, voting } = parts.clone();
     let (gossips_over, leases_over, table) = (links.clone(), links.clone(), links.clone());
-    let (breaks_tie, fences, desk) = (lease.clone(), lease.clone(), voting.clone());
+    let (breaks_tie, fences, file_set) = (lease.clone(), lease.clone(), voting.clone());
     SupervisorSpec {
         name: "sync".into(),
         strategy: Strategy::OneForOne,
         limit: Intensity::default(),
         children: vec![
-            Child::supervisor("links", move || links_table(&a, &table)),
-            links_keeper(context, &links),
+            Child::supervisor("links", move || links_spec(&a, &table)),
+            links_reconciler(context, &links),
             Child::worker("gossip", move || (GossipActor, (b.clone(), gossips_over.clone(), gossip.clone()))),
             Child::worker("vote", move || (VoteActor, (vote.clone(), breaks_tie.clone()))),
             Child::worker("tie_break_watch", move || (TieBreakWatchActor, c.clone())),
             Child::worker("arbiter", move || (ArbiterActor, d.clone())),
             Child::worker("lease", move || (LeaseActor, (e.clone(), leases_over.clone(), lease.clone()))),
-            Child::supervisor("voting_files", move || voting_files_table(&files, &desk)),
+            Child::supervisor("voting_files", move || voting_files_spec(&files, &file_set)),
             reconciler("voting_files_keeper", context, &Slot::default(), move || {
                 let (context, voting) = (kept.clone(), voting.clone());
                 move || voting.follow(&context)
@@ -86,12 +86,12 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
 }
 
 /// The supervisor spec, with one child per peer and path.
-pub(super) fn links_table(context: &Arc<Context>, links: &Arc<Links>) -> SupervisorSpec {
+pub(super) fn links_spec(context: &Arc<Context>, links: &Arc<Links>) -> SupervisorSpec {
     SupervisorSpec {
         name: "links".into(),
         strategy: Strategy::OneForOne,
         limit: Intensity::default(),
-        children: configured(context).into_iter().map(|key| link(context, links, key)).collect(),
+        children: configured(context).into_iter().map(|key| link_child(context, links, key)).collect(),
         clock: context.ports.clock.clone(),
         slot: Some(links.supervisor.clone()),
     }
@@ -101,14 +101,14 @@ fn link_name((server, network): &PathKey) -> String {
     format!("link {server} over {network}")
 }
 
-fn link(context: &Arc<Context>, links: &Arc<Links>, key: PathKey) -> Child {
+fn link_child(context: &Arc<Context>, links: &Arc<Links>, key: PathKey) -> Child {
     links.slot(&key);
     let (context, links) = (context.clone(), links.clone());
     Child::worker(link_name(&key), move || (LinkActor, (context.clone(), links.clone(), key.clone())))
 }
 
 /// The reconciler of the link actors.
-pub(super) fn links_keeper(context: &Arc<Context>, links: &Arc<Links>) -> Child {
+pub(super) fn links_reconciler(context: &Arc<Context>, links: &Arc<Links>) -> Child {
     let (of, links) = (context.clone(), links.clone());
     reconciler("links_keeper", context, &Slot::default(), move || {
         let (context, links, mut seen) = (of.clone(), links.clone(), None);
@@ -116,20 +116,20 @@ pub(super) fn links_keeper(context: &Arc<Context>, links: &Arc<Links>) -> Child 
             let registry = context.state();
             let now = Some((registry.config_revision(), registry.servers.len()));
             if std::mem::replace(&mut seen, now) != now {
-                follow_links(&context, &links);
+                reconcile_links(&context, &links);
             }
         }
     })
 }
 
-fn follow_links(context: &Arc<Context>, links: &Arc<Links>) {
+fn reconcile_links(context: &Arc<Context>, links: &Arc<Links>) {
     let (wanted, known) = (configured(context), links.known());
     for key in known.difference(&wanted) {
         links.forget(context, key);
         links.supervisor.cast(SupervisorMsg::Remove(link_name(key)));
     }
     for key in wanted.difference(&known) {
-        links.supervisor.cast(SupervisorMsg::Add(link(context, links, key.clone())));
+        links.supervisor.cast(SupervisorMsg::Add(link_child(context, links, key.clone())));
     }
     let mut peers: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     for (name, server) in context.config().servers.into_iter().filter(|(name, _)| name != context.me()) {
@@ -139,7 +139,7 @@ fn follow_links(context: &Arc<Context>, links: &Arc<Links>) {
 }
 
 /// The supervisor spec, with one child per voting file.
-fn voting_files_table(context: &Arc<Context>, voting: &Arc<VotingFileSet>) -> SupervisorSpec {
+fn voting_files_spec(context: &Arc<Context>, voting: &Arc<VotingFileSet>) -> SupervisorSpec {
     SupervisorSpec {
         name: "voting_files".into(),
         strategy: Strategy::OneForOne,

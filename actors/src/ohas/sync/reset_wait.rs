@@ -21,20 +21,20 @@ const ANSWER: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// When a reset cannot be guaranteed.
-pub(super) async fn reset_for_certain(
+pub(super) async fn wait_for_reset(
     context: &Context,
     lease: &Slot<LeaseMsg>,
     target: &ServerName,
 ) -> Result<(), String> {
     let now = || context.ports.clock.now();
     // The lease actor follows the registry, too, and may be a moment behind.
-    let patience = now() + context.timing().detect;
+    let deadline = now() + context.timing().detect;
     loop {
         match reset_by(&context.state(), target, withheld_until(lease, target).await) {
             Ok(by) if by <= now() => return Ok(()),
             // Check again afterwards: the lease must have been withheld throughout.
             Ok(by) => tokio::time::sleep(by.since(now())).await,
-            Err(WatchdogFenceError::StillGranted(_)) if now() < patience => {
+            Err(WatchdogFenceError::StillGranted(_)) if now() < deadline => {
                 tokio::time::sleep(POLL_INTERVAL).await
             }
             Err(error) => return Err(error.to_string()),
@@ -46,7 +46,7 @@ pub(super) async fn reset_for_certain(
 ///
 /// # Errors
 /// When it has not.
-pub(super) fn is_armed(context: &Context, target: &ServerName) -> Result<(), String> {
+pub(super) fn check_watchdog_armed(context: &Context, target: &ServerName) -> Result<(), String> {
     reset_by(&context.state(), target, Some(Timestamp(0))).map(drop).map_err(|error| error.to_string())
 }
 

@@ -20,16 +20,16 @@ const LONGEST: Duration = Duration::from_secs(1);
 
 /// Retries until there is an answer, then caches it: only this server could later make the record name it.
 pub struct StartupRecord {
-    asks: bool,
+    in_flight: bool,
     /// Earliest time of the next read.
-    again: Timestamp,
-    pause: Duration,
+    retry_at: Timestamp,
+    backoff: Duration,
     answer: Option<Option<Record>>,
 }
 
 impl StartupRecord {
     pub fn new(now: Timestamp) -> Self {
-        Self { asks: false, again: now, pause: Duration::ZERO, answer: None }
+        Self { in_flight: false, retry_at: now, backoff: Duration::ZERO, answer: None }
     }
 
     /// Whether the record is known to let this server continue alone. Starts a read if it is unknown.
@@ -38,14 +38,14 @@ impl StartupRecord {
             return may_claim_at_once(record.as_ref(), own);
         }
         let now = context.ports.clock.now();
-        if !self.asks
-            && now >= self.again
-            && let Some((_, place)) = register::place(context, &context.state())
+        if !self.in_flight
+            && now >= self.retry_at
+            && let Some((_, location)) = register::place(context, &context.state())
         {
-            self.asks = true;
+            self.in_flight = true;
             let (context, me) = (context.clone(), me.clone());
             tokio::spawn(async move {
-                let answer = register::read(&context, &place).await;
+                let answer = register::read(&context, &location).await;
                 let _ = me.cast(VoteMsg::Named(answer)); // the actor may have ended
             });
         }
@@ -59,13 +59,13 @@ impl StartupRecord {
 
     /// Stores the answer, or schedules a retry with exponential backoff.
     pub fn answered(&mut self, context: &Context, answer: Result<Option<Record>, RegisterError>) {
-        self.asks = false;
+        self.in_flight = false;
         match answer {
             _ if self.answer.is_some() => {} // superseded
             Ok(record) => self.answer = Some(record),
             Err(_) => {
-                self.pause = (self.pause * 2).clamp(context.timing().beat.min(LONGEST), LONGEST);
-                self.again = context.ports.clock.now() + self.pause;
+                self.backoff = (self.backoff * 2).clamp(context.timing().beat.min(LONGEST), LONGEST);
+                self.retry_at = context.ports.clock.now() + self.backoff;
             }
         }
     }

@@ -25,8 +25,8 @@ pub struct TieBreakWatchActor;
 
 pub struct State {
     context: Arc<Context>,
-    asks: bool,
-    failed: u32,
+    in_flight: bool,
+    failures: u32,
     _follow: TaskGuard,
 }
 
@@ -44,7 +44,7 @@ impl Actor for TieBreakWatchActor {
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
         let follow = TaskGuard::beats(context.born, context.timing().detect, me, || WatchMsg::Look);
-        Ok(State { context, asks: false, failed: 0, _follow: follow })
+        Ok(State { context, in_flight: false, failures: 0, _follow: follow })
     }
 
     async fn handle(
@@ -55,7 +55,7 @@ impl Actor for TieBreakWatchActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             WatchMsg::Look => state.poll_tie_break(&me),
-            WatchMsg::Answered(place, answer) => state.answered(place, answer),
+            WatchMsg::Answered(location, answer) => state.on_read_result(location, answer),
         }
         Ok(())
     }
@@ -63,51 +63,55 @@ impl Actor for TieBreakWatchActor {
 
 impl State {
     fn poll_tie_break(&mut self, me: &ActorRef<WatchMsg>) {
-        let Some((name, place)) = register::place(&self.context, &self.context.state()) else {
-            self.failed = 0;
+        let Some((name, location)) = register::place(&self.context, &self.context.state()) else {
+            self.failures = 0;
             self.publish_status(None);
             return;
         };
-        if self.asks {
+        if self.in_flight {
             return;
         }
-        self.asks = true;
+        self.in_flight = true;
         let (context, me) = (self.context.clone(), me.clone());
         tokio::spawn(async move {
-            let answer = register::read(&context, &place).await;
+            let answer = register::read(&context, &location).await;
             let _ = me.cast(WatchMsg::Answered(name, answer));
         });
     }
 
-    fn answered(&mut self, place: String, answer: Result<Option<Record>, RegisterError>) {
-        self.asks = false;
+    fn on_read_result(&mut self, location: String, answer: Result<Option<Record>, RegisterError>) {
+        self.in_flight = false;
         let before = self.context.tie_break.seen.borrow().clone();
         let was_lost = before.as_ref().is_some_and(|seen| seen.problem.is_some());
         match answer {
             Ok(record) => {
-                self.failed = 0;
+                self.failures = 0;
                 if was_lost {
-                    self.context.tell("tie-break-heard", "cluster", format!("{place} answers again"));
+                    self.context.tell("tie-break-heard", "cluster", format!("{location} answers again"));
                 }
                 self.publish_status(Some(TieBreakReading {
-                    place,
+                    place: location,
                     record: record.map(|record| record.to_string()),
                     problem: None,
                 }));
             }
             Err(error) => {
-                self.failed += 1;
-                if self.failed < FAILURES {
+                self.failures += 1;
+                if self.failures < FAILURES {
                     return;
                 }
                 let problem = error.to_string();
                 if !was_lost {
                     let text = format!(
-                        "{place} is unavailable: {problem}; if one server fails now, the other will stop too"
+                        "{location} is unavailable: {problem}; if one server fails now, the other will stop too"
                     );
                     self.context.tell("tie-break-lost", "cluster", text);
                 }
-                self.publish_status(Some(TieBreakReading { place, record: None, problem: Some(problem) }));
+                self.publish_status(Some(TieBreakReading {
+                    place: location,
+                    record: None,
+                    problem: Some(problem),
+                }));
             }
         }
     }

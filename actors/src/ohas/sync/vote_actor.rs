@@ -48,20 +48,20 @@ pub struct State {
     lease: Slot<LeaseMsg>,
     /// The exchanges with the other voter.
     other: Option<Exchanges>,
-    named: StartupRecord,
+    startup_record: StartupRecord,
     busy: bool,
     /// Earliest time of the next claim.
-    again: Timestamp,
+    retry_at: Timestamp,
     /// Armed only while this server is one of two voters.
-    next_look: Alarm,
+    next_check: Alarm,
     _follow: [TaskGuard; 2],
 }
 
 struct Exchanges {
-    with: RaftId,
+    peer: RaftId,
     count: u64,
     /// When the count last changed.
-    last: Timestamp,
+    last_change: Timestamp,
     /// Nothing was exchanged yet.
     none_yet: bool,
     /// The number of the membership under which entries were exchanged last (R19).
@@ -82,17 +82,17 @@ impl Actor for VoteActor {
             TaskGuard::changes(context.raft.subscribe(), me.clone(), || VoteMsg::Voters),
             TaskGuard::changes(context.raft_status.subscribe(), me.clone(), || VoteMsg::Voters),
         ];
-        let next_look = Alarm::of(me, || VoteMsg::Beat);
-        next_look.set(Some(Duration::ZERO));
+        let next_check = Alarm::of(me, || VoteMsg::Beat);
+        next_check.set(Some(Duration::ZERO));
         let again = context.ports.clock.now();
         Ok(State {
             context,
             lease,
             other: None,
-            named: StartupRecord::new(again),
+            startup_record: StartupRecord::new(again),
             busy: false,
-            again,
-            next_look,
+            retry_at: again,
+            next_check,
             _follow: follow,
         })
     }
@@ -106,9 +106,9 @@ impl Actor for VoteActor {
         match message {
             VoteMsg::Voters if state.other.is_some() => {}
             VoteMsg::Beat | VoteMsg::Voters => state.reconcile(&me),
-            VoteMsg::Claimed(outcome) => state.claimed(outcome),
+            VoteMsg::Claimed(outcome) => state.on_claim_outcome(outcome),
             VoteMsg::Named(answer) => {
-                state.named.answered(&state.context, answer);
+                state.startup_record.answered(&state.context, answer);
                 state.reconcile(&me);
             }
         }
@@ -118,19 +118,19 @@ impl Actor for VoteActor {
 
 impl State {
     fn reconcile(&mut self, me: &ActorRef<VoteMsg>) {
-        self.next_look.set(Some(until_beat(self.context.born, self.context.present_timing().beat)));
+        self.next_check.set(Some(until_beat(self.context.born, self.context.present_timing().beat)));
         let Some(raft) = self.context.raft.borrow().clone() else { return };
         let registry = self.context.state();
         let lineage = registry.lineage.clone().unwrap_or_else(|| self.context.options.lineage.clone());
-        let Some((own, other)) = pair(&raft, lineage) else {
+        let Some((own, other)) = voter_pair(&raft, lineage) else {
             self.other = None;
-            self.next_look.set(None);
-            self.waits(None);
+            self.next_check.set(None);
+            self.set_wait_reason(None);
             return;
         };
         let now = self.context.ports.clock.now();
-        let exchanges = self.exchanges(&raft, &own, other, now);
-        let (since, none_yet) = (now.since(exchanges.last), exchanges.none_yet);
+        let exchanges = self.update_exchanges(&raft, &own, other, now);
+        let (since, none_yet) = (now.since(exchanges.last_change), exchanges.none_yet);
         let replicated = exchanges.replicated == Some(own.number);
         let kind = register::configured(&self.context, &registry);
         if kind == TieBreak::None {
@@ -139,18 +139,18 @@ impl State {
         let name = raft.member(other).map(|member| member.server);
         let silent = name.as_ref().is_none_or(|name| self.is_silent(name));
         let beginning = if none_yet {
-            self.beginning(me, &registry, &own, silent)
+            self.classify_startup(me, &registry, &own, silent)
         } else {
-            self.named.forget(); // from here on the leader maintains the record
+            self.startup_record.forget(); // from here on the leader maintains the record
             NodeStartKind::Over
         };
-        let due = since >= self.wait_for(&registry, name.as_ref(), silent, beginning);
+        let due = since >= self.peer_timeout(&registry, name.as_ref(), silent, beginning);
         let listens = raft.on_hold() && !silent; // the other server is alive and may be ahead
-        if kind == TieBreak::None || !due || listens || self.stops(&registry) {
-            self.waits(None);
+        if kind == TieBreak::None || !due || listens || self.is_stopping(&registry) {
+            self.set_wait_reason(None);
             return;
         }
-        let (Some(other), false) = (name, self.busy || now < self.again) else { return };
+        let (Some(other), false) = (name, self.busy || now < self.retry_at) else { return };
         self.busy = true;
         let claim =
             Claim { context: self.context.clone(), lease: self.lease.clone(), raft, own, other, replicated };
@@ -162,7 +162,7 @@ impl State {
                 "cluster",
                 format!("{text} (after {} ms)", lost.as_millis()),
             );
-            self.waits(Some("asked".into()));
+            self.set_wait_reason(Some("asked".into()));
         }
         tokio::spawn(async move {
             let outcome = claim.attempt(&kind).await;
@@ -170,29 +170,35 @@ impl State {
         });
     }
 
-    fn claimed(&mut self, outcome: Outcome) {
+    fn on_claim_outcome(&mut self, outcome: Outcome) {
         self.busy = false;
-        self.again = self.context.ports.clock.now() + self.context.timing().beat;
+        self.retry_at = self.context.ports.clock.now() + self.context.timing().beat;
         match outcome {
-            Outcome::Alone => self.waits(None),
+            Outcome::Alone => self.set_wait_reason(None),
             Outcome::Waits(why) => {
-                let news = self.context.tie_break.waits.borrow().as_ref() != Some(&why);
-                if news {
+                let changed = self.context.tie_break.waits.borrow().as_ref() != Some(&why);
+                if changed {
                     self.context.tell("tie-break-waits", "cluster", why.clone());
                 }
-                self.waits(Some(why));
+                self.set_wait_reason(Some(why));
             }
         }
     }
 
     /// Updates the record of exchanges with the other voter.
-    fn exchanges(&mut self, raft: &RaftNode, own: &OwnLog, other: RaftId, now: Timestamp) -> &Exchanges {
+    fn update_exchanges(
+        &mut self,
+        raft: &RaftNode,
+        own: &OwnLog,
+        other: RaftId,
+        now: Timestamp,
+    ) -> &Exchanges {
         let count = raft.exchanges(other);
-        let fresh = Exchanges { with: other, count: 0, last: now, none_yet: true, replicated: None };
-        let known = self.other.take().filter(|known| known.with == other).unwrap_or(fresh);
+        let fresh = Exchanges { peer: other, count: 0, last_change: now, none_yet: true, replicated: None };
+        let known = self.other.take().filter(|known| known.peer == other).unwrap_or(fresh);
         let mut exchanges = known;
         if exchanges.count != count {
-            (exchanges.count, exchanges.last, exchanges.none_yet) = (count, now, false);
+            (exchanges.count, exchanges.last_change, exchanges.none_yet) = (count, now, false);
             let settled = raft.voters().is_some_and(|last| last.committed && last.number == own.number);
             // R19: it must be the membership of both servers, because the other may have continued alone
             // since.
@@ -213,7 +219,7 @@ impl State {
     }
 
     /// How long without an exchange before the other server counts as lost.
-    fn wait_for(
+    fn peer_timeout(
         &self,
         registry: &Registry,
         other: Option<&ServerName>,
@@ -232,7 +238,7 @@ impl State {
     }
 
     /// Classifies this node's start, which sets the wait for a peer not heard since.
-    fn beginning(
+    fn classify_startup(
         &mut self,
         me: &ActorRef<VoteMsg>,
         registry: &Registry,
@@ -240,7 +246,7 @@ impl State {
         silent: bool,
     ) -> NodeStartKind {
         let before = registry.presence(self.context.me()).and_then(|presence| presence.boot.as_ref());
-        if self.named.is_so(&self.context, me, own) {
+        if self.startup_record.is_so(&self.context, me, own) {
             NodeStartKind::Named
         } else if silent && before == Some(&self.context.boot) {
             NodeStartKind::OfTheNode
@@ -250,13 +256,13 @@ impl State {
     }
 
     /// A stopping server takes nothing over; if both stop, both remain voters (R22).
-    fn stops(&self, registry: &Registry) -> bool {
+    fn is_stopping(&self, registry: &Registry) -> bool {
         let me = self.context.me();
         let leaves = registry.presence(me).is_some_and(|p| matches!(p.mode, ServerMode::Leaving(_)));
         leaves || registry.stops_with_cluster(me).is_some()
     }
 
-    fn waits(&self, what: Option<String>) {
+    fn set_wait_reason(&self, what: Option<String>) {
         self.context.tie_break.waits.send_if_modified(|old| {
             let changed = *old != what;
             *old = what;
@@ -265,7 +271,7 @@ impl State {
     }
 }
 
-fn pair(raft: &RaftNode, lineage: Lineage) -> Option<(OwnLog, RaftId)> {
+fn voter_pair(raft: &RaftNode, lineage: Lineage) -> Option<(OwnLog, RaftId)> {
     let own = raft.own_log(lineage)?;
     let other = other_of_two(&own)?;
     Some((own, other))

@@ -99,9 +99,9 @@ impl VotingFileSet {
     fn child(self: &Arc<Self>, context: &Arc<Context>, path: &Path) -> Child {
         let now = context.ports.clock.now();
         self.files().entry(path.to_owned()).or_insert_with(|| FileView::new(path, now));
-        let (context, desk, path) = (context.clone(), self.clone(), path.to_owned());
-        Child::worker(name_of(&path), move || {
-            (VotingFileActor, (context.clone(), desk.clone(), path.clone()))
+        let (context, file_set, path) = (context.clone(), self.clone(), path.to_owned());
+        Child::worker(actor_name(&path), move || {
+            (VotingFileActor, (context.clone(), file_set.clone(), path.clone()))
         })
     }
 
@@ -119,20 +119,20 @@ impl VotingFileSet {
 
     fn forget(&self, context: &Context, path: &Path) {
         self.files().remove(path);
-        self.links.drop_path(context, &name_on(path));
+        self.links.drop_path(context, &heartbeat_path_name(path));
         context.ports.voting_files.forget(path);
-        self.supervisor.cast(SupervisorMsg::Remove(name_of(path)));
+        self.supervisor.cast(SupervisorMsg::Remove(actor_name(path)));
     }
 
     fn set(&self, context: &Context, view: FileView) {
-        if let Some(place) = self.files().get_mut(&view.path) {
-            *place = view;
+        if let Some(entry) = self.files().get_mut(&view.path) {
+            *entry = view;
         }
-        self.weigh(context);
+        self.check_majority(context);
     }
 
     /// Reports the loss and the return of a majority of the files, once each.
-    fn weigh(&self, context: &Context) {
+    fn check_majority(&self, context: &Context) {
         let votes = configured(context);
         let files = self.files();
         let lost: Vec<String> =
@@ -162,12 +162,12 @@ pub fn configured(context: &Context) -> Votes {
     }
 }
 
-fn name_of(path: &Path) -> String {
+fn actor_name(path: &Path) -> String {
     format!("voting file {}", path.display())
 }
 
 /// The file as a heartbeat path.
-fn name_on(path: &Path) -> NetworkName {
+fn heartbeat_path_name(path: &Path) -> NetworkName {
     HeartbeatPath::Disk { device: path.to_owned() }.name()
 }
 
@@ -176,7 +176,7 @@ fn interval(timing: &Timing) -> Duration {
     (timing.detect / 8).max(Duration::from_millis(20))
 }
 
-fn pace(timing: &Timing) -> HeartbeatRate {
+fn heartbeat_rate(timing: &Timing) -> HeartbeatRate {
     let lost = timing.path_lost.max(interval(timing) * 4);
     HeartbeatRate { every: 1, late: lost / 2, lost }
 }
@@ -225,22 +225,22 @@ pub struct VotingFileActor;
 
 pub struct State {
     context: Arc<Context>,
-    desk: Arc<VotingFileSet>,
+    file_set: Arc<VotingFileSet>,
     path: PathBuf,
     view: FileView,
     seq: u64,
-    under_way: bool,
+    in_flight: bool,
     /// The time of the last success, or of this actor's start.
-    failing: Timestamp,
+    last_success: Timestamp,
     peers: BTreeMap<ServerName, Peer>,
-    _beats: TaskGuard,
+    _ticker: TaskGuard,
 }
 
 /// Another server, as seen in this file.
 struct Peer {
     link: Link,
     last: (Incarnation, u64),
-    beats: u64,
+    heartbeats: u64,
 }
 
 impl Actor for VotingFileActor {
@@ -251,13 +251,23 @@ impl Actor for VotingFileActor {
     async fn pre_start(
         &self,
         me: ActorRef<VotingFileMsg>,
-        (context, desk, path): Self::Arguments,
+        (context, file_set, path): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let now = context.ports.clock.now();
         let beats = TaskGuard::beats(context.born, interval(&context.timing()), me, || VotingFileMsg::Beat);
         let view = FileView::new(&path, now);
         let peers = BTreeMap::new();
-        Ok(State { context, desk, path, view, seq: 0, under_way: false, failing: now, peers, _beats: beats })
+        Ok(State {
+            context,
+            file_set,
+            path,
+            view,
+            seq: 0,
+            in_flight: false,
+            last_success: now,
+            peers,
+            _ticker: beats,
+        })
     }
 
     async fn handle(
@@ -268,7 +278,7 @@ impl Actor for VotingFileActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             VotingFileMsg::Beat => state.beat(&me),
-            VotingFileMsg::Exchanged(outcome, took) => state.exchanged(outcome, took),
+            VotingFileMsg::Exchanged(outcome, took) => state.on_io_done(outcome, took),
         }
         Ok(())
     }
@@ -277,21 +287,21 @@ impl Actor for VotingFileActor {
 impl State {
     fn beat(&mut self, me: &ActorRef<VotingFileMsg>) {
         let now = self.context.ports.clock.now();
-        let pace = pace(&self.context.present_timing());
+        let pace = heartbeat_rate(&self.context.present_timing());
         for (server, peer) in &mut self.peers {
             if peer.link.on(LinkEvent::Tick, &pace, now).is_some() {
-                let key = (server.clone(), name_on(&self.path));
-                self.desk.links.set_path(&self.context, &key, peer.link.view());
+                let key = (server.clone(), heartbeat_path_name(&self.path));
+                self.file_set.links.set_path(&self.context, &key, peer.link.view());
             }
         }
         self.check_lost(now);
-        if self.under_way {
+        if self.in_flight {
             return;
         }
         let config = self.context.config();
         let Some(number) = config.servers.get(self.context.me()).map(|server| server.number) else { return };
         self.seq += 1;
-        self.under_way = true;
+        self.in_flight = true;
         let own = DiskBeat {
             server: self.context.me().clone(),
             number,
@@ -310,8 +320,8 @@ impl State {
         });
     }
 
-    fn exchanged(&mut self, outcome: Result<Vec<DiskBeat>, VotingFileError>, took: Duration) {
-        self.under_way = false;
+    fn on_io_done(&mut self, outcome: Result<Vec<DiskBeat>, VotingFileError>, took: Duration) {
+        self.in_flight = false;
         let now = self.context.ports.clock.now();
         let beats = match outcome {
             Ok(beats) => beats,
@@ -319,7 +329,7 @@ impl State {
         };
         self.view.last = Some(now);
         self.view.latency = took;
-        self.failing = now;
+        self.last_success = now;
         self.update_state(None, now);
         for beat in beats {
             self.on_disk_heartbeat(&beat, now);
@@ -348,8 +358,8 @@ impl State {
     /// storage may fail over slowly.
     fn check_lost(&mut self, now: Timestamp) {
         let limit = configured(&self.context).disk_timeout;
-        let lost = !self.view.is_online() && now.since(self.failing) >= limit
-            || self.under_way && now.since(self.failing) >= limit;
+        let lost = !self.view.is_online() && now.since(self.last_success) >= limit
+            || self.in_flight && now.since(self.last_success) >= limit;
         if lost && !self.view.lost {
             let path = self.path.display();
             let text =
@@ -357,7 +367,7 @@ impl State {
             self.context.tell("voting-file-lost", format!("vote/{path}"), text);
         }
         self.view.lost = lost;
-        self.desk.set(&self.context, self.view.clone());
+        self.file_set.set(&self.context, self.view.clone());
     }
 
     fn on_disk_heartbeat(&mut self, beat: &DiskBeat, now: Timestamp) {
@@ -368,25 +378,25 @@ impl State {
         let peer = self.peers.entry(beat.server.clone()).or_insert_with(|| Peer {
             link: Link::new(now),
             last: (beat.incarnation, beat.seq),
-            beats: 0,
+            heartbeats: 0,
         });
         // Blocks persist, so only a newer one counts as a heartbeat.
         if (beat.incarnation, beat.seq) <= peer.last {
             return;
         }
         peer.last = (beat.incarnation, beat.seq);
-        peer.beats += 1;
+        peer.heartbeats += 1;
         let event = LinkEvent::Beat {
-            seq: peer.beats,
+            seq: peer.heartbeats,
             round_trip: Some(self.view.latency),
             heard_us: Some(Duration::ZERO), // a block does not say who has read it
         };
-        if peer.link.on(event, &pace(&context.present_timing()), now).is_some() {
-            let key = (beat.server.clone(), name_on(&self.path));
-            self.desk.links.set_path(&context, &key, peer.link.view());
+        if peer.link.on(event, &heartbeat_rate(&context.present_timing()), now).is_some() {
+            let key = (beat.server.clone(), heartbeat_path_name(&self.path));
+            self.file_set.links.set_path(&context, &key, peer.link.view());
         }
         if beat.stopped {
-            self.desk.lease.cast(LeaseMsg::Stopped(beat.server.clone(), beat.incarnation));
+            self.file_set.lease.cast(LeaseMsg::Stopped(beat.server.clone(), beat.incarnation));
         }
         let mine = context.options.incarnation;
         if beat.evicts.get(context.me()) == Some(&mine) && context.ports.guard.lease_end().is_some() {
@@ -425,8 +435,8 @@ mod tests {
         let context = mock::node(mock::with_a_group(), &machine);
         mock::found(&context).await;
         machine.inner().lease = Some(context.ports.clock.now() + Duration::from_secs(3600));
-        let desk = Arc::new(VotingFileSet::new(Arc::default(), Slot::default()));
-        mock::start(VotingFileActor, (context.clone(), desk, "/shared/vote".into())).await;
+        let file_set = Arc::new(VotingFileSet::new(Arc::default(), Slot::default()));
+        mock::start(VotingFileActor, (context.clone(), file_set, "/shared/vote".into())).await;
         let read = async |block: DiskBeat| {
             machine.inner().blocks = vec![block];
             tokio::time::sleep(interval(&context.timing()) * 2).await;
@@ -435,8 +445,8 @@ mod tests {
         assert_eq!(read(beat(1, Some(1))).await, [""; 0], "it may be from long ago");
         assert_eq!(read(beat(2, Some(7))).await, [""; 0], "another life of this server");
         assert_eq!(read(beat(2, Some(1))).await, [""; 0], "the same block as before");
-        let stands_down = read(beat(3, Some(1))).await;
-        assert!(stands_down.len() == 1 && stands_down[0].contains("lala has evicted"), "{stands_down:?}");
+        let evicted = read(beat(3, Some(1))).await;
+        assert!(evicted.len() == 1 && evicted[0].contains("lala has evicted"), "{evicted:?}");
         machine.inner().lease = None;
         assert_eq!(read(beat(4, Some(1))).await, [""; 0], "nothing runs any more");
     }

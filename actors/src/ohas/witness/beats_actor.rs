@@ -17,7 +17,7 @@ pub struct BeatsActor;
 pub struct State {
     links: Arc<Links>,
     context: Arc<Context>,
-    beats: (Duration, TaskGuard),
+    ticker: (Duration, TaskGuard),
 }
 
 impl Actor for BeatsActor {
@@ -32,7 +32,7 @@ impl Actor for BeatsActor {
     ) -> Result<State, ActorProcessingErr> {
         let every = context.timing().beat;
         let beats = (every, TaskGuard::beats(context.born, every, me, || Beat));
-        Ok(State { context, links, beats })
+        Ok(State { context, links, ticker: beats })
     }
 
     async fn handle(
@@ -43,8 +43,8 @@ impl Actor for BeatsActor {
     ) -> Result<(), ActorProcessingErr> {
         state.links.beat_all(None);
         let every = state.context.timing().beat;
-        if every != state.beats.0 {
-            state.beats = (every, TaskGuard::beats(state.context.born, every, me, || Beat));
+        if every != state.ticker.0 {
+            state.ticker = (every, TaskGuard::beats(state.context.born, every, me, || Beat));
         }
         Ok(())
     }

@@ -62,7 +62,7 @@ impl Actor for HandoverActor {
             state.tries = 0;
             return Ok(());
         };
-        let heirs = heirs(&state.context, &raft);
+        let heirs = successors(&state.context, &raft);
         let Some((heir, name)) = heirs.get(state.tries / TRIES % heirs.len().max(1)) else { return Ok(()) };
         if state.tries == 0 {
             let object = format!("server/{}", state.context.me());
@@ -81,7 +81,7 @@ impl Actor for HandoverActor {
 }
 
 /// The candidates for leadership, best first: those that are heard and lag least.
-fn heirs(context: &Context, raft: &RaftNode) -> Vec<(RaftId, ServerName)> {
+fn successors(context: &Context, raft: &RaftNode) -> Vec<(RaftId, ServerName)> {
     let (config, view) = (context.config(), context.view.borrow().clone());
     let members = raft.members().into_iter().filter(|(.., votes)| *votes);
     let candidates = members.map(|(id, member, _)| (id, member.server, raft.lag(id)));
@@ -129,10 +129,10 @@ mod tests {
         let heirs = |lags, view: &View| -> Vec<u64> {
             rank(all(lags), &config, view).into_iter().map(|(id, _)| id.0).collect()
         };
-        let nobody = View::default();
-        assert_eq!(heirs([Some(5), Some(0)], &nobody), [2, 1], "witnesses are none");
-        assert_eq!(heirs([Some(0), Some(0)], &nobody), [1, 2], "by their numbers");
-        assert_eq!(heirs([None, Some(9)], &nobody), [2, 1], "not known is the most");
+        let empty_view = View::default();
+        assert_eq!(heirs([Some(5), Some(0)], &empty_view), [2, 1], "witnesses are none");
+        assert_eq!(heirs([Some(0), Some(0)], &empty_view), [1, 2], "by their numbers");
+        assert_eq!(heirs([None, Some(9)], &empty_view), [2, 1], "not known is the most");
         let mut silent = View::default();
         silent
             .peers

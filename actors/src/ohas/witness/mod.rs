@@ -10,7 +10,7 @@ use self::{beats_actor::BeatsActor, handover_actor::HandoverActor};
 use super::{
     events,
     registry::{announce_actor::AnnounceActor, raft_actor::RaftActor, raft_node::RaftTimes},
-    sync::{self, gossip_actor::GossipActor, links_keeper, links_table},
+    sync::{self, gossip_actor::GossipActor, links_reconciler, links_spec},
 };
 use crate::{
     context::Context,
@@ -26,14 +26,14 @@ pub fn children(context: &Arc<Context>, parts: &sync::Parts) -> SupervisorSpec {
         Strategy::OneForOne,
         vec![
             Child::supervisor("events", move || events::children(&a)),
-            Child::supervisor("registry", move || registry(&b)),
-            Child::supervisor("sync", move || heartbeats(&c, &parts)),
+            Child::supervisor("registry", move || registry_spec(&b)),
+            Child::supervisor("sync", move || heartbeats_spec(&c, &parts)),
         ],
     )
 }
 
 /// Actors that use Raft restart with it.
-fn registry(context: &Arc<Context>) -> SupervisorSpec {
+fn registry_spec(context: &Arc<Context>) -> SupervisorSpec {
     let (a, b, c) = (context.clone(), context.clone(), context.clone());
     spec(
         context,
@@ -47,7 +47,7 @@ fn registry(context: &Arc<Context>) -> SupervisorSpec {
     )
 }
 
-fn heartbeats(context: &Arc<Context>, parts: &sync::Parts) -> SupervisorSpec {
+fn heartbeats_spec(context: &Arc<Context>, parts: &sync::Parts) -> SupervisorSpec {
     let (a, b, c) = (context.clone(), context.clone(), context.clone());
     let (table, links, gossip) = (parts.links.clone(), parts.links.clone(), parts.gossip.clone());
     let beats = links.clone();
@@ -56,8 +56,8 @@ fn heartbeats(context: &Arc<Context>, parts: &sync::Parts) -> SupervisorSpec {
         "sync",
         Strategy::OneForOne,
         vec![
-            Child::supervisor("links", move || links_table(&a, &table)),
-            links_keeper(context, &parts.links),
+            Child::supervisor("links", move || links_spec(&a, &table)),
+            links_reconciler(context, &parts.links),
             Child::worker("gossip", move || (GossipActor, (b.clone(), links.clone(), gossip.clone()))),
             Child::worker("beats", move || (BeatsActor, (c.clone(), beats.clone()))),
         ],

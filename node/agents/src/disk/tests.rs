@@ -12,14 +12,14 @@ use tasuki_core::{
 use super::*;
 
 struct Bench {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     device: PathBuf,
     disks: SharedDisks,
 }
 
 impl Drop for Bench {
     fn drop(&mut self) {
-        let mount = self.folder.path().join("mnt");
+        let mount = self.dir.path().join("mnt");
         while mounts::at(&mount).unwrap().is_some() {
             nix::mount::umount2(&mount, nix::mount::MntFlags::MNT_DETACH).unwrap();
         }
@@ -39,26 +39,26 @@ fn bench() -> Option<Bench> {
         eprintln!("skipped, because loop devices need root and /dev/loop-control");
         return None;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     fs::File::create(&data).unwrap().set_len(32 << 20).unwrap();
     run("mkfs.ext4", &["-q", data.to_str().unwrap()]);
     let device = PathBuf::from(run("losetup", &["-f", "--show", data.to_str().unwrap()]));
-    let disks = disks(folder.path());
-    Some(Bench { folder, device, disks })
+    let disks = disks(dir.path());
+    Some(Bench { dir, device, disks })
 }
 
-fn disks(folder: &Path) -> SharedDisks {
-    let layout = Layout::open(&folder.join("lib"), &folder.join("run")).unwrap();
+fn disks(dir: &Path) -> SharedDisks {
+    let layout = Layout::open(&dir.join("lib"), &dir.join("run")).unwrap();
     SharedDisks::new(&layout, BootId::new("this"))
 }
 
 impl Bench {
     fn mount(&self) -> PathBuf {
-        self.folder.path().join("mnt")
+        self.dir.path().join("mnt")
     }
 
-    fn order(&self, more: &[(&str, Value)]) -> ResourceRequest {
+    fn request(&self, more: &[(&str, Value)]) -> ResourceRequest {
         let rows = types::find("disk").unwrap().attributes.iter();
         let mut values: BTreeMap<String, Value> =
             rows.filter_map(|row| Some((row.name.to_owned(), row.default.value()?))).collect();
@@ -86,37 +86,37 @@ impl Bench {
 #[tokio::test]
 async fn a_disk_is_mounted_adopted_by_the_next_node_and_unmounted() {
     let Some(bench) = bench() else { return };
-    let order = bench.order(&[]);
+    let request = bench.request(&[]);
     let mut remarks = Vec::new();
-    assert!(matches!(bench.disks.probe(&order).await.unwrap(), RunStatus::Stopped));
-    let _ended = bench.disks.start(&order, &mut remarks).await.unwrap();
+    assert!(matches!(bench.disks.probe(&request).await.unwrap(), RunStatus::Stopped));
+    let _ended = bench.disks.start(&request, &mut remarks).await.unwrap();
     fs::write(bench.mount().join("kept"), "data").unwrap();
-    let next = disks(bench.folder.path());
+    let next = disks(bench.dir.path());
     assert_eq!(next.running().await.unwrap(), [("db".into(), "data".into())]);
-    assert!(matches!(next.probe(&order).await.unwrap(), RunStatus::Running(Some(_))));
-    let _ended = next.start(&order, &mut remarks).await.unwrap();
-    next.stop(&order, &mut remarks).await.unwrap();
+    assert!(matches!(next.probe(&request).await.unwrap(), RunStatus::Running(Some(_))));
+    let _ended = next.start(&request, &mut remarks).await.unwrap();
+    next.stop(&request, &mut remarks).await.unwrap();
     assert!(!bench.mount().join("kept").exists());
     assert_eq!((next.running().await.unwrap(), remarks), (Vec::new(), Vec::new()));
-    next.stop(&order, &mut Vec::new()).await.unwrap();
-    let _ended = next.start(&order, &mut Vec::new()).await.unwrap();
+    next.stop(&request, &mut Vec::new()).await.unwrap();
+    let _ended = next.start(&request, &mut Vec::new()).await.unwrap();
     assert_eq!(fs::read_to_string(bench.mount().join("kept")).unwrap(), "data");
-    next.clean(&order.group, &order.resource).await.unwrap();
+    next.clean(&request.group, &request.resource).await.unwrap();
     assert_eq!(mounts::at(&bench.mount()).unwrap(), None);
 }
 
 #[tokio::test]
 async fn users_of_a_mount_are_killed_or_keep_it_as_configured() {
     let Some(bench) = bench() else { return };
-    let word = |word: &str| ("mount_users", Value::String(word.into()));
-    let waits = bench.order(&[word("wait"), ("stop_timeout", Value::Duration(1000))]);
+    let mount_users = |mount_users: &str| ("mount_users", Value::String(mount_users.into()));
+    let waits = bench.request(&[mount_users("wait"), ("stop_timeout", Value::Duration(1000))]);
     let _ended = bench.disks.start(&waits, &mut Vec::new()).await.unwrap();
     let mut shell =
         Command::new("sleep").arg("60").current_dir(bench.mount()).stdin(Stdio::null()).spawn().unwrap();
     let refused = bench.disks.stop(&waits, &mut Vec::new()).await.unwrap_err().to_string();
     assert!(refused.starts_with("TSK-1814") && refused.contains("sleep"), "{refused}");
     let mut remarks = Vec::new();
-    let ends = bench.order(&[word("end"), ("stop_timeout", Value::Duration(10_000))]);
+    let ends = bench.request(&[mount_users("end"), ("stop_timeout", Value::Duration(10_000))]);
     // Reap it here, because it is a child of this process.
     let gone = tokio::task::spawn_blocking(move || shell.wait());
     bench.disks.stop(&ends, &mut remarks).await.unwrap();
@@ -129,16 +129,16 @@ async fn users_of_a_mount_are_killed_or_keep_it_as_configured() {
 async fn a_failed_mount_leaves_nothing_and_an_unmount_is_noticed() {
     let Some(bench) = bench() else { return };
     let file =
-        bench.order(&[("device", Value::String(bench.folder.path().join("data").display().to_string()))]);
+        bench.request(&[("device", Value::String(bench.dir.path().join("data").display().to_string()))]);
     let refused = bench.disks.start(&file, &mut Vec::new()).await.unwrap_err().to_string();
     assert!(refused.contains("is not a block device"), "{refused}");
-    let other = bench.order(&[("filesystem", Value::String("xfs".into()))]);
+    let other = bench.request(&[("filesystem", Value::String("xfs".into()))]);
     let refused = bench.disks.start(&other, &mut Vec::new()).await.unwrap_err().to_string();
     assert!(refused.starts_with("TSK-1813"), "{refused}");
     assert_eq!(bench.disks.running().await.unwrap(), Vec::new());
-    let order = bench.order(&[]);
-    let ended = bench.disks.start(&order, &mut Vec::new()).await.unwrap().unwrap();
+    let request = bench.request(&[]);
+    let ended = bench.disks.start(&request, &mut Vec::new()).await.unwrap().unwrap();
     run("umount", &[bench.mount().to_str().unwrap()]);
-    let said = ended.await.unwrap();
-    assert!(said.contains("is not mounted at"), "{said}");
+    let reason = ended.await.unwrap();
+    assert!(reason.contains("is not mounted at"), "{reason}");
 }

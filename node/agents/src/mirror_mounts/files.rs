@@ -39,13 +39,13 @@ pub struct ExtFiles;
 
 #[async_trait]
 impl FileFinder for ExtFiles {
-    async fn find(&self, look: FileSearch, scratch: &Path) -> FilesFound {
-        if !["ext2", "ext3", "ext4"].contains(&look.filesystem.as_str()) {
-            let note = format!("files can be listed on ext2, ext3 and ext4, not on {}", look.filesystem);
+    async fn find(&self, search: FileSearch, scratch: &Path) -> FilesFound {
+        if !["ext2", "ext3", "ext4"].contains(&search.filesystem.as_str()) {
+            let note = format!("files can be listed on ext2, ext3 and ext4, not on {}", search.filesystem);
             return FilesFound { note, ..FilesFound::default() };
         }
-        let looked = timeout(LIMIT, found(&look, scratch)).await;
-        looked.unwrap_or_else(|_| Err(format!("the files were not found within {LIMIT:?}"))).unwrap_or_else(
+        let result = timeout(LIMIT, find_files(&search, scratch)).await;
+        result.unwrap_or_else(|_| Err(format!("the files were not found within {LIMIT:?}"))).unwrap_or_else(
             |note| FilesFound { note: format!("the files are not known: {note}"), ..FilesFound::default() },
         )
     }
@@ -60,12 +60,12 @@ impl Drop for Tables {
     }
 }
 
-async fn found(look: &FileSearch, scratch: &Path) -> Result<FilesFound, String> {
-    if let Some(mount) = look.mounted.clone() {
+async fn find_files(search: &FileSearch, scratch: &Path) -> Result<FilesFound, String> {
+    if let Some(mount) = search.mounted.clone() {
         let synced = spawn_blocking(move || {
             run_isolated(&[], move || {
-                let folder = File::open(mount)?;
-                rustix::fs::syncfs(&folder).map_err(io::Error::from)
+                let dir = File::open(mount)?;
+                rustix::fs::syncfs(&dir).map_err(io::Error::from)
             })
         });
         // If the sync fails, only the newest files are missing.
@@ -75,31 +75,31 @@ async fn found(look: &FileSearch, scratch: &Path) -> Result<FilesFound, String> 
     let tables = Tables(scratch.join(format!("looking-{}-{number}.img", std::process::id())));
     let made = DirBuilder::new().recursive(true).mode(0o700).create(scratch);
     made.map_err(|error| format!("{}: {error}", scratch.display()))?;
-    run("e2image", &["-r".as_ref(), look.data.as_os_str(), tables.0.as_os_str()]).await?;
+    run("e2image", &["-r".as_ref(), search.data.as_os_str(), tables.0.as_os_str()]).await?;
     // e2fsck exits with 1 after replaying a journal.
-    let play = ["-E".as_ref(), "journal_only".as_ref(), "-y".as_ref(), tables.0.as_os_str()];
-    let _or_there_was_none = run("e2fsck", &play).await;
+    let replay_args = ["-E".as_ref(), "journal_only".as_ref(), "-y".as_ref(), tables.0.as_os_str()];
+    let _or_there_was_none = run("e2fsck", &replay_args).await;
     let size = block_size(&tables.0).map_err(|error| format!("its superblock: {error}"))?;
-    let (data, places) = (look.data.clone(), look.places.clone());
+    let (data, ranges) = (search.data.clone(), search.places.clone());
     let chosen = spawn_blocking(move || {
         let area = File::open(&data)?;
         let mut block = vec![0; usize::try_from(size).unwrap_or_default()];
-        Ok::<_, io::Error>(blocks_of(&places, size, |number| {
+        Ok::<_, io::Error>(blocks_of(&ranges, size, |number| {
             area.read_exact_at(&mut block, *number * size).is_ok() && block.iter().any(|byte| *byte != 0)
         }))
     });
     let chosen = chosen.await.map_err(|error| error.to_string())?;
-    let (blocks, every) = chosen.map_err(|error| format!("{}: {error}", look.data.display()))?;
-    let words: Vec<String> = blocks.iter().map(u64::to_string).collect();
-    let answer = debugfs(&tables.0, &format!("icheck {}", words.join(" "))).await?;
-    let inodes = inodes_in(&answer);
+    let (blocks, every) = chosen.map_err(|error| format!("{}: {error}", search.data.display()))?;
+    let block_numbers: Vec<String> = blocks.iter().map(u64::to_string).collect();
+    let answer = debugfs(&tables.0, &format!("icheck {}", block_numbers.join(" "))).await?;
+    let inodes = parse_inodes(&answer);
     let files: BTreeSet<u64> =
         inodes.iter().copied().filter(|inode| *inode == 2 || *inode >= FIRST).collect();
-    let words: Vec<String> = files.iter().take(FILES).map(u64::to_string).collect();
-    let names = if words.is_empty() {
+    let block_numbers: Vec<String> = files.iter().take(FILES).map(u64::to_string).collect();
+    let names = if block_numbers.is_empty() {
         String::new()
     } else {
-        debugfs(&tables.0, &format!("ncheck {}", words.join(" "))).await?
+        debugfs(&tables.0, &format!("ncheck {}", block_numbers.join(" "))).await?
     };
     let mut notes = Vec::new();
     if every > 1 {
@@ -111,13 +111,13 @@ async fn found(look: &FileSearch, scratch: &Path) -> Result<FilesFound, String> 
     if inodes.contains(&JOURNAL) {
         notes.push("the journal of the file system too".to_owned());
     }
-    Ok(FilesFound { files: names_in(&names), note: notes.join("; ") })
+    Ok(FilesFound { files: parse_names(&names), note: notes.join("; ") })
 }
 
 /// The blocks to look up, and the sampling interval. Empty blocks are skipped: after a crash, all recently
 /// active regions count as different, far more than actually differ.
-fn blocks_of(places: &[(u64, u64)], size: u64, is_filled: impl FnMut(&u64) -> bool) -> (Vec<u64>, u64) {
-    let runs = places.iter().map(|(offset, length)| (offset / size, (offset + length).div_ceil(size)));
+fn blocks_of(ranges: &[(u64, u64)], size: u64, is_filled: impl FnMut(&u64) -> bool) -> (Vec<u64>, u64) {
+    let runs = ranges.iter().map(|(offset, length)| (offset / size, (offset + length).div_ceil(size)));
     let all = runs.clone().map(|(first, end)| end - first).sum::<u64>();
     let blocks = runs.flat_map(|(first, end)| first..end);
     let thinned = |blocks: &mut dyn Iterator<Item = u64>, all: u64| {
@@ -141,12 +141,12 @@ fn block_size(image: &Path) -> io::Result<u64> {
 }
 
 /// `icheck` prints one line per block, with its inode if it has one.
-fn inodes_in(answer: &str) -> BTreeSet<u64> {
+fn parse_inodes(answer: &str) -> BTreeSet<u64> {
     answer.lines().filter_map(|line| line.split_once('\t')?.1.trim().parse().ok()).collect()
 }
 
 /// `ncheck` prints one line per inode and name.
-fn names_in(answer: &str) -> Vec<String> {
+fn parse_names(answer: &str) -> Vec<String> {
     let lines = answer.lines().filter_map(|line| line.split_once('\t'));
     let names = lines.filter(|(inode, _)| inode.trim().parse::<u64>().is_ok());
     let names: BTreeSet<String> = names.map(|(_, name)| name.trim().replacen("//", "/", 1)).collect();
@@ -175,9 +175,9 @@ mod tests {
     #[test]
     fn tool_output_is_parsed() {
         let blocks = "Block\tInode number\n1537\t12\n1538\t<block not found>\n9\t8\n";
-        assert_eq!(inodes_in(blocks), BTreeSet::from([8, 12]));
+        assert_eq!(parse_inodes(blocks), BTreeSet::from([8, 12]));
         let names = "Inode\tPathname\n12\t//kiki.txt\n13\t/dir/a name\n";
-        assert_eq!(names_in(names), ["/dir/a name", "/kiki.txt"]);
+        assert_eq!(parse_names(names), ["/dir/a name", "/kiki.txt"]);
     }
 
     #[test]
@@ -194,10 +194,10 @@ mod tests {
 
     #[tokio::test]
     async fn the_files_of_an_image_are_found_by_their_places() {
-        let folder = tempfile::tempdir().unwrap();
-        let image = folder.path().join("disk");
+        let dir = tempfile::tempdir().unwrap();
+        let image = dir.path().join("disk");
         File::create(&image).unwrap().set_len(8 << 20).unwrap();
-        let source = folder.path().join("content");
+        let source = dir.path().join("content");
         fs::create_dir_all(source.join("sub")).unwrap();
         fs::write(source.join("sub/wanted"), vec![0x77; 20_000]).unwrap();
         fs::write(source.join("other"), vec![0x66; 20_000]).unwrap();
@@ -213,10 +213,10 @@ mod tests {
         let bytes = fs::read(&image).unwrap();
         let at = bytes.windows(4096).step_by(4096).position(|block| block == [0x77; 4096]).unwrap();
         let places = vec![(at as u64 * 4096, 4096)];
-        let look = FileSearch { data: image.clone(), filesystem: "ext4".into(), mounted: None, places };
-        let found = ExtFiles.find(look, &folder.path().join("scratch")).await;
+        let search = FileSearch { data: image.clone(), filesystem: "ext4".into(), mounted: None, places };
+        let found = ExtFiles.find(search, &dir.path().join("scratch")).await;
         assert_eq!(found, FilesFound { files: vec!["/sub/wanted".into()], note: String::new() });
         assert_eq!(fs::read(&image).unwrap(), bytes, "the disk is only read");
-        assert_eq!(fs::read_dir(folder.path().join("scratch")).unwrap().count(), 0, "nothing is left");
+        assert_eq!(fs::read_dir(dir.path().join("scratch")).unwrap().count(), 0, "nothing is left");
     }
 }

@@ -34,9 +34,9 @@ impl Loop {
     }
 
     fn watcher(&self) -> oneshot::Receiver<String> {
-        let (tell, told) = oneshot::channel();
-        self.0.users.lock().unwrap().push(tell);
-        told
+        let (tx, rx) = oneshot::channel();
+        self.0.users.lock().unwrap().push(tx);
+        rx
     }
 
     /// Simulates the node's exit: the device disappears even if it is mounted.
@@ -100,7 +100,7 @@ fn run(program: &str, arguments: &[&str]) {
 }
 
 struct Bench {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     disks: MirrorDisks,
     mirror: Loop,
     config: MirrorDiskConfig,
@@ -108,7 +108,7 @@ struct Bench {
 
 impl Drop for Bench {
     fn drop(&mut self) {
-        let mount = self.folder.path().join("mnt");
+        let mount = self.dir.path().join("mnt");
         while mounts::at(&mount).unwrap().is_some() {
             nix::mount::umount2(&mount, nix::mount::MntFlags::MNT_DETACH).unwrap();
         }
@@ -122,29 +122,29 @@ fn bench() -> Option<Bench> {
         eprintln!("skipped, because loop devices need root and /dev/loop-control");
         return None;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     fs::File::create(&data).unwrap().set_len(32 << 20).unwrap();
     let config = MirrorDiskConfig {
-        mount: Some(folder.path().join("mnt")),
+        mount: Some(dir.path().join("mnt")),
         mount_options: vec!["noatime".to_owned()],
         stop_timeout: Duration::from_secs(30), // also on a busy machine
-        ..MirrorDiskConfig::of(data.clone(), folder.path().join("meta"))
+        ..MirrorDiskConfig::of(data.clone(), dir.path().join("meta"))
     };
     let mirror = Loop::over(&data);
-    let disks = disks(folder.path(), &mirror);
-    Some(Bench { folder, disks, mirror, config })
+    let disks = disks(dir.path(), &mirror);
+    Some(Bench { dir, disks, mirror, config })
 }
 
-fn disks(folder: &Path, mirror: &Loop) -> MirrorDisks {
-    let layout = Layout::open(&folder.join("lib"), &folder.join("run")).unwrap();
+fn disks(dir: &Path, mirror: &Loop) -> MirrorDisks {
+    let layout = Layout::open(&dir.join("lib"), &dir.join("run")).unwrap();
     let confinement = Confinement::marked(&layout);
     let disks = MirrorDisks::new(&layout, BootId::new("this"), confinement);
     disks.connect("kiki".into(), mirror.clone());
     disks
 }
 
-fn order(config: &MirrorDiskConfig) -> ResourceRequest {
+fn make_request(config: &MirrorDiskConfig) -> ResourceRequest {
     ResourceRequest {
         group: "db".into(),
         resource: "md".into(),
@@ -159,21 +159,21 @@ fn order(config: &MirrorDiskConfig) -> ResourceRequest {
 #[tokio::test]
 async fn the_first_start_makes_a_file_system_and_later_ones_keep_it() {
     let Some(bench) = bench() else { return };
-    let (config, order) = (&bench.config, order(&bench.config));
+    let (config, request) = (&bench.config, make_request(&bench.config));
     let mount = config.mount.clone().unwrap();
-    let _ended = bench.disks.start(&order, config).await.unwrap();
+    let _ended = bench.disks.start(&request, config).await.unwrap();
     fs::write(mount.join("kept"), "data").unwrap();
     assert_eq!(bench.disks.running().unwrap(), [("db".into(), "md".into())]);
-    assert!(bench.disks.probe(&order, config).unwrap().is_some(), "it is adopted");
-    let _again = bench.disks.start(&order, config).await.unwrap();
+    assert!(bench.disks.probe(&request, config).unwrap().is_some(), "it is adopted");
+    let _again = bench.disks.start(&request, config).await.unwrap();
     assert_eq!(*bench.mirror.0.promoted.lock().unwrap(), 1, "what is up is left as it is");
-    bench.disks.stop(&order, config).await.1.unwrap();
+    bench.disks.stop(&request, config).await.1.unwrap();
     assert_eq!(mounts::at(&mount).unwrap(), None);
     assert_eq!(bench.mirror.device(&"md".into()), None);
     assert!(bench.disks.running().unwrap().is_empty());
-    let _ended = bench.disks.start(&order, config).await.unwrap();
+    let _ended = bench.disks.start(&request, config).await.unwrap();
     assert_eq!(fs::read_to_string(mount.join("kept")).unwrap(), "data");
-    bench.disks.stop(&order, config).await.1.unwrap();
+    bench.disks.stop(&request, config).await.1.unwrap();
 }
 
 #[tokio::test]
@@ -181,7 +181,8 @@ async fn an_existing_file_system_is_overwritten_only_with_confirmation() {
     let Some(bench) = bench() else { return };
     run("mkfs.ext4", &["-q", "-F", bench.config.data.to_str().unwrap()]);
     for _ in 0..2 {
-        let error = bench.disks.start(&order(&bench.config), &bench.config).await.unwrap_err().to_string();
+        let error =
+            bench.disks.start(&make_request(&bench.config), &bench.config).await.unwrap_err().to_string();
         assert!(error.contains("TSK-1811") && error.contains("ext4"), "{error}");
     }
     assert_eq!(*bench.mirror.0.promoted.lock().unwrap(), 0, "nothing is remembered of the attempt");
@@ -195,8 +196,8 @@ async fn an_existing_file_system_is_overwritten_only_with_confirmation() {
         .into(),
         ..bench.config.clone()
     };
-    let _ended = bench.disks.start(&order(&config), &config).await.unwrap();
-    bench.disks.stop(&order(&config), &config).await.1.unwrap();
+    let _ended = bench.disks.start(&make_request(&config), &config).await.unwrap();
+    bench.disks.stop(&make_request(&config), &config).await.1.unwrap();
     let found = filesystem::found(&config.data).unwrap().unwrap();
     assert_eq!(found.file_system(), Some("ext2"));
 }
@@ -216,15 +217,15 @@ fn shell_in(mount: &Path) -> std::process::Child {
 #[tokio::test]
 async fn users_of_a_mount_are_named_and_killed() {
     let Some(bench) = bench() else { return };
-    let (config, order) = (&bench.config, order(&bench.config));
-    let _ended = bench.disks.start(&order, config).await.unwrap();
+    let (config, request) = (&bench.config, make_request(&bench.config));
+    let _ended = bench.disks.start(&request, config).await.unwrap();
     let mount = config.mount.clone().unwrap();
     let mut user = shell_in(&mount);
     // A process in another directory with the same prefix must not be affected.
     let beside = PathBuf::from(format!("{}2", mount.display()));
     fs::create_dir(&beside).unwrap();
     let mut other = Command::new("sleep").arg("600").current_dir(&beside).spawn().unwrap();
-    let (ended, stopped) = bench.disks.stop(&order, config).await;
+    let (ended, stopped) = bench.disks.stop(&request, config).await;
     stopped.unwrap();
     assert!(matches!(&ended[..], [one] if one.contains(&format!("sh (process {})", user.id()))), "{ended:?}");
     assert_eq!(mounts::at(&mount).unwrap(), None);
@@ -242,25 +243,25 @@ async fn an_awaited_user_keeps_the_disk_and_is_named() {
         stop_timeout: Duration::from_secs(1),
         ..bench.config.clone()
     };
-    let order = order(&config);
-    let _ended = bench.disks.start(&order, &config).await.unwrap();
+    let request = make_request(&config);
+    let _ended = bench.disks.start(&request, &config).await.unwrap();
     let mut user = shell_in(config.mount.as_ref().unwrap());
-    let error = bench.disks.stop(&order, &config).await.1.unwrap_err().to_string();
+    let error = bench.disks.stop(&request, &config).await.1.unwrap_err().to_string();
     assert!(error.contains("TSK-1814") && error.contains(&format!("sh (process {})", user.id())), "{error}");
     assert!(bench.mirror.device(&"md".into()).is_some(), "it is still open: nobody else may have it");
     user.kill().unwrap();
     user.wait().unwrap();
-    bench.disks.stop(&order, &bench.config).await.1.unwrap();
+    bench.disks.stop(&request, &bench.config).await.1.unwrap();
 }
 
 #[tokio::test]
 async fn a_file_system_that_is_damaged_or_another_one_is_not_mounted() {
     let Some(bench) = bench() else { return };
     let config = MirrorDiskConfig { initial: InitialCopy::Copy, ..bench.config.clone() };
-    let error = bench.disks.start(&order(&config), &config).await.unwrap_err().to_string();
+    let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
     assert!(error.contains("TSK-1812"), "nothing is there to be checked: {error}");
     let config = MirrorDiskConfig { check: false, ..config };
-    let error = bench.disks.start(&order(&config), &config).await.unwrap_err().to_string();
+    let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
     assert!(error.contains("TSK-1813"), "{error}");
     assert_eq!(bench.mirror.device(&"md".into()), None, "what did not start is closed again");
     assert!(bench.disks.running().unwrap().is_empty());
@@ -271,40 +272,40 @@ async fn blocks_that_are_smaller_than_those_of_the_disk_are_named_with_what_help
     let Some(bench) = bench() else { return };
     let config = MirrorDiskConfig { initial: InitialCopy::Copy, ..bench.config.clone() };
     run("mkfs.ext4", &["-q", "-F", "-b", "1024", config.data.to_str().unwrap()]);
-    let error = bench.disks.start(&order(&config), &config).await.unwrap_err().to_string();
+    let error = bench.disks.start(&make_request(&config), &config).await.unwrap_err().to_string();
     assert!(error.contains("TSK-1813") && error.contains("blocks of 1024 bytes"), "{error}");
     let (_, remedy) = error.split_once("make it with `").unwrap();
-    let mut words: Vec<&str> = remedy.split('`').next().unwrap().split(' ').collect();
-    words.extend(["-q", "-F", config.data.to_str().unwrap()]);
-    run(words[0], &words[1..]);
-    let _ended = bench.disks.start(&order(&config), &config).await.unwrap();
-    bench.disks.stop(&order(&config), &config).await.1.unwrap();
+    let mut args: Vec<&str> = remedy.split('`').next().unwrap().split(' ').collect();
+    args.extend(["-q", "-F", config.data.to_str().unwrap()]);
+    run(args[0], &args[1..]);
+    let _ended = bench.disks.start(&make_request(&config), &config).await.unwrap();
+    bench.disks.stop(&make_request(&config), &config).await.1.unwrap();
 }
 
 #[tokio::test]
 async fn r34_a_mount_that_outlived_its_device_is_taken_off_by_the_next_node() {
     let Some(bench) = bench() else { return };
-    let (config, order) = (&bench.config, order(&bench.config));
+    let (config, request) = (&bench.config, make_request(&bench.config));
     let mount = config.mount.clone().unwrap();
-    let _ended = bench.disks.start(&order, config).await.unwrap();
+    let _ended = bench.disks.start(&request, config).await.unwrap();
     // The loop device stays for as long as it is mounted, but the mirrors know nothing of it.
     bench.mirror.die();
     assert!(mounts::at(&mount).unwrap().is_some());
-    let next = disks(bench.folder.path(), &Loop::over(&config.data));
+    let next = disks(bench.dir.path(), &Loop::over(&config.data));
     assert_eq!(next.running().unwrap().len(), 1);
-    assert!(next.probe(&order, config).unwrap().is_none());
+    assert!(next.probe(&request, config).unwrap().is_none());
     assert_eq!(mounts::at(&mount).unwrap(), None);
     assert!(next.running().unwrap().is_empty());
 }
 
 #[tokio::test]
 async fn before_the_mirrors_are_there_nothing_starts() {
-    let folder = tempfile::tempdir().unwrap();
-    let layout = Layout::open(&folder.path().join("lib"), &folder.path().join("run")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let layout = Layout::open(&dir.path().join("lib"), &dir.path().join("run")).unwrap();
     let confinement = Confinement::marked(&layout);
     let disks = MirrorDisks::new(&layout, BootId::new("this"), confinement);
     let config = MirrorDiskConfig::of("/dev/none".into(), "/dev/none".into());
-    let error = disks.start(&order(&config), &config).await.unwrap_err();
+    let error = disks.start(&make_request(&config), &config).await.unwrap_err();
     assert!(error.to_string().contains("TSK-1819"), "{error}");
-    assert!(disks.probe(&order(&config), &config).unwrap().is_none());
+    assert!(disks.probe(&make_request(&config), &config).unwrap().is_none());
 }

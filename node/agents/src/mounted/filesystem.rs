@@ -20,7 +20,7 @@ const SHOWN: usize = 600;
 /// process has the device open.
 pub fn found(path: &Path) -> io::Result<Option<Content>> {
     match File::open(path) {
-        Ok(file) => Content::of(&Reading::of(file, path)?),
+        Ok(file) => Content::of(&Reading::new(file, path)?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
@@ -35,13 +35,13 @@ struct Reading {
 }
 
 impl Reading {
-    fn of(mut file: File, path: &Path) -> io::Result<Self> {
+    fn new(mut file: File, path: &Path) -> io::Result<Self> {
         // A device's size is found by seeking to its end.
         let size = io::Seek::seek(&mut file, io::SeekFrom::End(0))?;
         Ok(Self { file, path: path.to_owned(), size })
     }
 
-    fn never() -> io::Error {
+    fn read_only_error() -> io::Error {
         io::Error::new(io::ErrorKind::PermissionDenied, "opened read-only")
     }
 }
@@ -64,19 +64,19 @@ impl Area for Reading {
     }
 
     fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-        Err(Self::never())
+        Err(Self::read_only_error())
     }
 
     fn flush(&self) -> io::Result<()> {
-        Err(Self::never())
+        Err(Self::read_only_error())
     }
 
     fn trim(&self, _: u64, _: u64) -> io::Result<()> {
-        Err(Self::never())
+        Err(Self::read_only_error())
     }
 
     fn zero(&self, _: u64, _: u64) -> io::Result<()> {
-        Err(Self::never())
+        Err(Self::read_only_error())
     }
 }
 
@@ -115,8 +115,8 @@ pub async fn make(name: &str, device: &Path) -> Result<(), String> {
         _ => &["-q", "-f"],
     };
     let program = format!("mkfs.{name}");
-    let (code, said) = run(&program, over, device).await?;
-    if code == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {said}")) }
+    let (code, output) = run(&program, over, device).await?;
+    if code == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {output}")) }
 }
 
 /// Runs `fsck` with automatic repair. Other file systems replay their journal when mounted.
@@ -127,10 +127,10 @@ pub async fn check(name: &str, device: &Path) -> Result<(), String> {
         _ => return Ok(()),
     };
     let program = format!("fsck.{name}");
-    let (code, said) = run(&program, arguments, device).await?;
-    tracing::info!(device = %device.display(), %program, code, said, "the file system was checked");
+    let (code, output) = run(&program, arguments, device).await?;
+    tracing::info!(device = %device.display(), %program, code, output, "the file system was checked");
     // 1: repaired. 2: repaired, and a remount would be needed if it were mounted.
-    if code & !3 == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {said}")) }
+    if code & !3 == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {output}")) }
 }
 
 /// Runs a program on a device, and returns its exit code and the end of its output. Dropping the future kills
@@ -142,10 +142,10 @@ async fn run(program: &str, arguments: &[&str], device: &Path) -> Result<(i32, S
     )
     .await
     .map_err(|error| format!("{program} cannot be run: {error}"))?;
-    let mut said = String::from_utf8_lossy(&output.stdout).into_owned();
-    said.push_str(&String::from_utf8_lossy(&output.stderr));
-    let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    let said = lines.join("; ");
-    let from = said.char_indices().rev().nth(SHOWN).map_or(0, |(at, _)| at);
-    Ok((output.status.code().unwrap_or(-1), said[from..].to_owned()))
+    let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
+    text.push_str(&String::from_utf8_lossy(&output.stderr));
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    let text = lines.join("; ");
+    let from = text.char_indices().rev().nth(SHOWN).map_or(0, |(at, _)| at);
+    Ok((output.status.code().unwrap_or(-1), text[from..].to_owned()))
 }

@@ -37,16 +37,16 @@ const SLOW_UNMOUNT: Duration = Duration::from_secs(1);
 pub(super) struct Mounts {
     confinement: Confinement,
     /// Held during a mount, which continues even if its start is cancelled. An unmount must wait for it.
-    mounting: Mutex<BTreeMap<ResourceName, Arc<tokio::sync::Mutex<()>>>>,
+    mount_locks: Mutex<BTreeMap<ResourceName, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl Mounts {
     pub(super) fn new(confinement: Confinement) -> Self {
-        Self { confinement, mounting: Mutex::default() }
+        Self { confinement, mount_locks: Mutex::default() }
     }
 
-    fn mounting(&self, disk: &ResourceName) -> Arc<tokio::sync::Mutex<()>> {
-        let mut all = self.mounting.lock().unwrap_or_else(PoisonError::into_inner);
+    fn mount_lock(&self, disk: &ResourceName) -> Arc<tokio::sync::Mutex<()>> {
+        let mut all = self.mount_locks.lock().unwrap_or_else(PoisonError::into_inner);
         all.entry(disk.clone()).or_default().clone()
     }
 
@@ -60,7 +60,7 @@ impl Mounts {
         options: Vec<String>,
     ) -> Result<(), AgentError> {
         let (device, mount, filesystem) = (device.to_owned(), mount.to_owned(), filesystem.to_owned());
-        let alone = self.mounting(disk).lock_owned().await;
+        let alone = self.mount_lock(disk).lock_owned().await;
         let mounted = tokio::task::spawn_blocking(move || {
             let _until_it_is_mounted = alone;
             mounts::mount(&device, &mount, &filesystem, &options)
@@ -72,14 +72,14 @@ impl Mounts {
     }
 
     /// Waits for a mount in progress. No new one begins while the guard is held.
-    pub(super) async fn settled(
+    pub(super) async fn wait_for_pending_mount(
         &self,
         disk: &ResourceName,
         mount: &Path,
         until: Instant,
     ) -> Result<OwnedMutexGuard<()>, AgentError> {
         let limit = until.saturating_duration_since(Instant::now());
-        let mounting = self.mounting(disk).lock_owned();
+        let mounting = self.mount_lock(disk).lock_owned();
         timeout_at(until, mounting).await.map_err(|_| AgentError::Timeout {
             what: format!("TSK-1814: the mount in progress at {}", mount.display()),
             limit,
@@ -97,13 +97,13 @@ impl Mounts {
         ended: &mut Vec<String>,
     ) -> Result<(), AgentError> {
         let limit = until.saturating_duration_since(Instant::now());
-        let patience = (limit / 2).min(LEAVE_WITHIN);
-        let mut told: Option<Instant> = None;
+        let grace_period = (limit / 2).min(LEAVE_WITHIN);
+        let mut signalled_at: Option<Instant> = None;
         loop {
             let (from, at) = (device.to_owned(), mount.to_owned());
             let tried = tokio::task::spawn_blocking(move || mounts::unmount(&from, &at));
             // A retry that the deadline cuts short has not hung: the mount is still in use.
-            let is_last_retry = told.is_some() && until < Instant::now() + SLOW_UNMOUNT;
+            let is_last_retry = signalled_at.is_some() && until < Instant::now() + SLOW_UNMOUNT;
             let tried = match timeout_at(until, tried).await {
                 Ok(tried) => tried,
                 Err(_) if is_last_retry => Ok(UnmountResult::InUse),
@@ -115,22 +115,21 @@ impl Mounts {
             match tried.map_err(|error| failed("TSK-1814", error.to_string()))? {
                 UnmountResult::No => return Ok(()),
                 UnmountResult::InUse if Instant::now() + TRY_AGAIN < until => {
-                    let kill = told.is_some_and(|told| told.elapsed() >= patience);
-                    if told.is_none() || kill {
-                        let those = self.to_be_ended(group, in_it(mount).await, users);
-                        if told.is_none() && !those.is_empty() {
+                    let kill =
+                        signalled_at.is_some_and(|signalled_at| signalled_at.elapsed() >= grace_period);
+                    if signalled_at.is_none() || kill {
+                        let those = self.users_to_kill(group, mount_users(mount).await, users);
+                        if signalled_at.is_none() && !those.is_empty() {
                             let names: Vec<String> = those.iter().map(User::to_string).collect();
                             ended.push(format!("{} still used {}: ended", names.join(", "), mount.display()));
                         }
-                        those
-                            .iter()
-                            .for_each(|user| if kill { user.kill() } else { user.ask_to_leave(mount) });
+                        those.iter().for_each(|user| if kill { user.kill() } else { user.terminate(mount) });
                     }
-                    told.get_or_insert_with(Instant::now);
+                    signalled_at.get_or_insert_with(Instant::now);
                     tokio::time::sleep(TRY_AGAIN).await;
                 }
                 UnmountResult::InUse => {
-                    let users: Vec<String> = in_it(mount).await.iter().map(User::to_string).collect();
+                    let users: Vec<String> = mount_users(mount).await.iter().map(User::to_string).collect();
                     let users =
                         if users.is_empty() { "an unknown process".to_owned() } else { users.join(", ") };
                     return Err(failed("TSK-1814", format!("{} is in use by {users}", mount.display())));
@@ -141,7 +140,7 @@ impl Mounts {
     }
 
     /// The processes to kill: all, or only the group's own.
-    fn to_be_ended(&self, group: &GroupName, mut all: Vec<User>, users: MountUsers) -> Vec<User> {
+    fn users_to_kill(&self, group: &GroupName, mut all: Vec<User>, users: MountUsers) -> Vec<User> {
         if users == MountUsers::Wait {
             let running = self.confinement.running().unwrap_or_default();
             let own = running.into_iter().filter(|((of, _), _)| of == group);
@@ -153,9 +152,9 @@ impl Mounts {
 }
 
 /// The processes that use a mount. Runs on a blocking thread, because it may wait for the disk.
-async fn in_it(mount: &Path) -> Vec<User> {
+async fn mount_users(mount: &Path) -> Vec<User> {
     let mount = mount.to_owned();
-    tokio::task::spawn_blocking(move || users::of(&mount)).await.unwrap_or_default()
+    tokio::task::spawn_blocking(move || users::find(&mount)).await.unwrap_or_default()
 }
 
 pub(super) fn failed(code: &str, why: impl std::fmt::Display) -> AgentError {

@@ -41,7 +41,7 @@ const FLAGS: [(&str, MsFlags); 12] = [
 /// Options that are the default.
 const USUAL: [&str; 9] = ["defaults", "rw", "suid", "dev", "exec", "async", "atime", "diratime", "nomand"];
 
-fn flags(options: &[String]) -> (MsFlags, String) {
+fn parse_options(options: &[String]) -> (MsFlags, String) {
     let mut flags = MsFlags::empty();
     let mut data = Vec::new();
     for option in options {
@@ -56,14 +56,14 @@ fn flags(options: &[String]) -> (MsFlags, String) {
 
 /// Mounts a device, creating the mount point if necessary.
 pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> Result<(), String> {
-    let place = at.display();
-    fs::create_dir_all(at).map_err(|error| format!("cannot create the directory {place}: {error}"))?;
+    let mount_point = at.display();
+    fs::create_dir_all(at).map_err(|error| format!("cannot create the directory {mount_point}: {error}"))?;
     match self::at(at) {
         Ok(None) => {}
-        Ok(Some(other)) => return Err(format!("{} is mounted at {place} already", other.display())),
+        Ok(Some(other)) => return Err(format!("{} is mounted at {mount_point} already", other.display())),
         Err(error) => return Err(error.to_string()),
     }
-    let (flags, data) = flags(options);
+    let (flags, data) = parse_options(options);
     let data = (!data.is_empty()).then_some(data);
     let (what, onto, of) = (device.to_owned(), at.to_owned(), filesystem.to_owned());
     let mounted = run_isolated(&[], move || {
@@ -80,7 +80,7 @@ pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> 
             Errno::EUCLEAN => ": the file system is damaged".to_owned(),
             _ => String::new(),
         };
-        format!("{} cannot be mounted at {place}: {}{hint}", device.display(), error.desc())
+        format!("{} cannot be mounted at {mount_point}: {}{hint}", device.display(), error.desc())
     })
 }
 
@@ -112,22 +112,27 @@ pub fn take_off(device: &Path, at: &Path) -> io::Result<()> {
 }
 
 /// The source of the topmost mount at a directory.
-pub fn at(folder: &Path) -> io::Result<Option<PathBuf>> {
-    let wanted = fs::canonicalize(folder).unwrap_or_else(|_| folder.to_owned());
+pub fn at(dir: &Path) -> io::Result<Option<PathBuf>> {
+    let wanted = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
     let table = fs::read_to_string("/proc/self/mountinfo")?;
-    Ok(table.lines().rev().filter_map(line).find(|(place, _)| *place == wanted).map(|(_, source)| source))
+    Ok(table
+        .lines()
+        .rev()
+        .filter_map(parse_line)
+        .find(|(mount_point, _)| *mount_point == wanted)
+        .map(|(_, source)| source))
 }
 
 /// The mount point and source of one line of mountinfo.
-fn line(line: &str) -> Option<(PathBuf, PathBuf)> {
-    let words: Vec<&str> = line.split(' ').collect();
+fn parse_line(parse_line: &str) -> Option<(PathBuf, PathBuf)> {
+    let fields: Vec<&str> = parse_line.split(' ').collect();
     // The number of fields before the dash varies.
-    let dash = words.iter().position(|word| *word == "-")?;
-    Some((unescaped(words.get(4)?).into(), unescaped(words.get(dash + 2)?).into()))
+    let dash = fields.iter().position(|field| *field == "-")?;
+    Some((unescape(fields.get(4)?).into(), unescape(fields.get(dash + 2)?).into()))
 }
 
 /// The kernel writes spaces and the like as `\040`.
-fn unescaped(text: &str) -> String {
+fn unescape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find('\\') {
@@ -149,7 +154,7 @@ mod tests {
     #[test]
     fn options_are_flags_or_the_file_systems() {
         let options = ["noatime", "defaults", "errors=remount-ro", "ro", "discard"].map(str::to_owned);
-        let (set, data) = flags(&options);
+        let (set, data) = parse_options(&options);
         assert_eq!(set, MsFlags::MS_NOATIME | MsFlags::MS_RDONLY);
         assert_eq!(data, "errors=remount-ro,discard");
     }
@@ -157,8 +162,8 @@ mod tests {
     #[test]
     fn the_table_of_mounts_is_read_with_spaces_and_any_number_of_fields() {
         let table = "41 27 7:3 / /srv/my\\040disk rw,noatime shared:5 master:1 - ext4 /dev/tasuki/md rw\n";
-        let (place, source) = table.lines().find_map(line).unwrap_or_default();
-        assert_eq!((place, source), ("/srv/my disk".into(), "/dev/tasuki/md".into()));
-        assert_eq!(line("41 27 7:3 / /srv rw - ext4"), None);
+        let (mount_point, source) = table.lines().find_map(parse_line).unwrap_or_default();
+        assert_eq!((mount_point, source), ("/srv/my disk".into(), "/dev/tasuki/md".into()));
+        assert_eq!(parse_line("41 27 7:3 / /srv rw - ext4"), None);
     }
 }

@@ -26,7 +26,7 @@ impl fmt::Display for User {
 
 impl User {
     /// Warns the process on its terminal, if any, and signals it to exit. SIGHUP is for shells.
-    pub(super) fn ask_to_leave(&self, mount: &Path) {
+    pub(super) fn terminate(&self, mount: &Path) {
         tracing::warn!(user = %self, mount = %mount.display(), "terminating a process that blocks an unmount");
         self.write_to_terminal(&format!(
             "\r\ntasuki: {} is being unmounted from this server: terminating {self}\r\n",
@@ -60,8 +60,8 @@ impl User {
 }
 
 /// All users of a mount except this node, its guard and PID 1.
-pub(super) fn of(mount: &Path) -> Vec<User> {
-    let Ok(device) = fs::metadata(mount).map(|folder| folder.dev()) else { return Vec::new() };
+pub(super) fn find(mount: &Path) -> Vec<User> {
+    let Ok(device) = fs::metadata(mount).map(|dir| dir.dev()) else { return Vec::new() };
     let guard = getppid().map_or(1, |parent| parent.as_raw_nonzero().get());
     let own = i32::try_from(std::process::id()).unwrap_or_default();
     let all = process::all().unwrap_or_default().into_iter().map(|stat| stat.id);
@@ -70,10 +70,10 @@ pub(super) fn of(mount: &Path) -> Vec<User> {
         let name = fs::read_to_string(format!("/proc/{}/comm", process.pid)).unwrap_or_default();
         User { process, name: name.trim().to_owned() }
     };
-    others.filter(|process| is_in(process.pid, mount, device)).map(named).collect()
+    others.filter(|process| uses_mount(process.pid, mount, device)).map(named).collect()
 }
 
-fn is_in(pid: i32, mount: &Path, device: u64) -> bool {
+fn uses_mount(pid: i32, mount: &Path, device: u64) -> bool {
     let process = PathBuf::from(format!("/proc/{pid}"));
     // A container may have another file system under the same name.
     let points = |link: PathBuf| {

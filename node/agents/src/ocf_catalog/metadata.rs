@@ -38,8 +38,8 @@ pub fn read(printed: &str) -> Option<Metadata> {
     let mut rest = &printed[printed.find("<resource-agent")?..];
     let mut found = Metadata::default();
     let mut open: Option<Parameter> = None;
-    let mut says = false;
-    while let Some((piece, after)) = next(rest) {
+    let mut in_shortdesc = false;
+    while let Some((piece, after)) = next_token(rest) {
         rest = after;
         match piece {
             Piece::Open { name: "parameter", attributes } => {
@@ -61,12 +61,12 @@ pub fn read(printed: &str) -> Option<Metadata> {
             Piece::Open { name: "action", attributes } => {
                 found.actions.extend(attribute(attributes, "name"));
             }
-            Piece::Open { name: "shortdesc", .. } => says = true,
-            Piece::Text(text) if says => {
+            Piece::Open { name: "shortdesc", .. } => in_shortdesc = true,
+            Piece::Text(text) if in_shortdesc => {
                 let about = open.as_mut().map_or(&mut found.about, |parameter| &mut parameter.about);
                 about.push_str(&text.split_whitespace().collect::<Vec<_>>().join(" "));
             }
-            Piece::Close("shortdesc") => says = false,
+            Piece::Close("shortdesc") => in_shortdesc = false,
             Piece::Close("parameter") => found.parameters.extend(open.take()),
             Piece::Close("resource-agent") => return Some(found),
             _ => {}
@@ -76,7 +76,7 @@ pub fn read(printed: &str) -> Option<Metadata> {
 }
 
 /// The next token and the remaining text; `None` at the end or on malformed XML.
-fn next(text: &str) -> Option<(Piece<'_>, &str)> {
+fn next_token(text: &str) -> Option<(Piece<'_>, &str)> {
     let nothing = |after| Some((Piece::Text(String::new()), after));
     if let Some(inside) = text.strip_prefix("<!--") {
         return nothing(inside.split_once("-->")?.1);
@@ -90,7 +90,7 @@ fn next(text: &str) -> Option<(Piece<'_>, &str)> {
     }
     let Some(inside) = text.strip_prefix('<') else {
         let end = text.find('<')?;
-        return Some((Piece::Text(plain(&text[..end])), &text[end..]));
+        return Some((Piece::Text(unescape(&text[..end])), &text[end..]));
     };
     let (tag, after) = inside.split_at(end_of_tag(inside)?);
     let after = &after[1..];
@@ -123,13 +123,13 @@ fn attribute(mut attributes: &str, wanted: &str) -> Option<String> {
         let quote = after.chars().next().filter(|c| matches!(c, '"' | '\''))?;
         let (value, rest) = after[1..].split_once(quote)?;
         if name.trim() == wanted {
-            return Some(plain(value));
+            return Some(unescape(value));
         }
         attributes = rest;
     }
 }
 
-fn plain(text: &str) -> String {
+fn unescape(text: &str) -> String {
     let signs = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
     signs.iter().fold(text.to_owned(), |text, (written, meant)| text.replace(written, meant))
 }
@@ -140,7 +140,7 @@ mod tests {
 
     use super::*;
 
-    const SAID: &str = r#"a warning that nobody asked for
+    const AGENT_OUTPUT: &str = r#"a warning that nobody asked for
 <?xml version="1.0"?>
 <!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd">
 <resource-agent name="Thing" version="1.0">
@@ -163,26 +163,27 @@ mod tests {
 
     #[test]
     fn agent_metadata_is_parsed_despite_surrounding_output() {
-        let said = read(SAID).unwrap();
-        assert_eq!(said.about, "Runs a thing & more");
-        let all: Vec<_> = said.parameters.iter().map(|one| (&*one.name, one.required, &*one.kind)).collect();
+        let metadata = read(AGENT_OUTPUT).unwrap();
+        assert_eq!(metadata.about, "Runs a thing & more");
+        let all: Vec<_> =
+            metadata.parameters.iter().map(|one| (&*one.name, one.required, &*one.kind)).collect();
         assert_eq!(all, [("ip", true, "string"), ("size", false, "integer"), ("bare", false, "string")]);
-        assert_eq!(said.actions, ["reload-agent", "start"].map(str::to_owned).into());
+        assert_eq!(metadata.actions, ["reload-agent", "start"].map(str::to_owned).into());
         assert_eq!(
-            said.parameters.iter().map(|one| one.reloadable).collect::<Vec<_>>(),
+            metadata.parameters.iter().map(|one| one.reloadable).collect::<Vec<_>>(),
             [false, true, false]
         );
         assert_eq!(
-            (&*said.parameters[0].about, &*said.parameters[1].default),
+            (&*metadata.parameters[0].about, &*metadata.parameters[1].default),
             ("The address <here>", "a > b")
         );
     }
 
     #[test]
     fn truncated_metadata_is_rejected_without_panic() {
-        let end = SAID.rfind("</resource-agent>").unwrap() + "</resource-agent".len();
+        let end = AGENT_OUTPUT.rfind("</resource-agent>").unwrap() + "</resource-agent".len();
         for length in 0..=end {
-            assert_eq!(read(&SAID[..length]), None, "{length}");
+            assert_eq!(read(&AGENT_OUTPUT[..length]), None, "{length}");
         }
         for text in ["", "<resource-agent", "no such thing", "<resource-agent><parameter></resource-agent>"] {
             assert_eq!(read(text), None, "{text}");

@@ -42,8 +42,8 @@ const MARK: &str = ".boot";
 /// The agents' state directory, and the directory of the cluster command shims.
 #[derive(Clone, Debug)]
 pub struct AgentDirs {
-    folder: PathBuf,
-    commands: PathBuf,
+    dir: PathBuf,
+    shim_dir: PathBuf,
     data: PathBuf,
 }
 
@@ -52,31 +52,32 @@ impl AgentDirs {
         let (own, commands) = (layout.run_dir().join("agents"), layout.run_dir().join("agents-commands"));
         // Some agents leave files there for programs of other users. An existing directory stays in use,
         // because running resources know it.
-        let stays = own.join(MARK).exists() || is_open(layout.run_dir()) || !Path::new(OPEN).is_dir();
-        let folder = if stays { own } else { Path::new(OPEN).join(format!("tasuki-{}", layout.instance())) };
-        Self { folder, commands, data: layout.data_dir().to_owned() }
+        let stays =
+            own.join(MARK).exists() || is_world_traversable(layout.run_dir()) || !Path::new(OPEN).is_dir();
+        let dir = if stays { own } else { Path::new(OPEN).join(format!("tasuki-{}", layout.instance())) };
+        Self { dir, shim_dir: commands, data: layout.data_dir().to_owned() }
     }
 
     /// Creates the state directory, clearing any state of an earlier boot.
-    pub(super) fn begin(&self, boot: &BootId) -> io::Result<()> {
-        self.bring_commands()?;
-        let mark = self.folder.join(MARK);
+    pub(super) fn init(&self, boot: &BootId) -> io::Result<()> {
+        self.link_shims()?;
+        let mark = self.dir.join(MARK);
         if fs::read_to_string(&mark).is_ok_and(|of| of == boot.as_str()) {
             return Ok(());
         }
-        match fs::remove_dir_all(&self.folder) {
+        match fs::remove_dir_all(&self.dir) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => fs::create_dir_all(&self.folder)?,
+            _ => fs::create_dir_all(&self.dir)?,
         }
         fs::write(mark, boot.as_str())
     }
 
     /// Links this binary under the names of the commands that it emulates.
-    fn bring_commands(&self) -> io::Result<()> {
-        fs::create_dir_all(&self.commands)?;
+    fn link_shims(&self) -> io::Result<()> {
+        fs::create_dir_all(&self.shim_dir)?;
         let program = std::env::current_exe()?;
         for name in shim::NAMES {
-            let link = self.commands.join(name);
+            let link = self.shim_dir.join(name);
             if fs::read_link(&link).is_ok_and(|there| there == program) {
                 continue;
             }
@@ -94,33 +95,33 @@ impl AgentDirs {
         if !environment.contains_key("OCF_ROOT") {
             return;
         }
-        environment.insert(NOTES.to_owned(), self.folder.display().to_string());
+        environment.insert(NOTES.to_owned(), self.dir.display().to_string());
         if environment.contains_key("OCF_RESKEY_CRM_meta_promotable") {
             let (commands, path) =
-                (self.commands.display(), environment.get("PATH").cloned().unwrap_or_default());
+                (self.shim_dir.display(), environment.get("PATH").cloned().unwrap_or_default());
             let path =
                 if path.starts_with(&commands.to_string()) { path } else { format!("{commands}:{path}") };
             environment.insert("PATH".to_owned(), path);
-            environment.insert("HA_SBIN_DIR".to_owned(), self.commands.display().to_string());
+            environment.insert("HA_SBIN_DIR".to_owned(), self.shim_dir.display().to_string());
             environment.insert("TASUKI_DATA".to_owned(), self.data.display().to_string());
         }
     }
 }
 
 /// Whether every user may enter a directory.
-fn is_open(folder: &Path) -> bool {
-    let opens = |folder: &Path| fs::metadata(folder).is_ok_and(|found| found.mode() & 0o001 != 0);
-    folder.ancestors().all(opens)
+fn is_world_traversable(dir: &Path) -> bool {
+    let opens = |dir: &Path| fs::metadata(dir).is_ok_and(|found| found.mode() & 0o001 != 0);
+    dir.ancestors().all(opens)
 }
 
 /// Runs the agent action in `programs`: its check command, or else its start command.
-pub(super) async fn ask(programs: &ExecConfig, base: &Path) -> Result<CheckOutput, ExecError> {
+pub(super) async fn run_action(programs: &ExecConfig, base: &Path) -> Result<CheckOutput, ExecError> {
     let command = programs.check.as_ref().map(|check| (&check.command, check.timeout));
     let (command, limit) = command.unwrap_or((&programs.start, WITHIN));
-    run_check(look(command, limit, &programs.environment), base, ()).await
+    run_check(check_program(command, limit, &programs.environment), base, ()).await
 }
 
-pub(super) fn look<'a>(
+pub(super) fn check_program<'a>(
     command: &'a [String],
     limit: Duration,
     environment: &'a BTreeMap<String, String>,
@@ -132,31 +133,31 @@ pub(super) fn look<'a>(
 struct MetadataError {
     why: String,
     /// It timed out.
-    late: bool,
+    timed_out: bool,
 }
 
 /// Queries agents before they run any resource.
 #[derive(Debug)]
 pub(super) struct OcfAgents {
-    notes: AgentDirs,
+    dirs: AgentDirs,
     base: PathBuf,
 }
 
 impl OcfAgents {
     pub(super) fn new(layout: &Layout) -> Self {
-        Self { notes: AgentDirs::of(layout), base: layout.data_dir().to_owned() }
+        Self { dirs: AgentDirs::of(layout), base: layout.data_dir().to_owned() }
     }
 
     async fn metadata(&self, name: &TypeName) -> Result<Metadata, MetadataError> {
-        let silence = |why| MetadataError { why, late: false };
+        let silence = |why| MetadataError { why, timed_out: false };
         let agent = OcfAgent::of(name.as_str()).ok_or_else(|| silence(format!("{name} names no agent")))?;
         let typed = TypedConfig { name: name.clone(), values: BTreeMap::new(), per_server: BTreeMap::new() };
         let kind = ResourceKind::Typed(typed);
         let programs = kind.programs(&"metadata".into(), Call::Probe);
         let mut environment = programs.map(|programs| programs.environment.clone()).unwrap_or_default();
-        self.notes.add_to_environment(&mut environment);
+        self.dirs.add_to_environment(&mut environment);
         let command = [agent.program(), "meta-data".to_owned()];
-        let (code, said) = read_all(look(&command, WITHIN, &environment), &self.base, MAX_OUTPUT)
+        let (code, output) = read_all(check_program(&command, WITHIN, &environment), &self.base, MAX_OUTPUT)
             .await
             .map_err(|error| match error {
                 ExecError::Missing { path } => silence(format!(
@@ -164,28 +165,28 @@ impl OcfAgents {
                      resource-agents",
                     path.display()
                 )),
-                ExecError::Timeout { .. } => MetadataError { why: error.to_string(), late: true },
+                ExecError::Timeout { .. } => MetadataError { why: error.to_string(), timed_out: true },
                 other => silence(other.to_string()),
             })?;
         let program = agent.program();
         let nothing = || silence(format!("{program} printed no valid metadata (exit code {code})"));
-        metadata::read(&said).ok_or_else(nothing)
+        metadata::read(&output).ok_or_else(nothing)
     }
 
     /// The agent's objection to a resource, from `validate-all`.
-    async fn refusal(&self, of: &OcfResource<'_>) -> Option<String> {
+    async fn validation_error(&self, of: &OcfResource<'_>) -> Option<String> {
         let mut programs = of.kind.programs(of.name, Call::Validate)?.into_owned();
-        self.notes.add_to_environment(&mut programs.environment);
+        self.dirs.add_to_environment(&mut programs.environment);
         let check = programs.check?;
-        let look = look(&check.command, check.timeout.min(WITHIN), &programs.environment);
-        match read_all(look, &self.base, MAX_OUTPUT).await {
+        let program = check_program(&check.command, check.timeout.min(WITHIN), &programs.environment);
+        match read_all(program, &self.base, MAX_OUTPUT).await {
             // A busy machine is no reason to refuse a configuration.
             Err(ExecError::Timeout { .. }) => None,
-            Ok((code, said)) => match OcfCode::of(code) {
+            Ok((code, output)) => match OcfCode::of(code) {
                 OcfCode::Unfit | OcfCode::Misconfigured if code != 3 => Some(format!(
                     "its agent refuses it: {} (exit code {code}): {}",
                     OcfCode::meaning(code),
-                    complaint(&said)
+                    error_message(&output)
                 )),
                 // Not every agent implements validation.
                 _ => None,
@@ -196,42 +197,43 @@ impl OcfAgents {
 
     /// Validates the groups' OCF resources against their agents and the agents' metadata.
     pub(super) async fn problems(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String> {
-        let mut told = BTreeSet::new();
+        let mut seen = BTreeSet::new();
         // Instances of one resource are identical, so check only one.
-        let all: Vec<_> = groups.values().flat_map(theirs).filter(|one| told.insert(one.name)).collect();
+        let all: Vec<_> =
+            groups.values().flat_map(ocf_resources).filter(|one| seen.insert(one.name)).collect();
         let types: BTreeSet<&TypeName> = all.iter().map(|one| &one.typed.name).collect();
-        let said = types.into_iter().map(|name| async move { (name, self.metadata(name).await) });
-        let said: BTreeMap<&TypeName, Result<Metadata, MetadataError>> =
-            join_all(said).await.into_iter().collect();
+        let metadata_by_type = types.into_iter().map(|name| async move { (name, self.metadata(name).await) });
+        let metadata_by_type: BTreeMap<&TypeName, Result<Metadata, MetadataError>> =
+            join_all(metadata_by_type).await.into_iter().collect();
         let found = all.iter().map(|one| {
-            let found = match said.get(&one.typed.name) {
-                Some(Ok(metadata)) => wrong(metadata, one.typed),
-                Some(Err(silence)) if !silence.late => vec![silence.why.clone()],
+            let found = match metadata_by_type.get(&one.typed.name) {
+                Some(Ok(metadata)) => parameter_problems(metadata, one.typed),
+                Some(Err(silence)) if !silence.timed_out => vec![silence.why.clone()],
                 _ => Vec::new(),
             };
             async move {
                 // The agent may need files on a disk that is not mounted here now.
-                let asked = found.is_empty() && !one.beside_a_disk;
-                let refused = if asked { self.refusal(one).await } else { None };
-                let say =
+                let asked = found.is_empty() && !one.group_has_storage;
+                let refused = if asked { self.validation_error(one).await } else { None };
+                let format_problem =
                     |what: String| format!("resource {} ({}): {what} (TSK-1080)", one.name, one.typed.name);
-                found.into_iter().chain(refused).map(say).collect::<Vec<_>>()
+                found.into_iter().chain(refused).map(format_problem).collect::<Vec<_>>()
             }
         });
         join_all(found).await.into_iter().flatten().collect()
     }
 
     /// Whether the agent can reload these parameters while the resource runs.
-    pub(super) async fn takes(&self, name: &TypeName, parameters: &BTreeSet<String>) -> bool {
-        let Ok(said) = self.metadata(name).await else { return false };
+    pub(super) async fn can_reload(&self, name: &TypeName, parameters: &BTreeSet<String>) -> bool {
+        let Ok(metadata) = self.metadata(name).await else { return false };
         let reloadable =
-            |name: &String| said.parameters.iter().any(|one| one.name == *name && one.reloadable);
-        said.actions.contains("reload-agent") && parameters.iter().all(reloadable)
+            |name: &String| metadata.parameters.iter().any(|one| one.name == *name && one.reloadable);
+        metadata.actions.contains("reload-agent") && parameters.iter().all(reloadable)
     }
 
     /// The agent's description and parameters.
     pub(super) async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String> {
-        let said = self.metadata(name).await.map_err(|silence| silence.why)?;
+        let metadata = self.metadata(name).await.map_err(|silence| silence.why)?;
         let view = |one: Parameter| AttributeView {
             name: format!("{PARAMETER}{}", one.name),
             kind: one.kind,
@@ -242,14 +244,15 @@ impl OcfAgents {
             from: name.clone(),
             comment: one.about,
         };
-        Ok((said.about, said.parameters.into_iter().map(view).collect()))
+        Ok((metadata.about, metadata.parameters.into_iter().map(view).collect()))
     }
 }
 
 /// Extracts an agent's error message. Its log is preferred, because the exit reason often says less.
-pub(super) fn complaint(said: &str) -> &str {
-    let last = |mark: &'static str| said.lines().rev().find_map(|line| Some(line.split_once(mark)?.1.trim()));
-    let first = || said.lines().map(str::trim).find(|line| !line.is_empty());
+pub(super) fn error_message(output: &str) -> &str {
+    let last =
+        |mark: &'static str| output.lines().rev().find_map(|line| Some(line.split_once(mark)?.1.trim()));
+    let first = || output.lines().map(str::trim).find(|line| !line.is_empty());
     last("ERROR: ").or_else(|| last(REASON)).or_else(first).unwrap_or("no reason given")
 }
 
@@ -258,21 +261,21 @@ struct OcfResource<'a> {
     name: &'a ResourceName,
     kind: &'a ResourceKind,
     typed: &'a TypedConfig,
-    beside_a_disk: bool,
+    group_has_storage: bool,
 }
 
-fn theirs(group: &GroupConfig) -> impl Iterator<Item = OcfResource<'_>> {
+fn ocf_resources(group: &GroupConfig) -> impl Iterator<Item = OcfResource<'_>> {
     let beside_a_disk = group.resources.values().any(|other| other.kind.is_storage());
     group.resources.iter().filter_map(move |(name, resource)| match &resource.kind {
         ResourceKind::Typed(typed) if OcfAgent::of(typed.name.as_str()).is_some() => {
-            Some(OcfResource { name, kind: &resource.kind, typed, beside_a_disk })
+            Some(OcfResource { name, kind: &resource.kind, typed, group_has_storage: beside_a_disk })
         }
         _ => None,
     })
 }
 
 /// Checks a resource's parameters against the agent's metadata.
-fn wrong(metadata: &Metadata, typed: &TypedConfig) -> Vec<String> {
+fn parameter_problems(metadata: &Metadata, typed: &TypedConfig) -> Vec<String> {
     let given: BTreeMap<&str, String> = parameters(typed).collect();
     let names = || metadata.parameters.iter().map(|one| one.name.as_str());
     let mut found = Vec::new();
@@ -289,8 +292,8 @@ fn wrong(metadata: &Metadata, typed: &TypedConfig) -> Vec<String> {
 pub async fn told_here(name: &TypeName) -> Result<Vec<AttributeView>, String> {
     // `meta-data` writes no state.
     let nowhere = std::env::temp_dir();
-    let notes = AgentDirs { folder: nowhere.clone(), commands: nowhere.clone(), data: nowhere.clone() };
-    Ok(OcfAgents { notes, base: nowhere }.describe(name).await?.1)
+    let notes = AgentDirs { dir: nowhere.clone(), shim_dir: nowhere.clone(), data: nowhere.clone() };
+    Ok(OcfAgents { dirs: notes, base: nowhere }.describe(name).await?.1)
 }
 
 // Former names.
@@ -306,10 +309,10 @@ mod tests {
     #[test]
     fn an_agent_complains_by_its_log_or_by_its_reason() {
         let log = "Dec 23 17:00:51 ERROR: IP address [x] not valid.\nocf-exit-reason:[findif] failed\n";
-        assert_eq!(complaint(log), "IP address [x] not valid.");
-        assert_eq!(complaint("INFO: a\nocf-exit-reason:no such file\nmore"), "no such file");
-        assert_eq!(complaint("\n it cannot\nmore"), "it cannot");
-        assert_eq!(complaint(""), "no reason given");
+        assert_eq!(error_message(log), "IP address [x] not valid.");
+        assert_eq!(error_message("INFO: a\nocf-exit-reason:no such file\nmore"), "no such file");
+        assert_eq!(error_message("\n it cannot\nmore"), "it cannot");
+        assert_eq!(error_message(""), "no reason given");
     }
 
     #[test]
@@ -328,7 +331,7 @@ mod tests {
             let values = values.iter().map(|(name, value)| (format!("parameters.{name}"), value.clone()));
             let typed =
                 TypedConfig { name: "ocf:x:y".into(), values: values.collect(), per_server: BTreeMap::new() };
-            wrong(&metadata, &typed)
+            parameter_problems(&metadata, &typed)
         };
         let text = |text: &str| Value::String(text.into());
         assert_eq!(of(&[("ip", text("a")), ("size", text("3")), ("on", Value::Boolean(true))]), [""; 0]);

@@ -55,26 +55,26 @@ pub(super) struct UnitStatus {
     /// The slice of its cgroup.
     pub(super) slice: String,
     /// Its cgroup, while it has one.
-    pub(super) control_group: String,
+    pub(super) cgroup: String,
     /// The drop-ins in effect.
     pub(super) drop_ins: Vec<String>,
     /// Its files have changed since the last reload.
     pub(super) is_stale: bool,
     /// A description of its last exit.
-    pub(super) ended: String,
+    pub(super) last_exit: String,
 }
 
 /// A client that connects on demand.
 #[derive(Debug)]
 pub(super) struct Bus {
     socket: PathBuf,
-    answers_within: Duration,
+    reply_timeout: Duration,
     connection: Mutex<Option<Arc<Connection>>>,
 }
 
 impl Bus {
     pub(super) fn new(socket: PathBuf, answers_within: Duration) -> Self {
-        Self { socket, answers_within, connection: Mutex::default() }
+        Self { socket, reply_timeout: answers_within, connection: Mutex::default() }
     }
 
     async fn connection(&self) -> Result<Arc<Connection>, BusError> {
@@ -82,21 +82,21 @@ impl Bus {
         if let Some(connection) = kept.as_ref().filter(|connection| !connection.is_closed()) {
             return Ok(connection.clone());
         }
-        let connection = Connection::open(&self.socket, self.answers_within).await?;
+        let connection = Connection::open(&self.socket, self.reply_timeout).await?;
         for rule in SIGNALS {
             connection.subscribe(rule).await?;
         }
         // systemd sends no signals without this.
-        connection.call::<()>(manager("Subscribe"), &()).await?;
+        connection.call::<()>(manager_method("Subscribe"), &()).await?;
         Ok(kept.insert(Arc::new(connection)).clone())
     }
 
     async fn path(&self, unit: &str) -> Result<OwnedObjectPath, BusError> {
-        self.connection().await?.call(manager("LoadUnit"), &unit).await
+        self.connection().await?.call(manager_method("LoadUnit"), &unit).await
     }
 
     async fn properties(&self, path: &str, interface: &str) -> Result<Properties, BusError> {
-        let method = Method { to: SYSTEMD, path, interface: PROPERTIES, member: "GetAll" };
+        let method = Method { destination: SYSTEMD, path, interface: PROPERTIES, member: "GetAll" };
         Ok(Properties(self.connection().await?.call(method, &interface).await?))
     }
 
@@ -118,25 +118,25 @@ impl Bus {
                 stop_timeout: own.time("TimeoutStopUSec"),
             },
             slice: own.get("Slice"),
-            control_group: own.get("ControlGroup"),
+            cgroup: own.get("ControlGroup"),
             drop_ins: common.get("DropInPaths"),
             is_stale: common.get("NeedDaemonReload"),
-            ended: how_it_ended(&mut own),
+            last_exit: describe_exit(&mut own),
         })
     }
 
     /// Reads a unit's current state.
     pub(super) async fn read_state(&self, unit: &str) -> Result<UnitStatus, BusError> {
-        let mut patience = Retrier::default();
+        let mut retrier = Retrier::default();
         loop {
-            if let Some(seen) = patience.outcome_or_retry(self.read_state_once(unit).await).await {
+            if let Some(seen) = retrier.outcome_or_retry(self.read_state_once(unit).await).await {
                 return seen;
             }
         }
     }
 
     /// The cgroup under which systemd creates its units' cgroups.
-    pub(super) async fn control_group(&self) -> Result<String, BusError> {
+    pub(super) async fn cgroup(&self) -> Result<String, BusError> {
         Ok(self.properties(ROOT, MANAGER).await?.get("ControlGroup"))
     }
 
@@ -163,30 +163,30 @@ impl Bus {
 
     /// Runs `daemon-reload`.
     pub(super) async fn reload(&self) -> Result<(), BusError> {
-        let mut patience = Retrier::default();
+        let mut retrier = Retrier::default();
         loop {
-            if let Some(reloaded) = patience.outcome_or_retry(self.reload_once().await).await {
+            if let Some(reloaded) = retrier.outcome_or_retry(self.reload_once().await).await {
                 return reloaded;
             }
         }
     }
 
     async fn reload_once(&self) -> Result<(), BusError> {
-        self.connection().await?.call(manager("Reload"), &()).await
+        self.connection().await?.call(manager_method("Reload"), &()).await
     }
 
     /// Starts or stops a unit and waits for the job. Returns systemd's result: `done`, `failed`, `timeout`,
     /// `dependency` and so on. Idempotent.
-    pub(super) async fn job(&self, verb: Verb, unit: &str) -> Result<String, BusError> {
-        let mut patience = Retrier::default();
+    pub(super) async fn run_job(&self, verb: Verb, unit: &str) -> Result<String, BusError> {
+        let mut retrier = Retrier::default();
         loop {
-            if let Some(result) = patience.outcome_or_retry(self.job_once(verb, unit).await).await {
+            if let Some(result) = retrier.outcome_or_retry(self.run_job_once(verb, unit).await).await {
                 return result;
             }
         }
     }
 
-    async fn job_once(&self, verb: Verb, unit: &str) -> Result<String, BusError> {
+    async fn run_job_once(&self, verb: Verb, unit: &str) -> Result<String, BusError> {
         let method = match verb {
             Verb::Start => "StartUnit",
             Verb::Stop => "StopUnit",
@@ -194,7 +194,7 @@ impl Bus {
         let connection = self.connection().await?;
         // Subscribe first: a quick job ends before its path arrives.
         let mut signals = connection.signals()?;
-        let path: OwnedObjectPath = connection.call(manager(method), &(unit, "replace")).await?;
+        let path: OwnedObjectPath = connection.call(manager_method(method), &(unit, "replace")).await?;
         loop {
             let removed = async {
                 loop {
@@ -224,24 +224,24 @@ impl Bus {
     }
 
     /// Waits for a running unit to stop, and describes its exit.
-    pub(super) async fn end_of(&self, unit: &str) -> String {
+    pub(super) async fn wait_for_exit(&self, unit: &str) -> String {
         loop {
             // Without an answer, the unit counts as running.
-            if let Ok(how) = self.end_of_once(unit).await {
+            if let Ok(how) = self.wait_for_exit_once(unit).await {
                 return how;
             }
             sleep(AGAIN_AFTER).await;
         }
     }
 
-    async fn end_of_once(&self, unit: &str) -> Result<String, BusError> {
+    async fn wait_for_exit_once(&self, unit: &str) -> Result<String, BusError> {
         let connection = self.connection().await?;
         let mut signals = connection.signals()?;
         let path = self.path(unit).await?;
         loop {
             let seen = self.read_state_once(unit).await?;
             if seen.unit.activity() == Activity::Stopped {
-                return Ok(seen.ended);
+                return Ok(seen.last_exit);
             }
             let changed = async {
                 while signals.next().await?.header().path() != Some(&*path) {}
@@ -256,15 +256,15 @@ impl Bus {
 /// The result of a job whose completion signal was missed.
 const UNSEEN: &str = "unseen";
 
-fn manager(member: &str) -> Method<'_> {
-    Method { to: SYSTEMD, path: ROOT, interface: MANAGER, member }
+fn manager_method(member: &str) -> Method<'_> {
+    Method { destination: SYSTEMD, path: ROOT, interface: MANAGER, member }
 }
 
 /// Retries unanswered calls for as long as systemd may need to come back.
 #[derive(Debug, Default)]
 struct Retrier {
-    last_asked: Option<Instant>,
-    ends: Option<Instant>,
+    last_attempt: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
 impl Retrier {
@@ -273,19 +273,19 @@ impl Retrier {
         let Err(BusError::NoAnswer(_)) = &outcome else { return Some(outcome) };
         let now = Instant::now();
         // The first failure after a long time starts a new retry period.
-        let is_new = self.last_asked.is_none_or(|asked| now - asked > RETRY_PERIOD);
-        let ends = if is_new { now + RETRY_PERIOD } else { self.ends.unwrap_or(now) };
-        self.ends = Some(ends);
+        let is_new = self.last_attempt.is_none_or(|asked| now - asked > RETRY_PERIOD);
+        let ends = if is_new { now + RETRY_PERIOD } else { self.deadline.unwrap_or(now) };
+        self.deadline = Some(ends);
         if now >= ends {
             return Some(outcome);
         }
         sleep(AGAIN_AFTER).await;
-        self.last_asked = Some(Instant::now());
+        self.last_attempt = Some(Instant::now());
         None
     }
 }
 
-fn how_it_ended(service: &mut Properties) -> String {
+fn describe_exit(service: &mut Properties) -> String {
     let status: i32 = service.get("ExecMainStatus");
     match service.get::<String>("Result").as_str() {
         "" | "success" => "it ended".to_owned(),

@@ -53,7 +53,7 @@ impl From<zbus::Error> for BusError {
 /// The destination and name of a method.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Method<'a> {
-    pub(super) to: &'a str,
+    pub(super) destination: &'a str,
     pub(super) path: &'a str,
     pub(super) interface: &'a str,
     pub(super) member: &'a str,
@@ -63,9 +63,9 @@ pub(super) struct Method<'a> {
 #[derive(Debug)]
 pub(super) struct Connection {
     bus: zbus::Connection,
-    answers_within: Duration,
+    reply_timeout: Duration,
     signals: broadcast::WeakSender<Message>,
-    _passes_signals_on: AbortOnDropHandle<()>,
+    _signal_forwarder: AbortOnDropHandle<()>,
 }
 
 impl Connection {
@@ -79,18 +79,23 @@ impl Connection {
         let at_socket = |error| BusError::NoAnswer(format!("{}: {error}", socket.display()));
         let bus = timeout(answers_within, opening).await.map_err(late)?.map_err(at_socket)?;
         let mut arriving = MessageStream::from(&bus);
-        let (tell, _) = broadcast::channel(KEPT);
-        let signals = tell.downgrade();
+        let (tx, _) = broadcast::channel(KEPT);
+        let signals = tx.downgrade();
         // A full zbus queue blocks all reading, replies included. So only this task has a queue, and it waits
         // for nothing else.
         let passes_on = tokio::spawn(async move {
             while let Some(Ok(message)) = arriving.next().await {
                 if message.message_type() == Kind::Signal {
-                    let _nobody_may_listen = tell.send(message);
+                    let _nobody_may_listen = tx.send(message);
                 }
             }
         });
-        Ok(Self { bus, answers_within, signals, _passes_signals_on: AbortOnDropHandle::new(passes_on) })
+        Ok(Self {
+            bus,
+            reply_timeout: answers_within,
+            signals,
+            _signal_forwarder: AbortOnDropHandle::new(passes_on),
+        })
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -102,9 +107,9 @@ impl Connection {
         method: Method<'_>,
         given: &(impl Serialize + DynamicType + Sync),
     ) -> Result<Answer, BusError> {
-        let Method { to, path, interface, member } = method;
+        let Method { destination: to, path, interface, member } = method;
         let calling = self.bus.call_method(Some(to), path, Some(interface), member, given);
-        let limit = self.answers_within;
+        let limit = self.reply_timeout;
         let late = |_| BusError::NoAnswer(format!("no reply to {member} within {limit:?}"));
         Ok(timeout(limit, calling).await.map_err(late)??.body().deserialize()?)
     }
@@ -112,13 +117,14 @@ impl Connection {
     /// Adds a match rule for the lifetime of the connection.
     pub(super) async fn subscribe(&self, rule: &str) -> Result<(), BusError> {
         let bus = "org.freedesktop.DBus";
-        let method = Method { to: bus, path: "/org/freedesktop/DBus", interface: bus, member: "AddMatch" };
+        let method =
+            Method { destination: bus, path: "/org/freedesktop/DBus", interface: bus, member: "AddMatch" };
         self.call(method, &rule).await
     }
 
     /// Receives all further signals.
     pub(super) fn signals(&self) -> Result<Signals, BusError> {
-        Ok(Signals(self.signals.upgrade().ok_or_else(closed)?.subscribe()))
+        Ok(Signals(self.signals.upgrade().ok_or_else(closed_error)?.subscribe()))
     }
 }
 
@@ -132,12 +138,12 @@ impl Signals {
             match self.0.recv().await {
                 Ok(signal) => return Ok(signal),
                 Err(broadcast::error::RecvError::Lagged(_)) => {}
-                Err(broadcast::error::RecvError::Closed) => return Err(closed()),
+                Err(broadcast::error::RecvError::Closed) => return Err(closed_error()),
             }
         }
     }
 }
 
-fn closed() -> BusError {
+fn closed_error() -> BusError {
     BusError::NoAnswer("the bus has closed the connection".to_owned())
 }

@@ -55,13 +55,13 @@ impl DropIns {
     /// Returns whether the file changed.
     pub(super) fn write(&self, unit: &str, at_shutdown: AtShutdown) -> io::Result<bool> {
         let path = self.path(unit);
-        let text = text(at_shutdown, &self.permit);
+        let text = render(at_shutdown, &self.permit);
         if fs::read(&path).is_ok_and(|there| there == text.as_bytes()) {
             return Ok(false);
         }
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder)?;
-            fs::set_permissions(folder, fs::Permissions::from_mode(0o755))?;
+        if let Some(dir) = path.parent() {
+            fs::create_dir_all(dir)?;
+            fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
         }
         let unfinished = path.with_extension("new");
         fs::write(&unfinished, text)?;
@@ -84,14 +84,14 @@ impl DropIns {
 }
 
 /// Disables systemd's own restarts, which would compete with the cluster's and ignore the lease.
-fn text(at_shutdown: AtShutdown, permit: &Path) -> String {
-    let order = match at_shutdown {
+fn render(at_shutdown: AtShutdown, permit: &Path) -> String {
+    let ordering = match at_shutdown {
         AtShutdown::Waits => format!("Before={OWN_UNIT}\n"),
         AtShutdown::Goes => String::new(),
     };
     format!(
         "# Tasuki runs this service for its cluster. This file goes when it lets go of it.\n\
-         [Unit]\n{order}StartLimitIntervalSec=0\nAssertPathExists={}\n\n[Service]\nRestart=no\n",
+         [Unit]\n{ordering}StartLimitIntervalSec=0\nAssertPathExists={}\n\n[Service]\nRestart=no\n",
         // Escape systemd's specifiers.
         permit.display().to_string().replace('%', "%%")
     )
@@ -105,11 +105,11 @@ mod tests {
 
     #[test]
     fn the_drop_in_is_world_readable_and_leaves_other_files_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let drop_ins = DropIns::new(folder.path().to_owned(), "/run/50%".into());
+        let dir = tempfile::tempdir().unwrap();
+        let drop_ins = DropIns::new(dir.path().to_owned(), "/run/50%".into());
         assert!(drop_ins.write("a.service", AtShutdown::Waits).unwrap());
         assert!(!drop_ins.write("a.service", AtShutdown::Waits).unwrap());
-        let path = folder.path().join("a.service.d/50-tasuki.conf");
+        let path = dir.path().join("a.service.d/50-tasuki.conf");
         assert!(fs::read_to_string(&path).unwrap().contains("Before=tasuki.service\n"));
         assert!(fs::read_to_string(&path).unwrap().contains("AssertPathExists=/run/50%%\n"));
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o644);

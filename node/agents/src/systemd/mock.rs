@@ -89,7 +89,7 @@ struct State {
 }
 
 pub(super) struct Mock {
-    folder: PathBuf,
+    dir: PathBuf,
     daemon: Child,
     connection: Connection,
     state: Arc<Mutex<State>>,
@@ -105,12 +105,12 @@ impl Drop for Mock {
 }
 
 impl Mock {
-    /// Puts the socket and units under `folder`. Prints a note and returns `None` if there is no
+    /// Puts the socket and units under `dir`. Prints a note and returns `None` if there is no
     /// `dbus-daemon`.
-    pub(super) async fn start(folder: &Path) -> Option<Self> {
-        let file = folder.join("bus.conf");
-        fs::write(&file, BUS.replace("PLACE", folder.join("bus").to_str().unwrap())).unwrap();
-        fs::create_dir_all(folder.join("units")).unwrap();
+    pub(super) async fn start(dir: &Path) -> Option<Self> {
+        let file = dir.join("bus.conf");
+        fs::write(&file, BUS.replace("PLACE", dir.join("bus").to_str().unwrap())).unwrap();
+        fs::create_dir_all(dir.join("units")).unwrap();
         let mut command = Command::new("dbus-daemon");
         command.arg("--nofork").arg("--print-address").arg("--config-file").arg(&file);
         let Ok(mut daemon) = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn() else {
@@ -119,13 +119,12 @@ impl Mock {
         };
         let mut listens = String::new();
         BufReader::new(daemon.stdout.take().unwrap()).read_line(&mut listens).unwrap();
-        let stream = UnixStream::connect(socket(folder)).unwrap();
+        let stream = UnixStream::connect(socket(dir)).unwrap();
         let connection = Builder::unix_stream(stream).build().await.unwrap();
         let mut calls = MessageStream::from(&connection);
         connection.request_name("org.freedesktop.systemd1").await.unwrap();
         let state = Arc::new(Mutex::new(State::default()));
-        let systemd =
-            Answering { folder: folder.to_owned(), connection: connection.clone(), state: state.clone() };
+        let systemd = Answering { dir: dir.to_owned(), connection: connection.clone(), state: state.clone() };
         let answers = tokio::spawn(async move {
             while let Some(Ok(message)) = calls.next().await {
                 if message.message_type() == Kind::MethodCall {
@@ -133,7 +132,7 @@ impl Mock {
                 }
             }
         });
-        Some(Self { folder: folder.to_owned(), daemon, connection, state, answers })
+        Some(Self { dir: dir.to_owned(), daemon, connection, state, answers })
     }
 
     pub(super) fn set(&self, name: &str, unit: Unit) {
@@ -146,7 +145,7 @@ impl Mock {
     }
 
     pub(super) fn drop_in(&self, name: &str) -> Option<String> {
-        fs::read_to_string(drop_in(&self.folder, name)).ok()
+        fs::read_to_string(drop_in(&self.dir, name)).ok()
     }
 
     /// Simulates a crash of the unit.
@@ -175,12 +174,12 @@ async fn signal(
     connection.emit_signal(None::<&str>, path, interface, member, body).await.unwrap();
 }
 
-pub(super) fn socket(folder: &Path) -> PathBuf {
-    folder.join("bus")
+pub(super) fn socket(dir: &Path) -> PathBuf {
+    dir.join("bus")
 }
 
-fn drop_in(folder: &Path, name: &str) -> PathBuf {
-    folder.join("units").join(format!("{name}.d/50-tasuki.conf"))
+fn drop_in(dir: &Path, name: &str) -> PathBuf {
+    dir.join("units").join(format!("{name}.d/50-tasuki.conf"))
 }
 
 fn path_of(name: &str) -> ObjectPath<'static> {
@@ -197,7 +196,7 @@ fn job_path(job: u32) -> ObjectPath<'static> {
 }
 
 struct Answering {
-    folder: PathBuf,
+    dir: PathBuf,
     connection: Connection,
     state: Arc<Mutex<State>>,
 }
@@ -223,7 +222,7 @@ impl Answering {
             "Reload" => {
                 let mut read = BTreeMap::new();
                 let names: Vec<String> = self.state.lock().unwrap().units.keys().cloned().collect();
-                for path in names.iter().map(|name| drop_in(&self.folder, name)) {
+                for path in names.iter().map(|name| drop_in(&self.dir, name)) {
                     read.extend(fs::read_to_string(&path).ok().map(|text| (path, text)));
                 }
                 self.state.lock().unwrap().read = read;
@@ -241,7 +240,7 @@ impl Answering {
     async fn job(&self, message: &Message, member: &str, name: &str) {
         let (job, how) = {
             let mut state = self.state.lock().unwrap();
-            let held = state.read.get(&drop_in(&self.folder, name)).cloned().unwrap_or_default();
+            let held = state.read.get(&drop_in(&self.dir, name)).cloned().unwrap_or_default();
             state.asked.push((member.to_owned(), held));
             state.jobs += 1;
             let job = state.jobs;
@@ -316,7 +315,7 @@ impl Answering {
                 ("ExecMainStatus", 3_i32.into()),
             ]);
         }
-        let file = drop_in(&self.folder, name);
+        let file = drop_in(&self.dir, name);
         let read = state.read.get(&file);
         let held: Vec<&str> = read.and(file.to_str()).into_iter().collect();
         BTreeMap::from([

@@ -15,7 +15,7 @@ use super::{
 const UNIT: &str = "tasuki-mock.service";
 
 struct Bench {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     systemd: Mock,
     services: Services,
 }
@@ -25,17 +25,17 @@ async fn bench(unit: Unit) -> Option<Bench> {
         eprintln!("skipped, because there are no control groups of version 2");
         return None;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let systemd = Mock::start(folder.path()).await?;
+    let dir = tempfile::tempdir().unwrap();
+    let systemd = Mock::start(dir.path()).await?;
     systemd.set(UNIT, unit);
-    let services = services(folder.path());
-    Some(Bench { folder, systemd, services })
+    let services = services(dir.path());
+    Some(Bench { dir, systemd, services })
 }
 
-fn services(folder: &std::path::Path) -> Services {
-    let layout = Layout::open(&folder.join("lib"), &folder.join("run")).unwrap();
-    let bus = Bus::new(socket(folder), Duration::from_millis(500));
-    Services::of(&layout, BootId::new("this"), folder.join("units"), bus)
+fn services(dir: &std::path::Path) -> Services {
+    let layout = Layout::open(&dir.join("lib"), &dir.join("run")).unwrap();
+    let bus = Bus::new(socket(dir), Duration::from_millis(500));
+    Services::with_bus(&layout, BootId::new("this"), dir.join("units"), bus)
 }
 
 fn typed(more: &[(&str, Value)]) -> TypedConfig {
@@ -47,7 +47,7 @@ fn typed(more: &[(&str, Value)]) -> TypedConfig {
     TypedConfig { name: "systemd".into(), values, per_server: BTreeMap::new() }
 }
 
-fn order(more: &[(&str, Value)]) -> ResourceRequest {
+fn make_request(more: &[(&str, Value)]) -> ResourceRequest {
     ResourceRequest {
         group: "db".into(),
         resource: "mysqld".into(),
@@ -63,22 +63,22 @@ fn order(more: &[(&str, Value)]) -> ResourceRequest {
 async fn r10_it_is_written_down_and_kept_from_starting_by_itself_before_it_starts() {
     let Some(bench) = bench(Unit::default()).await else { return };
     let (systemd, services) = (&bench.systemd, &bench.services);
-    let (order, mut remarks) = (order(&[]), Vec::new());
-    assert!(matches!(services.probe(&order).await.unwrap(), RunStatus::Stopped));
-    let _ended = services.start(&order, &mut remarks).await.unwrap();
-    let held = services.read_record(&order.group, &order.resource).unwrap().unwrap();
+    let (request, mut remarks) = (make_request(&[]), Vec::new());
+    assert!(matches!(services.probe(&request).await.unwrap(), RunStatus::Stopped));
+    let _ended = services.start(&request, &mut remarks).await.unwrap();
+    let held = services.read_record(&request.group, &request.resource).unwrap().unwrap();
     assert!(held.group.path().ends_with("system.slice/tasuki-mock.service"), "{held:?}");
     let asked = systemd.asked();
     let [(verb, drop_in)] = &asked[..] else { panic!("{asked:?}") };
     assert_eq!(verb, "StartUnit");
     assert!(drop_in.contains("Restart=no") && drop_in.contains("Before=tasuki.service"), "{drop_in}");
-    services.stop(&order, &mut remarks).await.unwrap();
+    services.stop(&request, &mut remarks).await.unwrap();
     let asked = systemd.asked();
     let [(verb, drop_in)] = &asked[..] else { panic!("{asked:?}") };
     assert_eq!(verb, "StopUnit");
     assert!(drop_in.contains("Restart=no") && !drop_in.contains("Before="), "{drop_in}");
     assert_eq!((systemd.drop_in(UNIT), services.running().await.unwrap()), (None, Vec::new()));
-    services.stop(&order, &mut remarks).await.unwrap();
+    services.stop(&request, &mut remarks).await.unwrap();
     assert_eq!((systemd.asked(), remarks), (Vec::new(), Vec::new()));
 }
 
@@ -87,11 +87,11 @@ async fn its_job_may_end_early_late_untold_or_be_asked_for_twice() {
     for jobs in [Jobs::AtOnce, Jobs::Late, Jobs::Untold, Jobs::FirstUnanswered] {
         let Some(bench) = bench(Unit { jobs, ..Unit::default() }).await else { return };
         let services = &bench.services;
-        let order = order(&[]);
-        let started = services.start(&order, &mut Vec::new()).await;
+        let request = make_request(&[]);
+        let started = services.start(&request, &mut Vec::new()).await;
         assert!(matches!(started, Ok(Some(_))), "{jobs:?}: {started:?}");
-        services.stop(&order, &mut Vec::new()).await.unwrap();
-        assert!(matches!(services.probe(&order).await.unwrap(), RunStatus::Stopped), "{jobs:?}");
+        services.stop(&request, &mut Vec::new()).await.unwrap();
+        assert!(matches!(services.probe(&request).await.unwrap(), RunStatus::Stopped), "{jobs:?}");
     }
 }
 
@@ -109,8 +109,8 @@ async fn a_failed_start_is_reported_and_leaves_nothing() {
     for (unit, code, why) in cases {
         let Some(bench) = bench(unit).await else { return };
         let (systemd, services) = (&bench.systemd, &bench.services);
-        let order = order(&[("start_timeout", Value::Duration(400))]);
-        let refused = services.start(&order, &mut Vec::new()).await.unwrap_err().to_string();
+        let request = make_request(&[("start_timeout", Value::Duration(400))]);
+        let refused = services.start(&request, &mut Vec::new()).await.unwrap_err().to_string();
         assert!(refused.starts_with(code) && refused.contains(why), "{refused}");
         assert_eq!((services.running().await.unwrap(), systemd.drop_in(UNIT)), (Vec::new(), None), "{why}");
     }
@@ -118,24 +118,24 @@ async fn a_failed_start_is_reported_and_leaves_nothing() {
 
 #[tokio::test]
 async fn the_next_node_adopts_it_and_hears_of_its_end() {
-    let Some(Bench { folder, systemd, services }) = bench(Unit::default()).await else { return };
-    let order = order(&[]);
-    let _ended = services.start(&order, &mut Vec::new()).await.unwrap();
+    let Some(Bench { dir: folder, systemd, services }) = bench(Unit::default()).await else { return };
+    let request = make_request(&[]);
+    let _ended = services.start(&request, &mut Vec::new()).await.unwrap();
     systemd.asked();
     let next = services_again(services, folder.path());
     assert_eq!(next.running().await.unwrap(), [("db".into(), "mysqld".into())]);
-    let RunStatus::Running(Some(ended)) = next.probe(&order).await.unwrap() else { panic!("it runs") };
+    let RunStatus::Running(Some(ended)) = next.probe(&request).await.unwrap() else { panic!("it runs") };
     assert_eq!(systemd.asked(), [], "what runs is left as it is");
     systemd.end(UNIT).await;
     let how = ended.await.unwrap();
     assert!(how.starts_with("tasuki-mock.service: it ended with exit code 3"), "{how}");
-    next.clean(&order.group, &order.resource).await.unwrap();
+    next.clean(&request.group, &request.resource).await.unwrap();
     assert_eq!((systemd.drop_in(UNIT), next.running().await.unwrap()), (None, Vec::new()));
 }
 
-fn services_again(before: Services, folder: &std::path::Path) -> Services {
+fn services_again(before: Services, dir: &std::path::Path) -> Services {
     drop(before);
-    services(folder)
+    services(dir)
 }
 
 #[tokio::test]
@@ -144,13 +144,13 @@ async fn a_check_reports_what_would_start_the_unit_outside_the_cluster() {
     let Some(bench) = bench(enabled).await else { return };
     let (systemd, services) = (&bench.systemd, &bench.services);
     let unfit = async || services.unfit(&typed(&[])).await.join("");
-    let told = unfit().await;
-    assert!(told.ends_with("`systemctl disable tasuki-mock.service`"), "{told}");
+    let problem = unfit().await;
+    assert!(problem.ends_with("`systemctl disable tasuki-mock.service`"), "{problem}");
     let waits = Unit { wanted_by: vec!["sockets.target"], ..Unit::default() };
     systemd.set("tasuki-mock.socket", waits);
     systemd.set(UNIT, Unit { triggered_by: vec!["tasuki-mock.socket"], ..Unit::default() });
-    let told = unfit().await;
-    assert!(told.ends_with("`systemctl disable --now tasuki-mock.socket`"), "{told}");
+    let problem = unfit().await;
+    assert!(problem.ends_with("`systemctl disable --now tasuki-mock.socket`"), "{problem}");
     systemd.set(UNIT, Unit::default());
     assert_eq!(unfit().await, "");
     let short = services.unfit(&typed(&[("start_timeout", Value::Duration(5000))])).await.join("");
@@ -159,9 +159,9 @@ async fn a_check_reports_what_would_start_the_unit_outside_the_cluster() {
 
 #[tokio::test]
 async fn without_systemd_it_is_refused_at_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let services = services(folder.path());
-    let refused = services.start(&order(&[]), &mut Vec::new()).await.unwrap_err().to_string();
+    let dir = tempfile::tempdir().unwrap();
+    let services = services(dir.path());
+    let refused = services.start(&make_request(&[]), &mut Vec::new()).await.unwrap_err().to_string();
     assert!(refused.starts_with("TSK-1341: systemd does not run this server"), "{refused}");
     assert_eq!(services.unfit(&typed(&[])).await, [refused]);
 }

@@ -49,16 +49,16 @@ fn parse(text: &str) -> Result<bool, String> {
 pub struct ClockSyncTask {
     app: App,
     clock: Arc<dyn WallClock>,
-    told: watch::Sender<ClockSyncState>,
+    state_tx: watch::Sender<ClockSyncState>,
 }
 
 impl App {
     /// Makes the clock follow the other servers while [`ClockSyncTask::run`] runs.
     #[must_use]
     pub fn with_clock(self, clock: Arc<dyn WallClock>) -> (Self, ClockSyncTask) {
-        let (told, stands) = watch::channel(ClockSyncState::Waits);
-        let app = Self { clock: Some(stands), ..self };
-        (app.clone(), ClockSyncTask { app, clock, told })
+        let (state_tx, state_rx) = watch::channel(ClockSyncState::Waits);
+        let app = Self { clock: Some(state_rx), ..self };
+        (app.clone(), ClockSyncTask { app, clock, state_tx })
     }
 }
 
@@ -67,29 +67,29 @@ impl ClockSyncTask {
     pub async fn run(self) {
         let (began, mut follower, mut is_led) = (Instant::now(), Follower::default(), false);
         loop {
-            let look = self.probe_clocks().await;
+            let survey = self.probe_clocks().await;
             let passed = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
-            let mut standing = follower.on_look(look, Timestamp(passed));
-            let led = match standing.step_us() {
+            let mut state = follower.on_look(survey, Timestamp(passed));
+            let led = match state.step_us() {
                 0 if is_led => self.clock.lead(0),
                 0 => Ok(()),
                 by_us => self.clock.lead(by_us),
             };
             match led {
-                Ok(()) => is_led = standing.step_us() != 0,
+                Ok(()) => is_led = state.step_us() != 0,
                 Err(error) => {
-                    standing = ClockSyncState::Kept(format!("its host: it cannot be adjusted here ({error})"))
+                    state = ClockSyncState::Kept(format!("its host: it cannot be adjusted here ({error})"))
                 }
             }
-            self.log_status(&standing);
-            self.told.send_replace(standing);
+            self.log_status(&state);
+            self.state_tx.send_replace(state);
             sleep(EVERY).await;
         }
     }
 
     async fn probe_clocks(&self) -> ClockSurvey {
         let me = self.app.node.status().server;
-        let keeper = self.app.other_time_service();
+        let time_service = self.app.other_time_service();
         let clock = |(server, seen): (ServerName, Result<ClockSample, String>)| {
             let ClockSample { ahead_us, error_us, kept_by, follows, .. } = seen.ok()?;
             // This round decides the state of this server's own clock.
@@ -97,18 +97,18 @@ impl ClockSyncTask {
             let is_me = server == me;
             Some(Clock { server, ahead_us, error_us, is_kept: is_kept && !is_me, follows: follows && !is_me })
         };
-        let clocks = self.app.seen_clocks().await.into_iter().filter_map(clock).collect();
-        ClockSurvey { me, keeper, clocks }
+        let clocks = self.app.measure_clocks().await.into_iter().filter_map(clock).collect();
+        ClockSurvey { me, keeper: time_service, clocks }
     }
 
     /// Logs changes of state.
-    fn log_status(&self, standing: &ClockSyncState) {
-        if discriminant(&*self.told.borrow()) == discriminant(standing) {
+    fn log_status(&self, state: &ClockSyncState) {
+        if discriminant(&*self.state_tx.borrow()) == discriminant(state) {
             return;
         }
-        match standing {
-            ClockSyncState::Kept(keeper) => {
-                tracing::info!("the clock is synchronised by {keeper}; not adjusting it")
+        match state {
+            ClockSyncState::Kept(time_service) => {
+                tracing::info!("the clock is synchronised by {time_service}; not adjusting it")
             }
             ClockSyncState::Waits => {
                 tracing::info!("not adjusting the clock: no measurement is precise enough")
@@ -117,7 +117,7 @@ impl ClockSyncTask {
             ClockSyncState::Right(server) => tracing::info!("the clock is in sync with {server}"),
             ClockSyncState::Led(server, by_us) => tracing::info!(
                 by_us,
-                takes = ?standing.takes(),
+                takes = ?state.takes(),
                 "slewing the clock towards that of {server}"
             ),
             ClockSyncState::Far(server, by_us) => tracing::warn!(

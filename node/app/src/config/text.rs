@@ -11,14 +11,14 @@ use tasuki_core::{
     registry::{Command, Key, Level, State, desired_state::DesiredState, state::ConfigVersion},
 };
 
-use crate::{AppError, Caller, Role, difference::unified, error::Exit, secrets, versions::difference};
+use crate::{AppError, Caller, Role, difference::unified, error::Exit, secrets, versions::diff_configs};
 
 /// The number of diff lines in an error; `tasuki config diff` shows all.
 const MOST_LINES: usize = 40;
 /// The same limit in bytes, because errors are sent in gRPC headers.
 const MOST_BYTES: usize = 2000;
 
-const WRITTEN_ANEW: &str =
+const REGENERATED_HEADER: &str =
     "# Written anew by Tasuki: a command has changed more than it could change in the file that was here.";
 
 /// The source of a new configuration.
@@ -64,7 +64,7 @@ impl ConfigSource<'_> {
         let text = own.or_else(|| {
             let last = state.versions.back()?;
             let text = last.text.as_deref().filter(|text| !text.is_empty())?;
-            rewrite(text, &last.config, config).or_else(|| Some(format!("{WRITTEN_ANEW}\n\n{written}")))
+            rewrite(text, &last.config, config).or_else(|| Some(format!("{REGENERATED_HEADER}\n\n{written}")))
         });
         text.filter(|text| text.len() <= MOST_KEPT).unwrap_or_default()
     }
@@ -72,7 +72,7 @@ impl ConfigSource<'_> {
 
 /// The current configuration as a file. Only administrators see the operator's text, because comments may
 /// contain secrets.
-pub(super) fn shown(state: &State, by: &Caller, config: &ClusterConfig) -> String {
+pub(super) fn render_for_caller(state: &State, by: &Caller, config: &ClusterConfig) -> String {
     let written = || to_toml(&secrets::shown_to(by, config));
     let (Some(last), Some(lineage)) = (state.versions.back(), &state.lineage) else { return written() };
     let Some(own) = &last.text else { return written() };
@@ -82,7 +82,7 @@ pub(super) fn shown(state: &State, by: &Caller, config: &ClusterConfig) -> Strin
 
 /// Refuses a file that is based on an earlier revision and would undo later changes. Returns the revisions
 /// read (R12); none for a file without a revision line.
-pub(super) fn undoes_nothing(
+pub(super) fn check_no_lost_update(
     state: &State,
     text: &str,
     config: &ClusterConfig,
@@ -96,7 +96,8 @@ pub(super) fn undoes_nothing(
     let value = |config: &ClusterConfig| serde_json::to_value(config).unwrap_or_default();
     let (mine, theirs) = (value(config), value(&now.config));
     let loses_nothing = base.map_or(mine == theirs, |base| {
-        !undone(&value(&base.config), &theirs, &mine) && !drops_comment(words(base), words(now), text)
+        !reverts_change(&value(&base.config), &theirs, &mine)
+            && !drops_comment(stored_text(base), stored_text(now), text)
     });
     if loses_nothing {
         return Ok(read);
@@ -122,8 +123,8 @@ pub(super) fn undoes_nothing(
         .collect();
     who.dedup();
     // Compare the operators' texts if both are stored, so that the diff matches the file.
-    let diff = match (words(base), words(now)) {
-        ("", _) | (_, "") => difference(&base.config, &now.config, &from, "now"),
+    let diff = match (stored_text(base), stored_text(now)) {
+        ("", _) | (_, "") => diff_configs(&base.config, &now.config, &from, "now"),
         (old, new) => unified(old, new, &from, "now"),
     };
     Err(AppError::Coded {
@@ -131,7 +132,7 @@ pub(super) fn undoes_nothing(
         message: format!(
             "the file is based on {from}, and would undo what {} changed since:\n{}",
             who.join(", "),
-            beginning(&diff)
+            truncate_diff(&diff)
         ),
         remedy: format!(
             "make these changes in the file too, and write {} instead of {} in its `# Revision …` line; or remove that line to push the file as it is",
@@ -142,31 +143,34 @@ pub(super) fn undoes_nothing(
 }
 
 /// Whether `mine` lacks a change that was made between `base` and `now`.
-fn undone(base: &Value, now: &Value, mine: &Value) -> bool {
+fn reverts_change(base: &Value, now: &Value, mine: &Value) -> bool {
     if base == now || mine == now {
         return false;
     }
     let (Value::Object(old), Value::Object(new), Value::Object(own)) = (base, now, mine) else { return true };
     let of =
         |object: &serde_json::Map<String, Value>, key: &String| object.get(key).cloned().unwrap_or_default();
-    old.keys().chain(new.keys()).any(|key| undone(&of(old, key), &of(new, key), &of(own, key)))
+    old.keys().chain(new.keys()).any(|key| reverts_change(&of(old, key), &of(new, key), &of(own, key)))
 }
 
 /// The operator's text; empty if it is not stored.
-fn words(version: &ConfigVersion) -> &str {
+fn stored_text(version: &ConfigVersion) -> &str {
     version.text.as_deref().unwrap_or_default()
 }
 
 /// Whether `mine` lacks a comment that was added between `base` and `now`.
 fn drops_comment(base: &str, now: &str, mine: &str) -> bool {
     fn comments(text: &str) -> BTreeSet<&str> {
-        text.lines().map(str::trim).filter(|line| line.starts_with('#') && *line != WRITTEN_ANEW).collect()
+        text.lines()
+            .map(str::trim)
+            .filter(|line| line.starts_with('#') && *line != REGENERATED_HEADER)
+            .collect()
     }
     let (old, own) = (comments(base), comments(mine));
     comments(now).iter().any(|comment| !old.contains(comment) && !own.contains(comment))
 }
 
-fn beginning(diff: &str) -> String {
+fn truncate_diff(diff: &str) -> String {
     let mut shown = String::new();
     for (number, line) in diff.lines().enumerate() {
         if number == MOST_LINES || shown.len() + line.len() > MOST_BYTES {
@@ -196,9 +200,9 @@ mod tests {
             (json!({ "a": 1, "b": { "x": 2, "y": 1 } }), true),
             (json!({ "a": 1, "b": { "x": 2, "y": 1 }, "new": { "z": 1 }, "gone": 1 }), true),
         ] {
-            assert_eq!(undone(&base, &now, &mine), undoes, "{mine}");
+            assert_eq!(reverts_change(&base, &now, &mine), undoes, "{mine}");
         }
-        assert!(!undone(&base, &base, &json!({})), "nothing has changed");
+        assert!(!reverts_change(&base, &base, &json!({})), "nothing has changed");
     }
 
     #[test]
@@ -207,6 +211,6 @@ mod tests {
         assert!(drops_comment(base, now, base));
         assert!(!drops_comment(base, now, "# mine\n# new\n"));
         assert!(!drops_comment(base, base, ""), "what was there before is the operator's to take out");
-        assert!(!drops_comment(base, &format!("{WRITTEN_ANEW}\n"), ""));
+        assert!(!drops_comment(base, &format!("{REGENERATED_HEADER}\n"), ""));
     }
 }

@@ -64,11 +64,11 @@ impl NewObject {
         keys: &[(&str, &str)],
         lines: &str,
     ) -> Result<Addition<'_>, AppError> {
-        let said = keys.iter().filter(|(_, value)| !value.is_empty());
+        let given = keys.iter().filter(|(_, value)| !value.is_empty());
         Ok(Addition {
             kind,
             new: self,
-            keys: said.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
+            keys: given.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
             snippet: match self.text.trim().is_empty() && lines.is_empty() {
                 true => None,
                 false => Some(self.snippet(kind.word(), keys, lines)?),
@@ -82,13 +82,13 @@ impl NewObject {
         let body = body_of(&self.text, &heading)?;
         let mut snippet = format!("{heading}\n");
         for (key, value) in std::iter::once(&("name", self.name.as_str())).chain(keys) {
-            match own_line(body, key) {
+            match top_level_value(body, key) {
                 _ if value.is_empty() => {}
                 None => snippet.push_str(&format!("{key} = {}\n", quoted(value))),
-                Some(said) if said == quoted(value) => {}
-                Some(said) => {
+                Some(existing) if existing == quoted(value) => {}
+                Some(existing) => {
                     return Err(AppError::Invalid(format!(
-                        "the file has {key} = {said}, but the argument is {value}"
+                        "the file has {key} = {existing}, but the argument is {value}"
                     )));
                 }
             }
@@ -122,7 +122,7 @@ fn body_of<'a>(text: &'a str, heading: &str) -> Result<&'a str, AppError> {
 }
 
 /// The value of a top-level key, before the first table.
-fn own_line<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+fn top_level_value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     let above = text.lines().take_while(|line| !line.trim_start().starts_with('['));
     above
         .filter_map(|line| line.split_once('='))

@@ -10,7 +10,7 @@ use tasuki_core::{
     registry::State,
 };
 
-use super::{disks, failed, place_of};
+use super::{disks, endpoint_of, failed};
 use crate::{App, AppError, Caller, Role};
 
 /// The maximum number of extents listed.
@@ -85,20 +85,20 @@ impl App {
     ) -> Result<Vec<Difference>, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.applied();
-        let (_, group) = super::disk_of(&state, volume)?;
+        let (_, group) = super::group_of_disk(&state, volume)?;
         if here {
-            return self.differences_here(&state, volume).await;
+            return self.local_differences(&state, volume).await;
         }
         let asked = group.servers.iter().map(|server| {
             let state = state.clone();
             async move {
-                let said = if *server == self.node.status().server {
-                    self.differences_here(&state, volume).await
+                let result = if *server == self.node.status().server {
+                    self.local_differences(&state, volume).await
                 } else {
-                    let (addresses, port) = place_of(&state, server);
+                    let (addresses, port) = endpoint_of(&state, server);
                     self.fleet.mirror_differences_there(server, &addresses, port, by, volume).await
                 };
-                said.unwrap_or_else(|error| {
+                result.unwrap_or_else(|error| {
                     vec![Difference::unknown(server.clone(), format!("it could not be queried: {error}"))]
                 })
             }
@@ -106,7 +106,7 @@ impl App {
         Ok(futures::future::join_all(asked).await.into_iter().flatten().collect())
     }
 
-    async fn differences_here(
+    async fn local_differences(
         &self,
         state: &State,
         volume: &VolumeName,
@@ -118,19 +118,19 @@ impl App {
             copy.volume == *volume && copy.path.as_ref().is_some_and(|path| path.device.is_some())
         });
         let mut all = Vec::new();
-        for (peer, places) in mirrors.lacks(volume).map_err(failed)? {
-            if places.is_empty() {
+        for (peer, ranges) in mirrors.lacks(volume).map_err(failed)? {
+            if ranges.is_empty() {
                 continue;
             }
             let found = match (&disk.mount, &self.files) {
                 (Some(mount), Some(files)) => {
-                    let look = FileSearch {
+                    let search = FileSearch {
                         data: disk.areas(&me).data,
                         filesystem: disk.filesystem.clone(),
                         mounted: is_open.then(|| mount.clone()),
-                        places: places.clone(),
+                        places: ranges.clone(),
                     };
-                    files.find(look, &self.scripts.join("saved")).await
+                    files.find(search, &self.scripts.join("saved")).await
                 }
                 _ => FilesFound {
                     note: "it is used without a file system".to_owned(),
@@ -140,9 +140,9 @@ impl App {
             all.push(Difference {
                 server: me.clone(),
                 lacks: Some(peer),
-                bytes: places.iter().map(|(_, length)| length).sum(),
-                places_in_all: places.len() as u64,
-                places: places.into_iter().take(MAX_EXTENTS).collect(),
+                bytes: ranges.iter().map(|(_, length)| length).sum(),
+                places_in_all: ranges.len() as u64,
+                places: ranges.into_iter().take(MAX_EXTENTS).collect(),
                 filesystem: disk.mount.as_ref().map(|_| disk.filesystem.clone()).unwrap_or_default(),
                 files: found.files,
                 note: found.note,

@@ -9,7 +9,7 @@ use tasuki_core::{
     registry::{Command, Key, State, mirror::VolumeCommand},
 };
 
-use super::{LocalReplica, coded, disk_of, failed, place_of};
+use super::{LocalReplica, coded, endpoint_of, failed, group_of_disk};
 use crate::{App, AppError, Caller, Role, config::Push, error::Exit};
 
 /// The phrase that confirms possible data loss.
@@ -68,37 +68,37 @@ impl App {
         &self,
         by: &Caller,
         volume: &VolumeName,
-        order: MirrorRequest,
+        request: MirrorRequest,
         here: bool,
     ) -> Result<MirrorRequestResult, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.applied();
-        let (group_name, group) = disk_of(&state, volume)?;
-        if order == MirrorRequest::Mend {
+        let (group_name, group) = group_of_disk(&state, volume)?;
+        if request == MirrorRequest::Mend {
             return self.repair_local_replica(volume).await;
         }
         let facts = state.volumes.get(volume).map(|item| &item.value).filter(|facts| state.is_open(facts));
         let owner = facts.and_then(|facts| facts.owner.clone());
         let owner = owner.ok_or_else(|| not_open(volume, &group_name))?;
         if owner == self.node.status().server {
-            return self.order_here(by, &state, volume, &group, order, owner).await;
+            return self.handle_request_locally(by, &state, volume, &group, request, owner).await;
         }
         if here {
             let remedy = "`tasuki mirror status` shows which server has it open now; try again";
-            return Err(cannot(
+            return Err(refusal(
                 format!("{owner} has {volume} open, but the request was forwarded to a different server"),
                 remedy,
             ));
         }
-        let (addresses, port) = place_of(&state, &owner);
-        self.fleet.mirror_order_there(&owner, &addresses, port, by, volume, &order).await
+        let (addresses, port) = endpoint_of(&state, &owner);
+        self.fleet.mirror_order_there(&owner, &addresses, port, by, volume, &request).await
     }
 
     async fn repair_local_replica(&self, volume: &VolumeName) -> Result<MirrorRequestResult, AppError> {
         let server = self.node.status().server;
         let Some(mirrors) = &self.mirrors else {
             let why = format!("{server} has no replica of {volume}");
-            return Err(cannot(why, "`tasuki mirror status` shows the servers that have one"));
+            return Err(refusal(why, "`tasuki mirror status` shows the servers that have one"));
         };
         mirrors.mend(volume).await.map_err(failed)?;
         Ok(MirrorRequestResult { copies: vec![server.clone()], server, size: 0 })
@@ -112,26 +112,26 @@ impl App {
         volume: &VolumeName,
         copy: &ServerName,
     ) -> Result<(), AppError> {
-        let said = self.copies_of(by, state, copy).await.unwrap_or_default();
+        let replicas = self.replicas_on(by, state, copy).await.unwrap_or_default();
         let is_failed = |here: &LocalReplica| here.volume == *volume && here.disk == DiskState::Failed;
-        if said.iter().any(is_failed) {
-            let (addresses, port) = place_of(state, copy);
+        if replicas.iter().any(is_failed) {
+            let (addresses, port) = endpoint_of(state, copy);
             self.fleet.mirror_order_there(copy, &addresses, port, by, volume, &MirrorRequest::Mend).await?;
         }
         Ok(())
     }
 
-    async fn order_here(
+    async fn handle_request_locally(
         &self,
         by: &Caller,
         state: &State,
         volume: &VolumeName,
         group: &GroupConfig,
-        order: MirrorRequest,
+        request: MirrorRequest,
         me: ServerName,
     ) -> Result<MirrorRequestResult, AppError> {
         let mirrors = self.mirrors.as_ref().ok_or_else(|| {
-            cannot(
+            refusal(
                 format!("this server has no replica of {volume}"),
                 "`tasuki mirror status` shows the servers that have one",
             )
@@ -141,7 +141,7 @@ impl App {
         let chosen = |only: Option<&ServerName>| -> Result<Vec<ServerName>, AppError> {
             match only {
                 Some(server) if peers().any(|peer| peer == server) => Ok(vec![server.clone()]),
-                Some(server) => Err(cannot(
+                Some(server) => Err(refusal(
                     format!("{server} has no secondary replica of {volume}"),
                     "`tasuki mirror status` shows the servers with replicas",
                 )),
@@ -149,7 +149,7 @@ impl App {
             }
         };
         let mut done = MirrorRequestResult { server: me.clone(), copies: Vec::new(), size: 0 };
-        match order {
+        match request {
             MirrorRequest::Rebuild { server, full, discard } => {
                 let failed_here = mirrors.list().into_iter().any(|own| {
                     own.volume == *volume
@@ -178,8 +178,8 @@ impl App {
                 }
                 for peer in &copies {
                     self.repair_failed_replica(by, state, volume, peer).await?;
-                    let wish = ResyncRequest::Rebuild { peer: peer.clone(), full, discard };
-                    mirrors.wish(volume, wish).map_err(failed)?;
+                    let resync = ResyncRequest::Rebuild { peer: peer.clone(), full, discard };
+                    mirrors.wish(volume, resync).map_err(failed)?;
                 }
                 done.copies = copies;
             }
@@ -189,7 +189,10 @@ impl App {
                 let Some(peer) = copies.first().cloned() else {
                     let why =
                         format!("no other replica of {volume} is up to date: there is nothing to compare");
-                    return Err(cannot(why, "wait for the resync to finish, or see `tasuki mirror rebuild`"));
+                    return Err(refusal(
+                        why,
+                        "wait for the resync to finish, or see `tasuki mirror rebuild`",
+                    ));
                 };
                 mirrors.verify(volume, &peer, repair).map_err(failed)?;
                 done.copies = vec![peer];
@@ -238,10 +241,10 @@ impl App {
     ) -> Result<Revision, AppError> {
         by.must_be(Role::Admin)?;
         let state = self.node.read().await?;
-        let (_, group) = disk_of(&state, volume)?;
+        let (_, group) = group_of_disk(&state, volume)?;
         if !group.servers.contains(server) {
             let remedy = "`tasuki mirror status` shows the servers with replicas";
-            return Err(cannot(format!("{server} has no replica of {volume}"), remedy));
+            return Err(refusal(format!("{server} has no replica of {volume}"), remedy));
         }
         if confirm != CONFIRM {
             return Err(coded(
@@ -257,17 +260,17 @@ impl App {
             volume: volume.clone(),
             command: VolumeCommand::Force { server: server.clone() },
         };
-        Ok(self.propose_on(by, command, read).await?.revision)
+        Ok(self.propose_if_unchanged(by, command, read).await?.revision)
     }
 }
 
-fn cannot(message: String, remedy: &str) -> AppError {
+fn refusal(message: String, remedy: &str) -> AppError {
     coded("TSK-1818", message, remedy, Exit::Refused)
 }
 
 /// The error for a volume without a primary.
 pub fn not_open(volume: &VolumeName, group: &GroupName) -> AppError {
-    cannot(
+    refusal(
         format!("no server has {volume} open"),
         &format!("start its group first: `tasuki group start {group}`"),
     )

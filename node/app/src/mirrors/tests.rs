@@ -31,12 +31,13 @@ fn peer(server: &str, link: LinkState, dirty: u64) -> PeerStatus {
     PeerStatus { server: server.into(), link, mode: PeerMode::Syncing, dirty, progress }
 }
 
-fn put_together(said: Vec<(&str, Result<Vec<LocalReplica>, String>)>) -> VolumeStatus {
+fn put_together(reports: Vec<(&str, Result<Vec<LocalReplica>, String>)>) -> VolumeStatus {
     let servers = vec!["kiki".into(), "lala".into()];
     let group = GroupConfig { servers, ..GroupConfig::default() };
     let disk = MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into());
-    let said: Vec<_> = said.into_iter().map(|(server, said)| (ServerName::new(server), said)).collect();
-    merged_status(&State::default(), "md".into(), "db".into(), &group, &disk, &said)
+    let reports: Vec<_> =
+        reports.into_iter().map(|(server, reports)| (ServerName::new(server), reports)).collect();
+    merged_status(&State::default(), "md".into(), "db".into(), &group, &disk, &reports)
 }
 
 #[test]
@@ -66,7 +67,7 @@ fn half_an_answer_is_better_than_none() {
 #[test]
 fn a_disk_that_is_not_there_is_named_with_the_one_that_was_meant() {
     let mut state = State::default();
-    let error = disk_of(&state, &"md".into()).map(|_| ()).unwrap_err();
+    let error = group_of_disk(&state, &"md".into()).map(|_| ()).unwrap_err();
     assert_eq!((error.code(), error.exit()), ("TSK-1810", Exit::NotFound));
     state.groups = BTreeMap::new();
     assert!(error.remedy().contains("tasuki mirror create"), "{}", error.remedy());

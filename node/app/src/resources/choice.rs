@@ -56,7 +56,7 @@ impl Unit {
         })
     }
 
-    fn chosen(&self, to: Option<&ServerName>) -> ChosenInstance {
+    fn to_chosen(&self, to: Option<&ServerName>) -> ChosenInstance {
         ChosenInstance {
             unit: self.name.clone(),
             to: to.cloned(),
@@ -91,13 +91,13 @@ pub fn to_start(
         if meant.is_empty() {
             return Err(ResourceError::NothingToStart(resource.clone()).into());
         }
-        return Ok(meant.into_iter().map(|unit| unit.chosen(None)).collect());
+        return Ok(meant.into_iter().map(|unit| unit.to_chosen(None)).collect());
     };
     refuse_second_instance(units, None, on)?;
     let belongs = units.iter().find(|unit| unit.is_on(on));
     let free = || units.iter().find(|unit| unit.bound.is_none() && unit.startable());
     match belongs.or_else(free) {
-        Some(unit) => Ok(vec![unit.chosen(Some(on))]),
+        Some(unit) => Ok(vec![unit.to_chosen(Some(on))]),
         None if units.iter().all(|unit| unit.bound.is_some()) => {
             Err(ResourceError::NotOn { resource: resource.clone(), server: on.clone() }.into())
         }
@@ -119,7 +119,8 @@ pub fn to_stop(
         return Err(ResourceError::NotOn { resource: resource.clone(), server: server.clone() }.into());
     }
     let wanted = |unit: &&Unit| unit.target == Target::Online || unit.owner.is_some();
-    let meant: Vec<ChosenInstance> = there.into_iter().filter(wanted).map(|unit| unit.chosen(None)).collect();
+    let meant: Vec<ChosenInstance> =
+        there.into_iter().filter(wanted).map(|unit| unit.to_chosen(None)).collect();
     if meant.is_empty() {
         return Err(ResourceError::NothingToStop(resource.clone()).into());
     }
@@ -149,7 +150,7 @@ pub fn to_relocate(
             if let Some(to) = to {
                 refuse_second_instance(units, Some(only), to)?;
             }
-            Ok(only.chosen(to))
+            Ok(only.to_chosen(to))
         }
         ([], Some(server)) => {
             Err(ResourceError::NotOn { resource: resource.clone(), server: server.clone() }.into())

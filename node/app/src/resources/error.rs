@@ -8,19 +8,19 @@ use crate::error::Exit;
 /// The error of an operation on a resource, a type or a pool.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResourceError {
-    #[error("there is no resource named {name}{}", meant(.nearest))]
+    #[error("there is no resource named {name}{}", did_you_mean(.nearest))]
     NoSuchResource {
         name: String,
         /// The closest known name.
         nearest: Option<String>,
     },
-    #[error("there is no resource type named {name}{}", meant(.nearest))]
+    #[error("there is no resource type named {name}{}", did_you_mean(.nearest))]
     NoSuchType {
         name: String,
         /// The closest known name.
         nearest: Option<String>,
     },
-    #[error("there is no server pool named {name}{}", meant(.nearest))]
+    #[error("there is no server pool named {name}{}", did_you_mean(.nearest))]
     NoSuchPool {
         name: String,
         /// The closest known name.
@@ -40,7 +40,7 @@ pub enum ResourceError {
     #[error("no matching instance of {0} is running or set to run")]
     NothingToStop(ResourceName),
     /// More than one instance could be moved.
-    #[error("{resource} runs on {}; one instance moves at a time", listed(.servers))]
+    #[error("{resource} runs on {}; one instance moves at a time", join_names(.servers))]
     WhichInstance {
         resource: ResourceName,
         /// Where it runs.
@@ -56,7 +56,7 @@ pub enum ResourceError {
     #[error("{0} is built in: it cannot be changed or deleted")]
     BuiltIn(String),
     /// The request succeeded for only some instances.
-    #[error("{} of {resource} accepted, then {unit} was not: {because}", plural(*.done))]
+    #[error("{} of {resource} accepted, then {unit} was not: {because}", instance_count(*.done))]
     Partly {
         resource: ResourceName,
         /// How many instances were accepted.
@@ -67,15 +67,15 @@ pub enum ResourceError {
     },
 }
 
-fn meant(nearest: &Option<String>) -> String {
-    nearest.as_ref().map_or_else(String::new, |word| format!("; did you mean {word}?"))
+fn did_you_mean(nearest: &Option<String>) -> String {
+    nearest.as_ref().map_or_else(String::new, |name| format!("; did you mean {name}?"))
 }
 
-fn listed(servers: &[ServerName]) -> String {
+fn join_names(servers: &[ServerName]) -> String {
     servers.iter().map(ServerName::as_str).collect::<Vec<_>>().join(", ")
 }
 
-fn plural(n: usize) -> String {
+fn instance_count(n: usize) -> String {
     if n == 1 { "1 instance".to_owned() } else { format!("{n} instances") }
 }
 

@@ -60,7 +60,7 @@ impl App {
         by.must_be(Role::Viewer)?;
         let state = self.state_for_display();
         if asked.here {
-            return self.printed_here(by, &state, &asked).await;
+            return self.local_output(by, &state, &asked).await;
         }
         let Some(view) = view::one(&state, &asked.name, wall_now()) else {
             return Err(no_such_resource(&state, &asked.name).into());
@@ -69,16 +69,16 @@ impl App {
             if !state.servers.contains_key(server) {
                 return Err(AppError::NotFound { kind: Kind::Server, name: server.to_string() });
             }
-            return self.printed_on(by, &state, server, &asked).await;
+            return self.output_from(by, &state, server, &asked).await;
         }
         let members = state.servers.iter().filter(|(_, entry)| entry.config.value.role.runs_groups());
         let joined = members.filter_map(|(server, entry)| Some((server, entry.presence.as_ref()?.value.up)));
         let (up, down): (Vec<_>, Vec<_>) = joined.partition(|(_, up)| *up);
         let (known, wanted) = (&state, &asked);
-        let ask = |(server, _)| async move { (server, self.printed_on(by, known, server, wanted).await) };
-        let said = join_all(up.into_iter().map(ask)).await;
+        let ask = |(server, _)| async move { (server, self.output_from(by, known, server, wanted).await) };
+        let replies = join_all(up.into_iter().map(ask)).await;
         let mut all = ResourceOutput::default();
-        for (server, printed) in said {
+        for (server, printed) in replies {
             match printed {
                 Ok(printed) => {
                     all.lines.extend(printed.lines);
@@ -94,10 +94,10 @@ impl App {
         }
         // The stable sort keeps each server's lines in order.
         all.lines.sort_by_key(|line| line.at);
-        Ok(all.shortened(asked.most()))
+        Ok(all.truncated(asked.line_limit()))
     }
 
-    async fn printed_on(
+    async fn output_from(
         &self,
         by: &Caller,
         state: &State,
@@ -105,14 +105,14 @@ impl App {
         asked: &OutputRequest,
     ) -> Result<ResourceOutput, AppError> {
         if *server == self.node.status().server {
-            return self.printed_here(by, state, asked).await;
+            return self.local_output(by, state, asked).await;
         }
         let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
         let asked = OutputRequest { here: true, server: None, ..asked.clone() };
         self.fleet.printed_there(server, &addresses_of(state, server), port, by, asked).await
     }
 
-    async fn printed_here(
+    async fn local_output(
         &self,
         by: &Caller,
         state: &State,
@@ -123,7 +123,7 @@ impl App {
         let (server, secrets) = (self.node.status().server, Secrets::of(state));
         let mut all = ResourceOutput::default();
         for unit in units.into_iter().map(|instance| instance.unit) {
-            let printed = resources.printed(&unit, &asked.name, asked.most(), asked.since).await;
+            let printed = resources.printed(&unit, &asked.name, asked.line_limit(), asked.since).await;
             let printed = printed.map_err(|why| {
                 AppError::File(format!("{server} cannot read the output of {}: {why}", asked.name))
             })?;
@@ -135,19 +135,19 @@ impl App {
             }));
         }
         all.lines.sort_by_key(|line| line.at);
-        Ok(all.shortened(asked.most()))
+        Ok(all.truncated(asked.line_limit()))
     }
 }
 
 impl OutputRequest {
-    fn most(&self) -> usize {
+    fn line_limit(&self) -> usize {
         self.lines.unwrap_or(LINES_SHOWN)
     }
 }
 
 impl ResourceOutput {
     /// Keeps the last `most` lines, or fewer if the reply would be too large.
-    fn shortened(mut self, most: usize) -> Self {
+    fn truncated(mut self, most: usize) -> Self {
         self.lines.drain(..self.lines.len().saturating_sub(most));
         let mut bytes = 0;
         let fitting = self.lines.iter().rev().take_while(|line| {
@@ -178,11 +178,11 @@ mod tests {
     #[test]
     fn an_answer_has_the_last_lines_and_reports_truncation() {
         let all = ResourceOutput { lines: (0..10).map(|at| line(at, "x")).collect(), notes: Vec::new() };
-        let last = all.clone().shortened(3);
+        let last = all.clone().truncated(3);
         assert_eq!((last.lines[0].at, last.lines.len(), last.notes.len()), (WallTime(7), 3, 0));
         let long = "x".repeat(MOST_BYTES / 2);
         let all = ResourceOutput { lines: (0..5).map(|at| line(at, &long)).collect(), notes: Vec::new() };
-        let last = all.shortened(5);
+        let last = all.truncated(5);
         assert_eq!((last.lines[0].at, last.lines.len()), (WallTime(4), 1));
         assert_eq!(last.notes, ["4 older lines do not fit into one answer"]);
     }

@@ -106,8 +106,8 @@ pub fn all(state: &State, now: WallTime) -> Vec<ResourceView> {
     let mut views: BTreeMap<ResourceName, ResourceView> = BTreeMap::new();
     for (unit, entry) in &state.groups {
         for name in members(entry) {
-            let view = views.entry(name.clone()).or_insert_with(|| heading(state, unit, entry, &name));
-            view.instances.push(instance(state, unit, entry, &name, now));
+            let view = views.entry(name.clone()).or_insert_with(|| base_view(state, unit, entry, &name));
+            view.instances.push(instance_view(state, unit, entry, &name, now));
         }
     }
     let mut views: Vec<ResourceView> = views.into_values().collect();
@@ -140,7 +140,7 @@ fn config_of(entry: &GroupEntry) -> Option<&GroupConfig> {
     entry.config.as_ref().map(|config| &config.value)
 }
 
-fn heading(state: &State, unit: &GroupName, entry: &GroupEntry, name: &ResourceName) -> ResourceView {
+fn base_view(state: &State, unit: &GroupName, entry: &GroupEntry, name: &ResourceName) -> ResourceView {
     let config = config_of(entry);
     let instance = config.and_then(|config| config.instance.as_ref());
     let resource = config.and_then(|config| config.resources.get(name));
@@ -164,7 +164,7 @@ fn heading(state: &State, unit: &GroupName, entry: &GroupEntry, name: &ResourceN
     }
 }
 
-fn instance(
+fn instance_view(
     state: &State,
     unit: &GroupName,
     entry: &GroupEntry,
@@ -186,7 +186,7 @@ fn instance(
     let counted_at = seen.server.as_ref().or(last_server.as_ref());
     InstanceView {
         unit: unit.clone(),
-        number: of.map_or_else(|| number_of(unit), |of| of.number),
+        number: of.map_or_else(|| instance_number(unit), |of| of.number),
         server: seen.server.clone().or(belongs),
         target: entry.target.value,
         state: seen.state,
@@ -197,7 +197,7 @@ fn instance(
         current_rcount: counted_at.map_or(0, |server| failures.of(name, server).retries),
         last_server,
         creation_seed: entry.config.as_ref().map_or(entry.target.created, |config| config.created),
-        failure_count: count(history.into_iter().flatten().filter(within).count()),
+        failure_count: saturating_u32(history.into_iter().flatten().filter(within).count()),
         failure_history: history
             .into_iter()
             .flatten()
@@ -209,11 +209,11 @@ fn instance(
 }
 
 /// The number in an instance's name, for one that the configuration no longer has.
-fn number_of(unit: &GroupName) -> u32 {
+fn instance_number(unit: &GroupName) -> u32 {
     unit.as_str().split_once('#').and_then(|(_, number)| number.parse().ok()).unwrap_or(1)
 }
 
-fn count(n: usize) -> u32 {
+fn saturating_u32(n: usize) -> u32 {
     u32::try_from(n).unwrap_or(u32::MAX)
 }
 
@@ -236,7 +236,7 @@ fn observed(state: &State, entry: &GroupEntry, name: &ResourceName) -> Observed 
         return at(InstanceState::Unknown, "");
     }
     let report = current_report(entry);
-    let Some(said) = report.and_then(|report| report.resources.get(name)) else {
+    let Some(reported) = report.and_then(|report| report.resources.get(name)) else {
         return match group_state(entry).0 {
             GroupState::OnlinePending => at(InstanceState::Offline, STARTING),
             GroupState::OfflinePending => at(InstanceState::Offline, STOPPING),
@@ -248,7 +248,7 @@ fn observed(state: &State, entry: &GroupEntry, name: &ResourceName) -> Observed 
     };
     let failed =
         report.and_then(|report| report.failed.as_ref()).is_some_and(|failed| failed.resource == *name);
-    said_of(said, failed, at)
+    observed_from_report(reported, failed, at)
 }
 
 const STARTING: &str = "STARTING";
@@ -256,9 +256,13 @@ const STOPPING: &str = "STOPPING";
 const CLEANING: &str = "CLEANING";
 
 /// Maps the owner's report to an [`InstanceState`]. Transitions are shown in the details.
-fn said_of(said: &ResourceReport, failed: bool, at: impl Fn(InstanceState, &str) -> Observed) -> Observed {
-    let detail = said.detail.lines().next().unwrap_or_default();
-    match said.state {
+fn observed_from_report(
+    reported: &ResourceReport,
+    failed: bool,
+    at: impl Fn(InstanceState, &str) -> Observed,
+) -> Observed {
+    let detail = reported.detail.lines().next().unwrap_or_default();
+    match reported.state {
         ResourceState::Online => at(InstanceState::Online, detail),
         ResourceState::Intermediate => at(InstanceState::Intermediate, detail),
         ResourceState::Unknown => at(InstanceState::Unknown, detail),

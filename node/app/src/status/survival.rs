@@ -19,7 +19,7 @@ use tasuki_core::{
     time::Timestamp,
 };
 
-use super::{ServerStatus, is_there, plan};
+use super::{ServerStatus, is_responsive, plan};
 
 /// Whether the loss of one more server would be survived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,8 +48,8 @@ pub struct StrandedCache(Mutex<Option<CachedStranded>>);
 
 #[derive(Debug)]
 struct CachedStranded {
-    from: StrandedCacheKey,
-    at: Timestamp,
+    key: StrandedCacheKey,
+    computed_at: Timestamp,
     groups: Vec<GroupName>,
 }
 
@@ -57,7 +57,7 @@ struct CachedStranded {
 #[derive(Debug, PartialEq, Eq)]
 struct StrandedCacheKey {
     registry: (Option<Lineage>, Revision),
-    heard: BTreeMap<ServerName, (GossipState, BTreeMap<NetworkName, PathState>)>,
+    peers: BTreeMap<ServerName, (GossipState, BTreeMap<NetworkName, PathState>)>,
     voters: BTreeSet<ServerName>,
     tie_break: (Option<String>, Option<String>),
 }
@@ -71,7 +71,7 @@ impl StrandedCacheKey {
         let problem = node.tie_break.as_ref().and_then(|seen| seen.problem.clone());
         Self {
             registry: (state.lineage.clone(), state.revision),
-            heard: heard.collect(),
+            peers: heard.collect(),
             voters: node.raft.voters.iter().cloned().collect(),
             tie_break: (tie_break(state, node), problem),
         }
@@ -80,17 +80,17 @@ impl StrandedCacheKey {
 
 impl StrandedCache {
     /// Runs the simulation of `plan --matrix`, unless the cached result is valid.
-    fn groups(&self, state: &State, view: &View, node: &NodeStatus) -> Vec<GroupName> {
+    fn get_or_compute(&self, state: &State, view: &View, node: &NodeStatus) -> Vec<GroupName> {
         let from = StrandedCacheKey::of(state, view, node);
         let last = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = &*last()
-            && found.from == from
-            && node.now.since(found.at) < CACHE_LIFETIME
+            && found.key == from
+            && node.now.since(found.computed_at) < CACHE_LIFETIME
         {
             return found.groups.clone();
         }
         let groups = matrix::stranded(&plan::picture(state, view, node), &plan::broken(&node.server, view));
-        *last() = Some(CachedStranded { from, at: node.now, groups: groups.clone() });
+        *last() = Some(CachedStranded { key: from, computed_at: node.now, groups: groups.clone() });
         groups
     }
 }
@@ -103,13 +103,13 @@ pub(super) fn survival(
     last: Option<&StrandedCache>,
 ) -> Survival {
     let confirmed = last.is_some();
-    let up = |server: &&ServerStatus| is_there(server);
+    let up = |server: &&ServerStatus| is_responsive(server);
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let voters = count(servers.iter().filter(|s| s.voter).count());
     let voters_up = count(servers.iter().filter(|s| s.voter).filter(up).count());
     let needed = voters / 2 + 1;
     // Without quorum, no group can be placed.
-    let stranded = last.map_or_else(Vec::new, |last| last.groups(state, view, node));
+    let stranded = last.map_or_else(Vec::new, |last| last.get_or_compute(state, view, node));
     let tie_break = tie_break(state, node).filter(|_| voters == 2 && voters_up == 2);
     let survives = confirmed && (voters_up > needed || tie_break.is_some());
     Survival { survives, voters, voters_up, needed, stranded, tie_break }
@@ -141,7 +141,7 @@ impl Survival {
             );
         }
         let voters = match &self.tie_break {
-            Some(place) => format!("{voters_up} of {voters} voters are up, {place} breaks a tie"),
+            Some(location) => format!("{voters_up} of {voters} voters are up, {location} breaks a tie"),
             None => format!("{voters_up} of {voters} voters are up, {needed} {is} needed"),
         };
         let names: Vec<&str> = self.stranded.iter().map(GroupName::as_str).collect();
@@ -169,13 +169,16 @@ mod tests {
             stranded: stranded.iter().map(|name| GroupName::new(*name)).collect(),
             tie_break: None,
         };
-        let said = |voters_up, stranded| survival(voters_up, stranded).sentence(true);
-        assert_eq!(said(3, &[]), "yes: 3 of 3 voters are up, 2 are needed");
+        let sentence = |voters_up, stranded| survival(voters_up, stranded).sentence(true);
+        assert_eq!(sentence(3, &[]), "yes: 3 of 3 voters are up, 2 are needed");
         assert_eq!(
-            said(3, &["db"]),
+            sentence(3, &["db"]),
             "no: no other server could take db (3 of 3 voters are up, 2 are needed)"
         );
-        assert_eq!(said(2, &[]), "no: 2 of 3 voters are up, 2 are needed");
-        assert_eq!(said(2, &["db"]), "no: 2 of 3 voters are up, 2 are needed; no other server could take db");
+        assert_eq!(sentence(2, &[]), "no: 2 of 3 voters are up, 2 are needed");
+        assert_eq!(
+            sentence(2, &["db"]),
+            "no: 2 of 3 voters are up, 2 are needed; no other server could take db"
+        );
     }
 }

@@ -26,10 +26,10 @@ pub fn name_of(cluster: &str, at: WallTime) -> String {
 
 /// An archive that is being written.
 pub struct Archive<W> {
-    to: W,
+    writer: W,
     /// The modification time of all files, in seconds.
-    at: u64,
-    most_kept: usize,
+    mtime: u64,
+    max_buffered: usize,
     open: Option<OpenFile>,
 }
 
@@ -43,30 +43,30 @@ struct OpenFile {
 
 impl OpenFile {
     fn new(name: String, part: usize) -> Self {
-        Self { name, part, length: 0, content: packer() }
+        Self { name, part, length: 0, content: new_encoder() }
     }
 }
 
-fn packer() -> GzEncoder<Vec<u8>> {
+fn new_encoder() -> GzEncoder<Vec<u8>> {
     GzEncoder::new(Vec::new(), Compression::fast())
 }
 
 impl<W: Write> Archive<W> {
     /// `at` is the modification time of all files.
     pub fn new(to: W, at: WallTime) -> Self {
-        Self { to, at: at.0 / 1000, most_kept: MOST_KEPT, open: None }
+        Self { writer: to, mtime: at.0 / 1000, max_buffered: MOST_KEPT, open: None }
     }
 
     pub fn writer(&mut self) -> &mut W {
-        &mut self.to
+        &mut self.writer
     }
 
     /// Appends to a file. A name that differs from the previous one begins a new file.
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn add(&mut self, folder: &str, file: &str, data: &[u8]) -> io::Result<()> {
-        let name = sanitised_path(&format!("{folder}/{file}"));
+    pub fn add(&mut self, dir: &str, file: &str, data: &[u8]) -> io::Result<()> {
+        let name = sanitised_path(&format!("{dir}/{file}"));
         let mut open = match self.open.take() {
             Some(open) if open.name == name => open,
             before => {
@@ -74,7 +74,7 @@ impl<W: Write> Archive<W> {
                 OpenFile::new(name, 1)
             }
         };
-        if open.content.get_ref().len() > self.most_kept || open.length > MOST {
+        if open.content.get_ref().len() > self.max_buffered || open.length > MOST {
             let (name, next) = (open.name.clone(), open.part + 1);
             self.close(Some(open))?;
             open = OpenFile::new(name, next);
@@ -92,11 +92,11 @@ impl<W: Write> Archive<W> {
     pub fn finish(mut self) -> io::Result<W> {
         let last = self.open.take();
         self.close(last)?;
-        let mut end = packer();
+        let mut end = new_encoder();
         end.write_all(&[0; 2 * BLOCK])?;
-        self.to.write_all(&end.finish()?)?;
-        self.to.flush()?;
-        Ok(self.to)
+        self.writer.write_all(&end.finish()?)?;
+        self.writer.flush()?;
+        Ok(self.writer)
     }
 
     fn close(&mut self, open: Option<OpenFile>) -> io::Result<()> {
@@ -104,23 +104,23 @@ impl<W: Write> Archive<W> {
         if part > 1 {
             name = format!("{name}.{part}");
         }
-        let mut head = packer();
+        let mut head = new_encoder();
         if name.len() > NAME {
             // The GNU long name extension, which is widely supported.
-            head.write_all(&header("././@LongLink", b'L', name.len() as u64 + 1, self.at))?;
+            head.write_all(&header("././@LongLink", b'L', name.len() as u64 + 1, self.mtime))?;
             head.write_all(name.as_bytes())?;
             head.write_all(&[0])?;
-            head.write_all(&filling(name.len() as u64 + 1))?;
+            head.write_all(&padding(name.len() as u64 + 1))?;
         }
-        head.write_all(&header(&name, b'0', length, self.at))?;
-        content.write_all(&filling(length))?;
-        self.to.write_all(&head.finish()?)?;
-        self.to.write_all(&content.finish()?)
+        head.write_all(&header(&name, b'0', length, self.mtime))?;
+        content.write_all(&padding(length))?;
+        self.writer.write_all(&head.finish()?)?;
+        self.writer.write_all(&content.finish()?)
     }
 }
 
 /// Padding to the next block boundary.
-fn filling(length: u64) -> Vec<u8> {
+fn padding(length: u64) -> Vec<u8> {
     let over = usize::try_from(length % BLOCK as u64).unwrap_or_default();
     vec![0; (BLOCK - over) % BLOCK]
 }
@@ -159,19 +159,19 @@ mod tests {
 
     /// Extracts the archive with `tar`.
     fn opened(written: &[u8]) -> BTreeMap<String, Vec<u8>> {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("all.tar.gz");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("all.tar.gz");
         fs::write(&file, written).unwrap();
-        let into = folder.path().join("into");
+        let into = dir.path().join("into");
         fs::create_dir(&into).unwrap();
         let done = Command::new("tar").arg("-xzf").arg(&file).arg("-C").arg(&into).output().unwrap();
         assert!(done.status.success() && done.stderr.is_empty(), "{done:?}");
         let mut files = BTreeMap::new();
-        let mut folders = vec![into.clone()];
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        let mut dirs = vec![into.clone()];
+        while let Some(dir) = dirs.pop() {
+            for entry in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
                 if entry.is_dir() {
-                    folders.push(entry);
+                    dirs.push(entry);
                 } else {
                     let name = entry.strip_prefix(&into).unwrap().display().to_string();
                     files.insert(name, fs::read(entry).unwrap());
@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn a_long_file_goes_on_in_another_and_nothing_is_lost() {
         let mut archive = Archive::new(Vec::new(), WallTime(0));
-        archive.most_kept = 50_000;
+        archive.max_buffered = 50_000;
         let noise = noise(600_000);
         for piece in noise.chunks(5000) {
             archive.add("kiki", "log", piece).unwrap();

@@ -23,17 +23,17 @@ const DECISIONS: usize = 200;
 /// The number of recent output lines to include for each resource.
 const LINES: usize = 100_000;
 
-fn found(file: impl Into<String>, text: impl Into<Vec<u8>>) -> FileChunk {
+fn text_file(file: impl Into<String>, text: impl Into<Vec<u8>>) -> FileChunk {
     FileChunk { file: file.into(), data: text.into() }
 }
 
 /// The value as JSON, or the error as text.
-fn json<T: Serialize>(file: &str, value: Result<T, AppError>) -> FileChunk {
+fn json_file<T: Serialize>(file: &str, value: Result<T, AppError>) -> FileChunk {
     let text = match value {
         Ok(value) => serde_json::to_string_pretty(&value).unwrap_or_else(|error| error.to_string()),
-        Err(error) => return found(format!("{file}.txt"), format!("{error}\n")),
+        Err(error) => return text_file(format!("{file}.txt"), format!("{error}\n")),
     };
-    found(format!("{file}.json"), text + "\n")
+    text_file(format!("{file}.json"), text + "\n")
 }
 
 impl App {
@@ -46,7 +46,7 @@ impl App {
             let known = async move { answered(true, app.cluster_view_files(&by, &state)).await.0 };
             stream::once(known).flat_map(stream::iter)
         };
-        let printed = self.printed_by_all(&state, since);
+        let printed = self.resource_output_files(&state, since);
         let machine =
             self.machine.as_ref().map_or_else(|| stream::empty().boxed(), |machine| machine.logs(since));
         known.chain(printed).chain(machine).boxed()
@@ -55,21 +55,21 @@ impl App {
     /// This server's view of the cluster.
     async fn cluster_view_files(&self, by: &Caller, state: &State) -> Vec<FileChunk> {
         let mut files = vec![
-            json("state/status", self.cluster_status(by).await),
-            json("state/what-if", self.plan_matrix(by).await),
-            json("state/plan", self.plan_picture(by).await),
-            json("state/registry", Ok(registry::dump(state))),
-            json("state/decisions", self.last_decisions().await),
-            found("state/parts.txt", self.node.tree().await),
-            found("history.txt", history(state)),
+            json_file("state/status", self.cluster_status(by).await),
+            json_file("state/what-if", self.plan_matrix(by).await),
+            json_file("state/plan", self.plan_picture(by).await),
+            json_file("state/registry", Ok(registry::dump(state))),
+            json_file("state/decisions", self.last_decisions().await),
+            text_file("state/parts.txt", self.node.tree().await),
+            text_file("history.txt", history_text(state)),
         ];
         if let Some(config) = state.config() {
-            files.push(found("config/cluster.toml", to_toml(&secrets::without(&config))));
+            files.push(text_file("config/cluster.toml", to_toml(&secrets::without(&config))));
         }
         files.extend(state.versions.iter().map(|version| {
             let about = format!("# Revision {}, {}, {}\n", version.revision, version.at, version.author);
             let text = about + &to_toml(&secrets::without(&version.config));
-            found(format!("config/revision-{}.toml", version.revision), text)
+            text_file(format!("config/revision-{}.toml", version.revision), text)
         }));
         files
     }
@@ -83,7 +83,7 @@ impl App {
     }
 
     /// The output of each resource's programs on this server.
-    fn printed_by_all(&self, state: &Arc<State>, since: WallTime) -> BoxStream<'static, FileChunk> {
+    fn resource_output_files(&self, state: &Arc<State>, since: WallTime) -> BoxStream<'static, FileChunk> {
         let Some(resources) = self.resources.clone() else { return stream::empty().boxed() };
         let units = state.groups.iter().filter_map(|(unit, entry)| Some((unit, entry.config.as_ref()?)));
         let all: Vec<_> = units
@@ -99,9 +99,9 @@ impl App {
                     Ok(lines) if lines.is_empty() => None,
                     Ok(lines) => {
                         let text: String = lines.iter().map(|(at, line)| format!("{at}  {line}\n")).collect();
-                        Some(found(file, text))
+                        Some(text_file(file, text))
                     }
-                    Err(why) => Some(found(file, format!("cannot be read: {why}\n"))),
+                    Err(why) => Some(text_file(file, format!("cannot be read: {why}\n"))),
                 }
             }
         };
@@ -110,7 +110,7 @@ impl App {
 }
 
 /// A line for each change that is kept, oldest first.
-fn history(state: &State) -> String {
+fn history_text(state: &State) -> String {
     let line = |change: &Arc<Change>| {
         let because = change.reason.as_ref().map_or_else(String::new, |reason| format!(" ({reason})"));
         format!("{} {}  {}: {}{because}\n", change.revision, change.at, change.author, change.what)

@@ -6,32 +6,32 @@ use crate::secrets::Secrets;
 pub(super) struct Masking {
     secrets: Secrets,
     /// The current file, with the trailing bytes that may begin a password.
-    held: Option<FileChunk>,
+    pending: Option<FileChunk>,
 }
 
 impl Masking {
     pub(super) fn new(secrets: Secrets) -> Self {
-        Self { secrets, held: None }
+        Self { secrets, pending: None }
     }
 
     /// Returns the data that is safe to send after this chunk. `None` flushes the rest.
-    pub(super) fn after(&mut self, next: Option<FileChunk>) -> Vec<FileChunk> {
+    pub(super) fn feed(&mut self, next: Option<FileChunk>) -> Vec<FileChunk> {
         let mut out = Vec::new();
-        let mut held = self.held.take();
+        let mut held = self.pending.take();
         if held.as_ref().map(|held| &held.file) != next.as_ref().map(|next| &next.file) {
             out.extend(held.take().map(|FileChunk { file, mut data }| {
-                let data = self.secrets.masked(&mut data, true);
+                let data = self.secrets.drain_redacted(&mut data, true);
                 FileChunk { file, data }
             }));
         }
         if let Some(FileChunk { file, data: more }) = next {
             let mut data = held.map_or_else(Vec::new, |held| held.data);
             data.extend(more);
-            let sure = self.secrets.masked(&mut data, false);
+            let sure = self.secrets.drain_redacted(&mut data, false);
             if !sure.is_empty() {
                 out.push(FileChunk { file: file.clone(), data: sure });
             }
-            self.held = Some(FileChunk { file, data });
+            self.pending = Some(FileChunk { file, data });
         }
         out
     }
@@ -45,12 +45,12 @@ mod tests {
 
     /// The redacted output, file by file.
     fn masked(secrets: &[&str], pieces: &[(&str, &str)]) -> Vec<(String, String)> {
-        let secrets = Secrets::known(secrets.iter().map(|secret| (*secret).to_owned()).collect());
+        let secrets = Secrets::from_values(secrets.iter().map(|secret| (*secret).to_owned()).collect());
         let mut masking = Masking::new(secrets);
         let pieces =
             pieces.iter().map(|(file, data)| FileChunk { file: (*file).into(), data: (*data).into() });
         let mut files: Vec<(String, String)> = Vec::new();
-        for found in pieces.map(Some).chain([None]).flat_map(|piece| masking.after(piece)) {
+        for found in pieces.map(Some).chain([None]).flat_map(|piece| masking.feed(piece)) {
             let data = String::from_utf8_lossy(&found.data).into_owned();
             match files.last_mut().filter(|(last, _)| *last == found.file) {
                 Some((_, text)) => text.push_str(&data),

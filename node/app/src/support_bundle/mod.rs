@@ -56,14 +56,14 @@ struct ReaderClosed;
 struct Reader(mpsc::Sender<BundleChunk>);
 
 impl Reader {
-    async fn send_piece(&self, piece: BundleChunk) -> Result<(), ReaderClosed> {
+    async fn send_chunk(&self, piece: BundleChunk) -> Result<(), ReaderClosed> {
         self.0.send(piece).await.map_err(|_| ReaderClosed)
     }
 
     /// Records why a server's data is missing.
-    async fn miss(&self, server: &ServerName, why: &str) -> Result<(), ReaderClosed> {
+    async fn report_missing(&self, server: &ServerName, why: &str) -> Result<(), ReaderClosed> {
         let data = format!("{why}\n").into_bytes();
-        self.send_piece(BundleChunk { server: server.clone(), file: MISSING.to_owned(), data }).await
+        self.send_chunk(BundleChunk { server: server.clone(), file: MISSING.to_owned(), data }).await
     }
 }
 
@@ -103,25 +103,27 @@ impl App {
     ) -> Result<(), ReaderClosed> {
         let me = self.node.status().server;
         if wanted.here || state.servers.is_empty() {
-            return self.collect_here(by, &me, wanted.since, reader).await;
+            return self.collect_local(by, &me, wanted.since, reader).await;
         }
         let asked = |name: &ServerName| wanted.servers.is_empty() || wanted.servers.contains(name);
         for (server, entry) in state.servers.iter().filter(|(name, _)| asked(name)) {
             if *server == me {
-                self.collect_here(by, &me, wanted.since, reader).await?;
+                self.collect_local(by, &me, wanted.since, reader).await?;
             } else if !entry.config.value.role.runs_groups() {
                 let why = "it is a witness: `journalctl -u tasuki-witness` has its log there";
-                reader.miss(server, why).await?;
+                reader.report_missing(server, why).await?;
             } else if entry.presence.is_none() {
-                reader.miss(server, "it has not joined yet").await?;
-            } else if let Err(why) = self.collect_there(by, state, server, wanted.since, reader).await? {
-                reader.miss(server, &format!("the data of {server} is missing or incomplete: {why}")).await?;
+                reader.report_missing(server, "it has not joined yet").await?;
+            } else if let Err(why) = self.collect_remote(by, state, server, wanted.since, reader).await? {
+                reader
+                    .report_missing(server, &format!("the data of {server} is missing or incomplete: {why}"))
+                    .await?;
             }
         }
         Ok(())
     }
 
-    async fn collect_there(
+    async fn collect_remote(
         &self,
         by: &Caller,
         state: &State,
@@ -140,7 +142,7 @@ impl App {
             match timeout(SILENCE, pieces.next()).await {
                 // Ignore the name that the peer sent: a server may write only to its own directory.
                 Ok(Some(Ok(piece))) => {
-                    reader.send_piece(BundleChunk { server: server.clone(), ..piece }).await?
+                    reader.send_chunk(BundleChunk { server: server.clone(), ..piece }).await?
                 }
                 Ok(Some(Err(why))) => return Ok(Err(why)),
                 Ok(None) => return Ok(Ok(())),
@@ -152,7 +154,7 @@ impl App {
         }
     }
 
-    async fn collect_here(
+    async fn collect_local(
         &self,
         by: &Caller,
         me: &ServerName,
@@ -164,11 +166,11 @@ impl App {
         loop {
             let found = files.next().await;
             let is_last = found.is_none();
-            for FileChunk { file, data } in masking.after(found) {
+            for FileChunk { file, data } in masking.feed(found) {
                 // An empty file still needs one chunk.
                 let pieces = data.chunks(PIECE).map(<[u8]>::to_vec).chain(data.is_empty().then(Vec::new));
                 for data in pieces {
-                    reader.send_piece(BundleChunk { server: me.clone(), file: file.clone(), data }).await?;
+                    reader.send_chunk(BundleChunk { server: me.clone(), file: file.clone(), data }).await?;
                 }
             }
             if is_last {

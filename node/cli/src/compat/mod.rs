@@ -59,7 +59,7 @@ enum Family {
 
 impl Family {
     /// The manual page that maps its commands to Tasuki's.
-    fn page(self) -> &'static str {
+    fn doc_page(self) -> &'static str {
         match self {
             Self::Clusterpro => "from-clusterpro.md",
             Self::Oracle => "from-oracle.md",
@@ -112,16 +112,17 @@ const COMPAT_COMMANDS: &[CompatCommand] = &[
 /// Whether `name` is a compatibility command.
 #[must_use]
 pub fn knows(name: &str) -> bool {
-    COMPAT_COMMANDS.iter().any(|face| face.name == name)
+    COMPAT_COMMANDS.iter().any(|command| command.name == name)
 }
 
 pub(super) async fn perform(context: &Context, verb: CompatVerb) -> Result<ExitCode, AppError> {
     match verb {
         CompatVerb::Install { folder, program } => links::install(context, &folder, program)?,
         CompatVerb::Remove { folder } => links::remove(context, &folder)?,
-        CompatVerb::List => context.out.show(&COMPAT_COMMANDS, |faces| {
-            let row = |face: &CompatCommand| vec![Cell::new(face.name, Style::Bold), face.about.into()];
-            let rows: Vec<Vec<Cell>> = faces.iter().map(row).collect();
+        CompatVerb::List => context.out.show(&COMPAT_COMMANDS, |commands| {
+            let row =
+                |command: &CompatCommand| vec![Cell::new(command.name, Style::Bold), command.about.into()];
+            let rows: Vec<Vec<Cell>> = commands.iter().map(row).collect();
             table(&["COMMAND", "DESCRIPTION"], &rows, context.out.color)
         })?,
         CompatVerb::Run { name, words } => return run(context, &name, &words).await,
@@ -129,28 +130,31 @@ pub(super) async fn perform(context: &Context, verb: CompatVerb) -> Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
-async fn run(context: &Context, name: &str, words: &[String]) -> Result<ExitCode, AppError> {
-    let Some(face) = COMPAT_COMMANDS.iter().find(|face| face.name == name) else {
-        let known: Vec<&str> = COMPAT_COMMANDS.iter().map(|face| face.name).collect();
+async fn run(context: &Context, name: &str, args: &[String]) -> Result<ExitCode, AppError> {
+    let Some(command) = COMPAT_COMMANDS.iter().find(|command| command.name == name) else {
+        let known: Vec<&str> = COMPAT_COMMANDS.iter().map(|command| command.name).collect();
         return Err(AppError::Invalid(format!("{name} is not one of {}", known.join(", "))));
     };
-    if words.first().is_some_and(|word| word == "--help" || word == "-help") {
-        let text =
-            format!("{name}: {}\n\nIts options are described in docs/{}", face.about, face.family.page());
+    if args.first().is_some_and(|arg| arg == "--help" || arg == "-help") {
+        let text = format!(
+            "{name}: {}\n\nIts options are described in docs/{}",
+            command.about,
+            command.family.doc_page()
+        );
         context.out.text(&text)?;
         return Ok(ExitCode::SUCCESS);
     }
-    match face.family {
-        Family::Clusterpro => clp::perform(context, name, words).await,
-        Family::Oracle => crs::perform(context, name, words).await,
+    match command.family {
+        Family::Clusterpro => clp::perform(context, name, args).await,
+        Family::Oracle => crs::perform(context, name, args).await,
     }
 }
 
 /// The error for an unsupported command or option, with its replacement.
-fn instead(said: &str, remedy: &str) -> AppError {
+fn unsupported(invocation: &str, remedy: &str) -> AppError {
     AppError::Coded {
         code: "TSK-1661".to_owned(),
-        message: format!("`{said}` is not supported"),
+        message: format!("`{invocation}` is not supported"),
         remedy: remedy.to_owned(),
         exit: Exit::Usage,
     }
@@ -166,11 +170,13 @@ mod tests {
 
     #[test]
     fn every_command_has_a_name_of_its_own_and_one_line() {
-        let mut names: Vec<&str> = COMPAT_COMMANDS.iter().map(|face| face.name).collect();
+        let mut names: Vec<&str> = COMPAT_COMMANDS.iter().map(|command| command.name).collect();
         names.sort_unstable();
         names.dedup();
         assert_eq!(names.len(), COMPAT_COMMANDS.len());
-        assert!(COMPAT_COMMANDS.iter().all(|face| !face.about.contains('\n') && face.about.len() < 80));
+        assert!(
+            COMPAT_COMMANDS.iter().all(|command| !command.about.contains('\n') && command.about.len() < 80)
+        );
         assert!(knows("clpstat") && !knows("tasuki") && !knows("ls"));
     }
 }

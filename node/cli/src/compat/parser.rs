@@ -3,7 +3,7 @@
 
 use tasuki_app::AppError;
 
-use super::instead;
+use super::unsupported;
 
 /// The options that a command accepts.
 pub(super) struct CommandSpec {
@@ -35,35 +35,35 @@ impl CommandSpec {
     ///
     /// # Errors
     /// On an unknown flag, or a missing value.
-    pub fn read(&self, words: &[String]) -> Result<ParsedArgs, AppError> {
+    pub fn read(&self, args: &[String]) -> Result<ParsedArgs, AppError> {
         let mut given = ParsedArgs::default();
-        let mut words = words.iter().peekable();
-        while let Some(word) = words.next() {
-            if !word.starts_with('-') || word == "-" {
-                given.rest.push(word.clone());
+        let mut args = args.iter().peekable();
+        while let Some(arg) = args.next() {
+            if !arg.starts_with('-') || arg == "-" {
+                given.rest.push(arg.clone());
                 continue;
             }
-            if let Some((flag, follows)) = self.find(word) {
-                let next_is_value = words.peek().is_some_and(|next| !next.starts_with('-'));
+            if let Some((flag, follows)) = self.find(arg) {
+                let next_is_value = args.peek().is_some_and(|next| !next.starts_with('-'));
                 let value = match follows {
                     FlagArity::Nothing => None,
                     FlagArity::Perhaps if !next_is_value => None,
-                    _ => words.next().cloned(),
+                    _ => args.next().cloned(),
                 };
                 if value.is_none() && follows == FlagArity::Value {
-                    return Err(AppError::Invalid(format!("{} {word} needs a value", self.command)));
+                    return Err(AppError::Invalid(format!("{} {arg} needs a value", self.command)));
                 }
                 given.flags.push((flag, value));
-            } else if let Some(letters) = self.letters(word) {
+            } else if let Some(letters) = self.split_short_flags(arg) {
                 given.flags.extend(letters.into_iter().map(|flag| (flag, None)));
             } else {
-                return Err(self.unknown(word));
+                return Err(self.unknown_flag(arg));
             }
         }
         Ok(given)
     }
 
-    fn find(&self, word: &str) -> Option<(&'static str, FlagArity)> {
+    fn find(&self, arg: &str) -> Option<(&'static str, FlagArity)> {
         self.flags.iter().find_map(|flag| {
             let (names, follows) = match (flag.strip_suffix('='), flag.strip_suffix('?')) {
                 (Some(names), _) => (names, FlagArity::Value),
@@ -71,13 +71,13 @@ impl CommandSpec {
                 (None, None) => (*flag, FlagArity::Nothing),
             };
             let first = names.split('|').next()?;
-            names.split('|').any(|name| name == word).then_some((first, follows))
+            names.split('|').any(|name| name == arg).then_some((first, follows))
         })
     }
 
     /// Splits combined one-letter flags: `-sa`.
-    fn letters(&self, word: &str) -> Option<Vec<&'static str>> {
-        let letters = word.strip_prefix('-').filter(|letters| !letters.starts_with('-'))?;
+    fn split_short_flags(&self, arg: &str) -> Option<Vec<&'static str>> {
+        let letters = arg.strip_prefix('-').filter(|letters| !letters.starts_with('-'))?;
         let flag = |letter: char| {
             let (flag, follows) = self.find(&format!("-{letter}"))?;
             (follows != FlagArity::Value).then_some(flag)
@@ -85,13 +85,13 @@ impl CommandSpec {
         letters.chars().map(flag).collect()
     }
 
-    fn unknown(&self, word: &str) -> AppError {
+    fn unknown_flag(&self, arg: &str) -> AppError {
         let command = self.command;
-        if let Some((_, remedy)) = self.instead.iter().find(|(flag, _)| *flag == word) {
-            return instead(&format!("{command} {word}"), remedy);
+        if let Some((_, remedy)) = self.instead.iter().find(|(flag, _)| *flag == arg) {
+            return unsupported(&format!("{command} {arg}"), remedy);
         }
         let known: Vec<&str> = self.flags.iter().map(|flag| flag.trim_end_matches(['=', '?'])).collect();
-        AppError::Invalid(format!("{command} does not know {word}; it knows {}", known.join(", ")))
+        AppError::Invalid(format!("{command} does not know {arg}; it knows {}", known.join(", ")))
     }
 }
 
@@ -161,9 +161,9 @@ mod tests {
 
     #[test]
     fn unknown_words_are_reported_with_the_known_ones() {
-        let said = |line: &str| read(line).unwrap_err().to_string();
-        assert_eq!(said("-x"), "clpgrp does not know -x; it knows -s, -t, -h, -f|--force, -all, -a");
-        assert_eq!(said("-s web -h"), "clpgrp -h needs a value");
+        let error_of = |line: &str| read(line).unwrap_err().to_string();
+        assert_eq!(error_of("-x"), "clpgrp does not know -x; it knows -s, -t, -h, -f|--force, -all, -a");
+        assert_eq!(error_of("-s web -h"), "clpgrp -h needs a value");
         let other = read("--sync").unwrap_err();
         assert_eq!(
             (other.to_string().as_str(), other.remedy()),

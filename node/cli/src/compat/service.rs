@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// When the node is unreachable and cannot be started.
-pub(super) async fn begin(context: &Context) -> Result<(Client, bool), AppError> {
+pub(super) async fn connect_or_start(context: &Context) -> Result<(Client, bool), AppError> {
     let unreachable = match context.connect().await {
         Err(error) if error.exit() == Exit::Unreachable && context.options.address.is_none() => error,
         client => return client.map(|client| (client, false)),

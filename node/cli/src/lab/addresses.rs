@@ -30,8 +30,8 @@ const RESERVATION_PORT: u16 = 29000;
 /// Reserves a lab's addresses until it is dropped.
 #[derive(Debug)]
 pub(super) struct Reservation {
-    pub(super) place: LabAddresses,
-    _held: TcpListener,
+    pub(super) addresses: LabAddresses,
+    _listener: TcpListener,
 }
 
 /// Finds unused addresses and ports.
@@ -47,10 +47,10 @@ pub(super) fn reserve() -> Result<Reservation, LabError> {
                     continue;
                 }
             };
-            let place =
+            let addresses =
                 LabAddresses { octet, port: PORT + step * PORT_STEP, service_port: SERVICE_PORT + step };
-            match all_free(place) {
-                Ok(()) => return Ok(Reservation { place, _held: held }),
+            match ensure_all_free(addresses) {
+                Ok(()) => return Ok(Reservation { addresses, _listener: held }),
                 Err(why) => last = why,
             }
         }
@@ -58,22 +58,22 @@ pub(super) fn reserve() -> Result<Reservation, LabError> {
     Err(LabError::NoPlace(last))
 }
 
-fn all_free(place: LabAddresses) -> Result<(), String> {
-    let told = |at: SocketAddr| move |error: io::Error| format!("{at}: {error}");
+fn ensure_all_free(addresses: LabAddresses) -> Result<(), String> {
+    let describe_error = |at: SocketAddr| move |error: io::Error| format!("{at}: {error}");
     for (_, network) in NETWORKS {
         for server in 0..SERVERS.len() {
-            let address = IpAddr::from(place.address(network, server));
-            let node = SocketAddr::new(address, place.port);
-            free(node).map_err(told(node))?;
-            let beats = SocketAddr::new(address, place.port + 1);
-            UdpSocket::bind(beats).map_err(told(beats))?;
+            let address = IpAddr::from(addresses.address(network, server));
+            let node = SocketAddr::new(address, addresses.port);
+            try_bind(node).map_err(describe_error(node))?;
+            let beats = SocketAddr::new(address, addresses.port + 1);
+            UdpSocket::bind(beats).map_err(describe_error(beats))?;
         }
     }
-    free(place.service()).map_err(told(place.service()))
+    try_bind(addresses.service_address()).map_err(describe_error(addresses.service_address()))
 }
 
 /// Binds as a node does, with `SO_REUSEADDR`, so that old connections do not count.
-fn free(at: SocketAddr) -> io::Result<()> {
+fn try_bind(at: SocketAddr) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(at), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
     socket.bind(&at.into())?;
@@ -82,9 +82,9 @@ fn free(at: SocketAddr) -> io::Result<()> {
 }
 
 /// The lab's cluster configuration. `program` is the path of this executable.
-pub(super) fn configuration(place: LabAddresses, program: &Path) -> String {
-    let LabAddresses { octet, port, .. } = place;
-    let service = place.service();
+pub(super) fn configuration(lab_addresses: LabAddresses, program: &Path) -> String {
+    let LabAddresses { octet, port, .. } = lab_addresses;
+    let service = lab_addresses.service_address();
     let mut text = format!(
         "# The lab's cluster. Change it, then: tasuki --data DIR/kiki config push THIS_FILE\n\n\
          [cluster]\nname = \"lab\"\ndetect = \"1s\"\nport = {port}\nheartbeat_port = {}\n",
@@ -98,7 +98,7 @@ pub(super) fn configuration(place: LabAddresses, program: &Path) -> String {
     }
     for (index, server) in SERVERS.iter().enumerate() {
         let addresses =
-            NETWORKS.map(|(name, number)| format!("{name} = \"{}\"", place.address(number, index)));
+            NETWORKS.map(|(name, number)| format!("{name} = \"{}\"", lab_addresses.address(number, index)));
         let _ =
             write!(text, "\n[[server]]\nname = \"{server}\"\naddresses = {{ {} }}\n", addresses.join(", "));
     }
@@ -128,8 +128,8 @@ mod tests {
 
     #[test]
     fn the_configuration_is_a_right_one() {
-        let place = LabAddresses { octet: 78, port: 29011, service_port: 8081 };
-        let text = configuration(place, Path::new("/opt/my \"tools\"/tasuki"));
+        let addresses = LabAddresses { octet: 78, port: 29011, service_port: 8081 };
+        let text = configuration(addresses, Path::new("/opt/my \"tools\"/tasuki"));
         let config = tasuki_config::parse(&text, "cluster.toml").map_err(|e| e.to_string()).unwrap().config;
         assert_eq!((config.settings.port, config.settings.heartbeat_port), (29011, 29012));
         assert_eq!(config.servers.len(), 3);
@@ -141,9 +141,13 @@ mod tests {
     fn two_labs_have_different_addresses() {
         let one = reserve().unwrap();
         let other = reserve().unwrap();
-        assert_ne!(one.place.octet, other.place.octet);
-        assert!(all_free(other.place).is_ok());
-        let _service = TcpListener::bind(other.place.service()).unwrap();
-        assert!(all_free(other.place).unwrap_err().contains(&other.place.service().to_string()));
+        assert_ne!(one.addresses.octet, other.addresses.octet);
+        assert!(ensure_all_free(other.addresses).is_ok());
+        let _service = TcpListener::bind(other.addresses.service_address()).unwrap();
+        assert!(
+            ensure_all_free(other.addresses)
+                .unwrap_err()
+                .contains(&other.addresses.service_address().to_string())
+        );
     }
 }

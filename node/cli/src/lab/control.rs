@@ -22,7 +22,7 @@ use super::{
     error::LabError,
     form, links, power,
     service::Service,
-    state::{Lab, SERVERS, ServerPower, network},
+    state::{Lab, SERVERS, ServerPower, validate_network},
 };
 
 /// Timeout for the main process's response.
@@ -74,7 +74,7 @@ pub(super) fn perform(
     };
     match request {
         Request::Kill { server } => {
-            let server = lab.server(server)?;
+            let server = lab.validate_server(server)?;
             // A guard that exited by itself may have left processes behind.
             if lab.state.servers.get(&server).is_none_or(|power| power.guard.is_none()) {
                 return Err(LabError::Already { server, is: "off" });
@@ -85,7 +85,7 @@ pub(super) fn perform(
             Ok(done("killed", &server, format!("{server} has lost its power")))
         }
         Request::Start { server } => {
-            let server = lab.server(server)?;
+            let server = lab.validate_server(server)?;
             if !lab.is_on(&server) {
                 // A crashed guard leaves its programs running, but a machine that boots has none.
                 power::off(lab, &server)?;
@@ -94,8 +94,8 @@ pub(super) fn perform(
             Ok(done("started", &server, format!("{server} starts")))
         }
         Request::Cut { server, network: name } => {
-            let server = lab.server(server)?;
-            let name = name.as_deref().map(network).transpose()?;
+            let server = lab.validate_server(server)?;
+            let name = name.as_deref().map(validate_network).transpose()?;
             links::cut(lab, &server, name.as_deref())?;
             let what =
                 name.as_ref().map_or_else(|| "all networks".to_owned(), |name| format!("network {name}"));
@@ -105,7 +105,7 @@ pub(super) fn perform(
         }
         Request::Heal { server } => {
             let servers = match server {
-                Some(server) => vec![lab.server(server)?],
+                Some(server) => vec![lab.validate_server(server)?],
                 None => SERVERS.map(str::to_owned).to_vec(),
             };
             let mut healed = Vec::new();
@@ -128,7 +128,7 @@ pub(super) fn perform(
 }
 
 /// Main process: reads a request.
-pub(super) async fn hear(stream: &mut UnixStream) -> Option<Request> {
+pub(super) async fn read_request(stream: &mut UnixStream) -> Option<Request> {
     let mut line = String::new();
     let mut reader = AsyncReader::new(stream.take(LONGEST_REQUEST));
     tokio::time::timeout(REQUEST_WITHIN, reader.read_line(&mut line)).await.ok()?.ok()?;
@@ -136,7 +136,7 @@ pub(super) async fn hear(stream: &mut UnixStream) -> Option<Request> {
 }
 
 /// Main process: writes the response.
-pub(super) async fn answer(stream: &mut UnixStream, response: &Response) {
+pub(super) async fn write_response(stream: &mut UnixStream, response: &Response) {
     let mut line = serde_json::to_vec(response).unwrap_or_default();
     line.push(b'\n');
     let _the_verb_was_interrupted = tokio::time::timeout(REQUEST_WITHIN, stream.write_all(&line)).await;
@@ -156,11 +156,11 @@ impl From<LabError> for Response {
 
 /// Subcommand: sends the request to the main process, or performs it directly if there is none.
 pub(super) fn request(lab: &mut Lab, request: &Request) -> Result<RequestOutcome, LabError> {
-    if let Some(_held) = Lock::try_acquire(&lab.folder)? {
+    if let Some(_held) = Lock::try_acquire(&lab.dir)? {
         let (ends, _nobody) = mpsc::unbounded_channel();
         return perform(lab, request, &ends);
     }
-    match ask(lab, request)? {
+    match send_request(lab, request)? {
         Response::Done { event, text } => Ok(RequestOutcome { event, text }),
         Response::Service(_) => Ok(RequestOutcome { event: Value::Null, text: String::new() }),
         Response::Failed { code, message, remedy, exit } => {
@@ -170,18 +170,18 @@ pub(super) fn request(lab: &mut Lab, request: &Request) -> Result<RequestOutcome
 }
 
 /// Fetches the demo service's status from the main process, which polls it continuously.
-pub(super) fn service(lab: &Lab) -> Option<Service> {
-    match ask(lab, &Request::Service).ok()? {
+pub(super) fn fetch_service(lab: &Lab) -> Option<Service> {
+    match send_request(lab, &Request::Service).ok()? {
         Response::Service(service) => Some(service),
         _ => None,
     }
 }
 
-fn ask(lab: &Lab, request: &Request) -> Result<Response, LabError> {
+fn send_request(lab: &Lab, request: &Request) -> Result<Response, LabError> {
     let pid = lab.state.process.pid;
     let silent = |why: String| LabError::Silent { pid, why };
     let talk = || -> std::io::Result<String> {
-        let mut stream = StdStream::connect(lab.socket())?;
+        let mut stream = StdStream::connect(lab.socket_path())?;
         stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
         let mut line = serde_json::to_vec(request)?;
@@ -201,6 +201,6 @@ fn ask(lab: &Lab, request: &Request) -> Result<Response, LabError> {
     serde_json::from_str(&answer).map_err(|error| silent(error.to_string()))
 }
 
-pub(super) fn since_ms(at: WallTime) -> u64 {
+pub(super) fn elapsed_ms(at: WallTime) -> u64 {
     wall_now().0.saturating_sub(at.0)
 }

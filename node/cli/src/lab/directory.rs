@@ -22,53 +22,52 @@ const LOCK: &str = "lab.lock";
 
 /// The given directory, or a per-user default in the runtime or temporary directory.
 pub(super) fn choose(given: Option<&Path>) -> Result<PathBuf, LabError> {
-    let folder = match given {
+    let dir = match given {
         Some(given) => given.to_owned(),
-        None => match env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|d| is_own_folder(d)) {
+        None => match env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|d| is_own_dir(d)) {
             Some(run) => run.join("tasuki-lab"),
             None => env::temp_dir().join(format!("tasuki-lab-{}", nix::unistd::getuid())),
         },
     };
     // Absolute, because guards change their working directory.
-    std::path::absolute(&folder).map_err(|error| refuse(&folder, error.to_string()))
+    std::path::absolute(&dir).map_err(|error| unusable(&dir, error.to_string()))
 }
 
-fn is_own_folder(folder: &Path) -> bool {
-    fs::metadata(folder).is_ok_and(|meta| meta.is_dir() && meta.uid() == nix::unistd::getuid().as_raw())
+fn is_own_dir(dir: &Path) -> bool {
+    fs::metadata(dir).is_ok_and(|meta| meta.is_dir() && meta.uid() == nix::unistd::getuid().as_raw())
 }
 
-fn refuse(place: &Path, why: impl Into<String>) -> LabError {
+fn unusable(place: &Path, why: impl Into<String>) -> LabError {
     LabError::Folder { place: place.to_owned(), why: why.into() }
 }
 
 /// Creates the directory, or accepts an existing one of this user that holds only lab files.
-pub(super) fn make(folder: &Path) -> Result<(), LabError> {
-    let longest = folder.join("kiki").join("tasuki.sock").as_os_str().len();
+pub(super) fn prepare(dir: &Path) -> Result<(), LabError> {
+    let longest = dir.join("kiki").join("tasuki.sock").as_os_str().len();
     if longest > LONGEST_SOCKET {
-        return Err(refuse(folder, format!("its path is {} bytes too long", longest - LONGEST_SOCKET)));
+        return Err(unusable(dir, format!("its path is {} bytes too long", longest - LONGEST_SOCKET)));
     }
-    match DirBuilder::new().mode(0o700).create(folder) {
+    match DirBuilder::new().mode(0o700).create(dir) {
         Ok(()) => return Ok(()),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(refuse(folder, error.to_string())),
+        Err(error) => return Err(unusable(dir, error.to_string())),
     }
     // Do not follow symlinks: /tmp is world-writable.
-    let meta = fs::symlink_metadata(folder).map_err(|error| refuse(folder, error.to_string()))?;
+    let meta = fs::symlink_metadata(dir).map_err(|error| unusable(dir, error.to_string()))?;
     if !meta.is_dir() {
-        return Err(refuse(folder, "it exists and is not a directory"));
+        return Err(unusable(dir, "it exists and is not a directory"));
     }
     if meta.uid() != nix::unistd::getuid().as_raw() {
-        return Err(refuse(folder, "it belongs to another user"));
+        return Err(unusable(dir, "it belongs to another user"));
     }
-    let entries = fs::read_dir(folder).map_err(|error| refuse(folder, error.to_string()))?;
+    let entries = fs::read_dir(dir).map_err(|error| unusable(dir, error.to_string()))?;
     for entry in entries {
-        let name = entry.map_err(|error| refuse(folder, error.to_string()))?.file_name();
+        let name = entry.map_err(|error| unusable(dir, error.to_string()))?.file_name();
         if !is_ours(&name) {
-            return Err(refuse(folder, format!("it holds {:?}, which is not a lab's", name.display())));
+            return Err(unusable(dir, format!("it holds {:?}, which is not a lab's", name.display())));
         }
     }
-    fs::set_permissions(folder, Permissions::from_mode(0o700))
-        .map_err(|error| refuse(folder, error.to_string()))
+    fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(|error| unusable(dir, error.to_string()))
 }
 
 /// Whether a lab creates a file of this name.
@@ -82,9 +81,9 @@ fn is_ours(name: &OsStr) -> bool {
 }
 
 /// Removes the lab's files, and the directory if it is then empty.
-pub(super) fn remove(folder: &Path) -> Result<(), LabError> {
-    let failed = |error| LabError::io(format!("removing {}", folder.display()))(error);
-    let entries = match fs::read_dir(folder) {
+pub(super) fn remove(dir: &Path) -> Result<(), LabError> {
+    let failed = |error| LabError::io(format!("removing {}", dir.display()))(error);
+    let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(failed(error)),
@@ -96,14 +95,14 @@ pub(super) fn remove(folder: &Path) -> Result<(), LabError> {
     // Remove the lock last, so that others see the lab as busy until then.
     paths.sort_by_key(|path| path.ends_with(LOCK));
     for path in paths {
-        let is_folder = fs::symlink_metadata(&path).is_ok_and(|meta| meta.is_dir());
-        let removed = if is_folder { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+        let is_dir = fs::symlink_metadata(&path).is_ok_and(|meta| meta.is_dir());
+        let removed = if is_dir { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
         match removed {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
             _ => {}
         }
     }
-    match fs::remove_dir(folder) {
+    match fs::remove_dir(dir) {
         // Files that are not the lab's stay.
         Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
         other => other.map_err(failed),
@@ -116,17 +115,17 @@ pub(super) struct Lock(#[expect(dead_code, reason = "held until dropped")] File)
 
 impl Lock {
     /// Creates and takes the lock for a new lab. `None` when another process holds it.
-    pub(super) fn make(folder: &Path) -> Result<Option<Self>, LabError> {
-        Self::open(folder, true)
+    pub(super) fn create(dir: &Path) -> Result<Option<Self>, LabError> {
+        Self::open(dir, true)
     }
 
     /// Takes the lock for a subcommand. `None` when the main process holds it.
-    pub(super) fn try_acquire(folder: &Path) -> Result<Option<Self>, LabError> {
-        Self::open(folder, false)
+    pub(super) fn try_acquire(dir: &Path) -> Result<Option<Self>, LabError> {
+        Self::open(dir, false)
     }
 
-    fn open(folder: &Path, create: bool) -> Result<Option<Self>, LabError> {
-        let path = folder.join(LOCK);
+    fn open(dir: &Path, create: bool) -> Result<Option<Self>, LabError> {
+        let path = dir.join(LOCK);
         let failed = |error| LabError::io(format!("locking {}", path.display()))(error);
         let file = OpenOptions::new().write(true).create(create).truncate(false).mode(0o600).open(&path);
         let file = file.map_err(failed)?;
@@ -145,10 +144,10 @@ impl Lock {
     }
 
     /// Waits for the lock while the main process shuts down. `None` when the lab is gone, or on timeout.
-    pub(super) fn take_within(folder: &Path, patience: Duration) -> Result<Option<Self>, LabError> {
-        let end = Instant::now() + patience;
+    pub(super) fn acquire_within(dir: &Path, timeout: Duration) -> Result<Option<Self>, LabError> {
+        let end = Instant::now() + timeout;
         loop {
-            match Self::try_acquire(folder) {
+            match Self::try_acquire(dir) {
                 Ok(None) if Instant::now() < end => std::thread::sleep(Duration::from_millis(20)),
                 Err(LabError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                     return Ok(None);
@@ -167,20 +166,20 @@ mod tests {
     #[test]
     fn only_what_a_lab_made_is_removed() {
         let outer = tempfile::tempdir().unwrap();
-        let folder = outer.path().join("lab");
-        make(&folder).unwrap();
-        assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
-        fs::create_dir_all(folder.join("kiki/registry")).unwrap();
-        fs::write(folder.join("kiki.log"), "x").unwrap();
-        fs::write(folder.join("thesis.txt"), "x").unwrap();
-        remove(&folder).unwrap();
-        let left: Vec<_> = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        let dir = outer.path().join("lab");
+        prepare(&dir).unwrap();
+        assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
+        fs::create_dir_all(dir.join("kiki/registry")).unwrap();
+        fs::write(dir.join("kiki.log"), "x").unwrap();
+        fs::write(dir.join("thesis.txt"), "x").unwrap();
+        remove(&dir).unwrap();
+        let left: Vec<_> = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(left, ["thesis.txt"]);
-        assert!(make(&folder).unwrap_err().to_string().contains("thesis.txt"));
-        fs::remove_file(folder.join("thesis.txt")).unwrap();
-        make(&folder).unwrap();
-        remove(&folder).unwrap();
-        assert!(!folder.exists());
+        assert!(prepare(&dir).unwrap_err().to_string().contains("thesis.txt"));
+        fs::remove_file(dir.join("thesis.txt")).unwrap();
+        prepare(&dir).unwrap();
+        remove(&dir).unwrap();
+        assert!(!dir.exists());
     }
 
     #[test]
@@ -188,32 +187,32 @@ mod tests {
         let outer = tempfile::tempdir().unwrap();
         let link = outer.path().join("link");
         std::os::unix::fs::symlink(outer.path(), &link).unwrap();
-        assert!(make(&link).unwrap_err().to_string().contains("is not a directory"));
+        assert!(prepare(&link).unwrap_err().to_string().contains("is not a directory"));
         let long = outer.path().join("x".repeat(100));
-        assert!(make(&long).unwrap_err().to_string().contains("too long"));
-        assert!(make(&outer.path().join("a/b")).is_err());
+        assert!(prepare(&long).unwrap_err().to_string().contains("too long"));
+        assert!(prepare(&outer.path().join("a/b")).is_err());
     }
 
     #[test]
     fn one_process_holds_the_lock() {
-        let folder = tempfile::tempdir().unwrap();
-        let held = Lock::make(folder.path()).unwrap();
-        assert!(held.is_some() && Lock::try_acquire(folder.path()).unwrap().is_none());
+        let dir = tempfile::tempdir().unwrap();
+        let held = Lock::create(dir.path()).unwrap();
+        assert!(held.is_some() && Lock::try_acquire(dir.path()).unwrap().is_none());
         drop(held);
-        assert!(Lock::try_acquire(folder.path()).unwrap().is_some());
+        assert!(Lock::try_acquire(dir.path()).unwrap().is_some());
     }
 
     #[test]
     fn the_lock_goes_with_the_lab() {
         let outer = tempfile::tempdir().unwrap();
-        let folder = outer.path().join("lab");
-        make(&folder).unwrap();
-        let _held = Lock::make(&folder).unwrap().unwrap();
+        let dir = outer.path().join("lab");
+        prepare(&dir).unwrap();
+        let _held = Lock::create(&dir).unwrap().unwrap();
         let waiting = std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| Lock::take_within(&folder, Duration::from_secs(20)));
-            remove(&folder).unwrap();
+            let waiting = scope.spawn(|| Lock::acquire_within(&dir, Duration::from_secs(20)));
+            remove(&dir).unwrap();
             waiting.join().unwrap()
         });
-        assert!(waiting.unwrap().is_none() && !folder.exists());
+        assert!(waiting.unwrap().is_none() && !dir.exists());
     }
 }

@@ -29,9 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) struct GuardEnded {
     pub(super) server: String,
     pub(super) pid: u32,
-    pub(super) how: String,
+    pub(super) exit_status: String,
     /// It exited cleanly, because its node was asked to stop.
-    pub(super) in_order: bool,
+    pub(super) clean_exit: bool,
 }
 
 /// Starts a server, and reports its guard's exit on `ends`.
@@ -44,9 +44,9 @@ pub(super) fn start(
     let (server, pid, ends) = (server.to_owned(), child.id(), ends.clone());
     let waiting = move || {
         let status = child.wait();
-        let in_order = status.as_ref().is_ok_and(ExitStatus::success);
+        let clean_exit = status.as_ref().is_ok_and(ExitStatus::success);
         let how = status.map_or_else(|error| error.to_string(), |status| status.to_string());
-        let _the_lab_ends = ends.send(GuardEnded { server, pid, how, in_order });
+        let _the_lab_ends = ends.send(GuardEnded { server, pid, exit_status: how, clean_exit });
     };
     let spawned = std::thread::Builder::new().stack_size(64 * 1024).spawn(waiting);
     spawned.map(drop).map_err(LabError::io("starting a thread"))
@@ -60,59 +60,61 @@ pub(super) async fn form(
 ) -> Result<(), LabError> {
     let began = Instant::now();
     let [first, others @ ..] = SERVERS;
-    let config = lab.folder.join("cluster.toml");
+    let config = lab.dir.join("cluster.toml");
     let init = ["cluster", "init", "--server", first, "--config"].map(OsStr::new);
-    tasuki(lab, first, &[&init[..], &[config.as_os_str()]].concat()).await?;
+    run_tasuki(lab, first, &[&init[..], &[config.as_os_str()]].concat()).await?;
     start(lab, first, ends)?;
-    until(lab, first, &format!("{first} did not start"), || async {
-        UnixStream::connect(lab.data(first).join("tasuki.sock")).await.is_ok() && status(lab).await.is_some()
+    poll_until(lab, first, &format!("{first} did not start"), || async {
+        UnixStream::connect(lab.data_dir(first).join("tasuki.sock")).await.is_ok()
+            && status(lab).await.is_some()
     })
     .await?;
-    step(screen, "init", &format!("{first} has created the cluster"), began);
+    report_step(screen, "init", &format!("{first} has created the cluster"), began);
 
     let join = |server: &'static str| {
         let lab = &*lab;
         async move {
-            let token = tasuki(lab, first, &["cluster", "token", "--server", server].map(OsStr::new)).await?;
+            let token =
+                run_tasuki(lab, first, &["cluster", "token", "--server", server].map(OsStr::new)).await?;
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             let (at, token) = (text(&token["join_at"][0]), text(&token["token"]));
             let join = ["cluster", "join", &at, "--server", server, "--token", &token];
-            tasuki(lab, server, &join.map(OsStr::new)).await
+            run_tasuki(lab, server, &join.map(OsStr::new)).await
         }
     };
     futures::future::try_join(join(others[0]), join(others[1])).await?;
     for server in others {
         start(lab, server, ends)?;
     }
-    step(screen, "join", &format!("{} have joined it", others.join(" and ")), began);
+    report_step(screen, "join", &format!("{} have joined it", others.join(" and ")), began);
 
-    until(lab, first, "the cluster did not form", || async {
+    poll_until(lab, first, "the cluster did not form", || async {
         status(lab).await.is_some_and(|status| {
             status.servers.len() == SERVERS.len()
                 && status.servers.iter().all(|s| s.state == ServerState::Up && s.voter && !s.silent)
         })
     })
     .await?;
-    step(screen, "formed", "three servers, each with a vote", began);
+    report_step(screen, "formed", "three servers, each with a vote", began);
     Ok(())
 }
 
 /// The cluster's status, once a quorum confirms it and the registry is initialised.
 async fn status(lab: &Lab) -> Option<ClusterStatus> {
-    let status = tasuki(lab, SERVERS[0], &["cluster", "status"].map(OsStr::new)).await.ok()?;
+    let status = run_tasuki(lab, SERVERS[0], &["cluster", "status"].map(OsStr::new)).await.ok()?;
     let status: ClusterStatus = serde_json::from_value(status).ok()?;
     (status.confirmed && status.lineage.is_some()).then_some(status)
 }
 
 /// Reports a completed step.
-pub(super) fn step(screen: &mut Screen, word: &str, what: &str, began: Instant) {
+pub(super) fn report_step(screen: &mut Screen, event: &str, what: &str, began: Instant) {
     let seconds = began.elapsed().as_secs_f64();
-    let value = json!({ "event": word, "what": what, "seconds": seconds });
-    screen.event(&value, &format!("  {word:<7} {what:<34} {seconds:>6.2} s"));
+    let value = json!({ "event": event, "what": what, "seconds": seconds });
+    screen.event(&value, &format!("  {event:<7} {what:<34} {seconds:>6.2} s"));
 }
 
 /// Polls until the condition holds.
-async fn until<F: Future<Output = bool>>(
+async fn poll_until<F: Future<Output = bool>>(
     lab: &Lab,
     server: &str,
     otherwise: &str,
@@ -121,7 +123,12 @@ async fn until<F: Future<Output = bool>>(
     let end = Instant::now() + STEP_TIMEOUT;
     while !so().await {
         if Instant::now() >= end {
-            return Err(failed(lab, server, otherwise, format!("not within {} s", STEP_TIMEOUT.as_secs())));
+            return Err(step_error(
+                lab,
+                server,
+                otherwise,
+                format!("not within {} s", STEP_TIMEOUT.as_secs()),
+            ));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -129,34 +136,34 @@ async fn until<F: Future<Output = bool>>(
 }
 
 /// Runs this program on a server's data directory, and returns its JSON output.
-async fn tasuki(lab: &Lab, server: &str, arguments: &[&OsStr]) -> Result<Value, LabError> {
-    let mut command = Command::new(power::program()?);
+async fn run_tasuki(lab: &Lab, server: &str, arguments: &[&OsStr]) -> Result<Value, LabError> {
+    let mut command = Command::new(power::executable()?);
     for variable in power::FOREIGN {
         command.env_remove(variable);
     }
-    command.arg("--json").arg("--data").arg(lab.data(server)).args(arguments);
+    command.arg("--json").arg("--data").arg(lab.data_dir(server)).args(arguments);
     command.stdin(Stdio::null()).kill_on_drop(true);
-    let words: Vec<_> = arguments.iter().take(2).map(|word| word.to_string_lossy()).collect();
-    let step = format!("`tasuki {}` for {server}", words.join(" "));
-    let output = command.output().await.map_err(|error| failed(lab, server, &step, error.to_string()))?;
+    let subcommand: Vec<_> = arguments.iter().take(2).map(|arg| arg.to_string_lossy()).collect();
+    let step = format!("`tasuki {}` for {server}", subcommand.join(" "));
+    let output = command.output().await.map_err(|error| step_error(lab, server, &step, error.to_string()))?;
     if output.status.success() {
         return serde_json::from_slice(&output.stdout)
-            .map_err(|error| failed(lab, server, &step, error.to_string()));
+            .map_err(|error| step_error(lab, server, &step, error.to_string()));
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let why = match serde_json::from_str::<Value>(&said) {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let why = match serde_json::from_str::<Value>(&stderr) {
         Ok(error) => {
             let part = |key: &str| error[key].as_str().unwrap_or_default().to_owned();
             format!("{}: {}", part("code"), part("message"))
         }
-        Err(_) => said.trim().to_owned(),
+        Err(_) => stderr.trim().to_owned(),
     };
-    Err(failed(lab, server, &step, why))
+    Err(step_error(lab, server, &step, why))
 }
 
 /// Builds an error that includes the last error line of the server's log.
-fn failed(lab: &Lab, server: &str, step: &str, why: String) -> LabError {
-    let log = lab.log(server);
+fn step_error(lab: &Lab, server: &str, step: &str, why: String) -> LabError {
+    let log = lab.log_path(server);
     let text = fs::read_to_string(&log).unwrap_or_default();
     let complaint = text.lines().rev().find(|line| line.contains("ERROR") || line.contains("TSK-"));
     let why = match complaint {

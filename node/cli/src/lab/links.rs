@@ -12,7 +12,7 @@ pub(super) fn cut(lab: &Lab, server: &str, network: Option<&str>) -> Result<(), 
         networks.push(network);
     }
     let text: String = networks.iter().map(|network| format!("* {network}\n")).collect();
-    let path = lab.cuts(server);
+    let path = lab.cuts_path(server);
     let temporary = path.with_extension("cuts.new");
     // Replace it atomically: the node must not read a partial file.
     fs::write(&temporary, text)
@@ -22,7 +22,7 @@ pub(super) fn cut(lab: &Lab, server: &str, network: Option<&str>) -> Result<(), 
 
 /// Restores all links of a server; returns whether any was cut.
 pub(super) fn heal(lab: &Lab, server: &str) -> Result<bool, LabError> {
-    let path = lab.cuts(server);
+    let path = lab.cuts_path(server);
     match fs::remove_file(&path) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -32,6 +32,6 @@ pub(super) fn heal(lab: &Lab, server: &str) -> Result<bool, LabError> {
 
 /// The networks on which a server is cut off; `*` is all of them.
 pub(super) fn cut_networks(lab: &Lab, server: &str) -> Vec<String> {
-    let text = fs::read_to_string(lab.cuts(server)).unwrap_or_default();
+    let text = fs::read_to_string(lab.cuts_path(server)).unwrap_or_default();
     text.lines().filter_map(|line| Some(line.strip_prefix("* ")?.to_owned())).collect()
 }

@@ -51,18 +51,18 @@ pub fn run(options: &Options, arguments: LabArgs) -> ExitCode {
 
 fn perform(out: Output, arguments: LabArgs) -> Result<(), AppError> {
     let LabArgs { dir, keep, verb } = arguments;
-    let folder = directory::choose(dir.as_deref())?;
-    let ask = |request| verbs::request(&folder, out, &request);
+    let directory = directory::choose(dir.as_deref())?;
+    let ask = |request| verbs::request(&directory, out, &request);
     match verb {
         None | Some(LabVerb::Up) => {
-            Ok(up::run(&folder, keep, &mut Screen::new(out), &hints(dir.as_deref()))?)
+            Ok(up::run(&directory, keep, &mut Screen::new(out), &hints(dir.as_deref()))?)
         }
         Some(LabVerb::Kill { server }) => ask(Request::Kill { server }),
         Some(LabVerb::Start { server }) => ask(Request::Start { server }),
         Some(LabVerb::Cut { server, network }) => ask(Request::Cut { server, network }),
         Some(LabVerb::Heal { server }) => ask(Request::Heal { server }),
-        Some(LabVerb::Status) => verbs::status(&folder, out),
-        Some(LabVerb::Down) => verbs::down(&folder, out),
+        Some(LabVerb::Status) => verbs::status(&directory, out),
+        Some(LabVerb::Down) => verbs::down(&directory, out),
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) const FOREIGN: [&str; 5] =
     ["TASUKI_DATA", "TASUKI_ADDRESS", "TASUKI_IDENTITY", "TASUKI_RUN", "TASUKI_TOKEN"];
 
 /// The path of this executable, or of its replacement if it has been rebuilt.
-pub(super) fn program() -> Result<PathBuf, LabError> {
+pub(super) fn executable() -> Result<PathBuf, LabError> {
     let file = std::env::current_exe().map_err(LabError::io("finding this program's file"))?;
     let replaced = file.to_str().and_then(|file| file.strip_suffix(" (deleted)")).map(PathBuf::from);
     Ok(replaced.filter(|_| !file.exists()).unwrap_or(file))
@@ -48,13 +48,13 @@ pub(super) fn on(lab: &mut Lab, server: &str) -> Result<Child, LabError> {
         return Err(LabError::Already { server: server.to_owned(), is: "on" });
     }
     let failed = |error| LabError::io(format!("starting {server}"))(error);
-    let log = OpenOptions::new().create(true).append(true).open(lab.log(server)).map_err(failed)?;
-    let mut command = Command::new(program()?);
+    let log = OpenOptions::new().create(true).append(true).open(lab.log_path(server)).map_err(failed)?;
+    let mut command = Command::new(executable()?);
     for variable in FOREIGN {
         command.env_remove(variable);
     }
-    command.arg("guard").arg("--data").arg(lab.data(server)).arg("--no-power");
-    command.env(CUTS_VARIABLE, lab.cuts(server)).env("NO_COLOR", "1");
+    command.arg("guard").arg("--data").arg(lab.data_dir(server)).arg("--no-power");
+    command.env(CUTS_VARIABLE, lab.cuts_path(server)).env("NO_COLOR", "1");
     command.env(web::VARIABLE, lab.state.place.web_port().to_string());
     command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
     // A separate process group, so that Ctrl-C reaches only the main process.
@@ -71,18 +71,18 @@ pub(super) fn off(lab: &Lab, server: &str) -> Result<(), LabError> {
     let deadline = clock::now() + KILL_TIMEOUT;
     let mut doomed = KillSet::default();
     let guard = lab.state.servers.get(server).and_then(|power| power.guard);
-    let marker = marker(&lab.cuts(server));
+    let marker = marker(&lab.cuts_path(server));
     // Require two scans without new processes: one may fork between a scan and the kill.
-    let mut quiet_looks = 0;
-    while quiet_looks < 2 {
-        let new = doomed.find(guard, &marker).map_err(LabError::io("looking for processes"))?;
-        quiet_looks = if new { 0 } else { quiet_looks + 1 };
+    let mut quiet_scans = 0;
+    while quiet_scans < 2 {
+        let new = doomed.scan(guard, &marker).map_err(LabError::io("looking for processes"))?;
+        quiet_scans = if new { 0 } else { quiet_scans + 1 };
         doomed.kill();
         // A process in the middle of an exec briefly has no environment, and so no marker.
         process::wait_for_an_end(&[], SCAN_INTERVAL_MS);
     }
     let failed = |error: io::Error| LabError::io(format!("ending {server}"))(error);
-    let data = lab.data(server);
+    let data = lab.data_dir(server);
     if data.exists() {
         let layout = Layout::open(&data, &data.join("run")).map_err(failed)?;
         // Try both kinds: the server may have been started by another user.
@@ -118,12 +118,12 @@ struct KillSet(BTreeMap<i32, ProcessId>);
 
 impl KillSet {
     /// Adds the guard, all marked processes and their descendants; returns whether any was new.
-    fn find(&mut self, guard: Option<ProcessId>, marker: &[u8]) -> io::Result<bool> {
+    fn scan(&mut self, guard: Option<ProcessId>, marker: &[u8]) -> io::Result<bool> {
         let processes = process::all()?;
         let own = i32::try_from(std::process::id()).unwrap_or(0);
         let before = self.0.len();
         for stat in &processes {
-            if Some(stat.id) == guard || has(stat.id.pid, marker) {
+            if Some(stat.id) == guard || has_marker(stat.id.pid, marker) {
                 self.0.insert(stat.id.pid, stat.id);
             }
         }
@@ -163,7 +163,7 @@ impl KillSet {
     }
 }
 
-fn has(pid: i32, marker: &[u8]) -> bool {
+fn has_marker(pid: i32, marker: &[u8]) -> bool {
     fs::read(format!("/proc/{pid}/environ"))
         .is_ok_and(|environment| environment.split(|byte| *byte == 0).any(|variable| variable == marker))
 }

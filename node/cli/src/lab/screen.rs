@@ -15,12 +15,12 @@ use crate::output::{Output, Style};
 pub(super) struct Screen {
     out: Output,
     terminal: bool,
-    live: String,
+    status_line: String,
 }
 
 impl Screen {
     pub(super) fn new(out: Output) -> Self {
-        Self { out, terminal: !out.json && io::stdout().is_terminal(), live: String::new() }
+        Self { out, terminal: !out.json && io::stdout().is_terminal(), status_line: String::new() }
     }
 
     pub(super) fn color(&self) -> bool {
@@ -45,33 +45,33 @@ impl Screen {
     }
 
     /// Updates the status line, on a terminal only.
-    pub(super) fn live(&mut self, text: String) {
-        if self.terminal && text != self.live {
-            self.live = text;
-            let line = self.live_line();
+    pub(super) fn set_status_line(&mut self, text: String) {
+        if self.terminal && text != self.status_line {
+            self.status_line = text;
+            let line = self.unwrapped_status_line();
             write(&format!("\r{line}"));
         }
     }
 
     /// Clears the status line.
-    pub(super) fn end_live(&mut self) {
-        if !std::mem::take(&mut self.live).is_empty() {
+    pub(super) fn clear_status_line(&mut self) {
+        if !std::mem::take(&mut self.status_line).is_empty() {
             write("\r\u{1b}[K");
         }
     }
 
     fn print(&mut self, text: &str) {
-        let clear = if self.live.is_empty() { "" } else { "\r\u{1b}[K" };
-        let live = self.live_line();
+        let clear = if self.status_line.is_empty() { "" } else { "\r\u{1b}[K" };
+        let live = self.unwrapped_status_line();
         write(&format!("{clear}{text}\n{live}"));
     }
 
     /// The status line with wrapping disabled, so that the terminal truncates it.
-    fn live_line(&self) -> String {
-        if self.live.is_empty() {
+    fn unwrapped_status_line(&self) -> String {
+        if self.status_line.is_empty() {
             return String::new();
         }
-        format!("\u{1b}[?7l{}\u{1b}[K\u{1b}[?7h", self.live)
+        format!("\u{1b}[?7l{}\u{1b}[K\u{1b}[?7h", self.status_line)
     }
 }
 
@@ -81,15 +81,15 @@ fn write(text: &str) {
 }
 
 /// `01:02:03.004Z`: UTC, as in logs and events.
-pub(super) fn clock(at: WallTime) -> String {
+pub(super) fn format_time(at: WallTime) -> String {
     let text = at.to_string();
     text.get(11..).unwrap_or(&text).to_owned()
 }
 
 /// Formats a change of the service.
-pub(super) fn change(at: WallTime, change: &Change, color: bool) -> String {
-    let stamp = Style::Dim.paint(&clock(at), color);
-    match change {
+pub(super) fn format_change(at: WallTime, format_change: &Change, color: bool) -> String {
+    let stamp = Style::Dim.paint(&format_time(at), color);
+    match format_change {
         Change::Up { server } => {
             format!("{stamp}  {}, on {server}", Style::Good.paint("service up", color))
         }
@@ -108,19 +108,19 @@ pub(super) fn change(at: WallTime, change: &Change, color: bool) -> String {
 }
 
 /// Formats the service's status line.
-pub(super) fn service(service: &Service, now: WallTime, color: bool) -> String {
-    let ms = now.0.saturating_sub(service.since.0);
-    let mut text = match &service.by {
+pub(super) fn format_service(format_service: &Service, now: WallTime, color: bool) -> String {
+    let ms = now.0.saturating_sub(format_service.since.0);
+    let mut text = match &format_service.by {
         None => Style::Warn.paint("○ not up yet", color),
-        Some(by) if service.up => {
-            format!("{} on {} for {}", Style::Good.paint("● up", color), by.server, span(ms))
+        Some(by) if format_service.up => {
+            format!("{} on {} for {}", Style::Good.paint("● up", color), by.server, format_duration(ms))
         }
         Some(by) => {
             let down = Style::Bad.paint("○ DOWN", color);
-            format!("{down} for {:.1} s, was on {}", tenths(ms), by.server)
+            format!("{down} for {:.1} s, was on {}", to_seconds(ms), by.server)
         }
     };
-    if let Some(outage) = &service.last_outage {
+    if let Some(outage) = &format_service.last_outage {
         let route = if outage.from == outage.to {
             format!("on {}", outage.to)
         } else {
@@ -129,19 +129,19 @@ pub(super) fn service(service: &Service, now: WallTime, color: bool) -> String {
         text.push_str(&format!(
             " · last outage {} ms ({route}, {} ago)",
             outage.ms,
-            span(now.0.saturating_sub(outage.ended.0))
+            format_duration(now.0.saturating_sub(outage.ended.0))
         ));
     }
     text
 }
 
 #[allow(clippy::cast_precision_loss, reason = "shown with one digit")]
-fn tenths(ms: u64) -> f64 {
+fn to_seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }
 
 /// `12 s`, `3 min 2 s`, `1 h 5 min`.
-pub(super) fn span(ms: u64) -> String {
+pub(super) fn format_duration(ms: u64) -> String {
     let seconds = ms / 1000;
     match (seconds / 3600, seconds / 60 % 60) {
         (0, 0) => format!("{seconds} s"),
@@ -158,16 +158,16 @@ mod tests {
     #[test]
     fn the_service_in_one_line() {
         let mut seen = Service { since: WallTime(1000), ..Service::default() };
-        assert_eq!(service(&seen, WallTime(1500), false), "○ not up yet");
+        assert_eq!(format_service(&seen, WallTime(1500), false), "○ not up yet");
         seen.by = Some(Answer { server: "kiki".into(), pid: 1 });
-        assert_eq!(service(&seen, WallTime(2240), false), "○ DOWN for 1.2 s, was on kiki");
+        assert_eq!(format_service(&seen, WallTime(2240), false), "○ DOWN for 1.2 s, was on kiki");
         seen.up = true;
         let ended = WallTime(171_000);
         seen.last_outage = Some(Outage { ms: 1240, from: "kiki".into(), to: "lala".into(), ended });
         assert_eq!(
-            service(&seen, WallTime(183_000), false),
+            format_service(&seen, WallTime(183_000), false),
             "● up on kiki for 3 min 2 s · last outage 1240 ms (kiki → lala, 12 s ago)"
         );
-        assert_eq!(span(3_900_000), "1 h 5 min");
+        assert_eq!(format_duration(3_900_000), "1 h 5 min");
     }
 }

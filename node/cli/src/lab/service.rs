@@ -121,16 +121,16 @@ pub(super) type ServiceFeed = (watch::Receiver<Service>, mpsc::UnboundedReceiver
 /// a new owner.
 pub(super) fn watch(at: SocketAddr) -> io::Result<ServiceFeed> {
     let (view, seen) = watch::channel(Service::default());
-    let (tell, changes) = mpsc::unbounded_channel();
+    let (changes_tx, changes) = mpsc::unbounded_channel();
     std::thread::Builder::new().name("client".to_owned()).spawn(move || {
         let mut tracker =
             Tracker { service: Service { since: wall_now(), ..Service::default() }, ..Tracker::default() };
-        while !tell.is_closed() {
+        while !changes_tx.is_closed() {
             let asked = Instant::now();
-            let outcome = ask(at).ok();
+            let outcome = probe(at).ok();
             let wall = wall_now();
             if let Some(change) = tracker.on_probe_result(outcome, Instant::now(), wall) {
-                let _nobody_listens = tell.send((wall, change));
+                let _nobody_listens = changes_tx.send((wall, change));
                 view.send_replace(tracker.service.clone());
             }
             std::thread::sleep(EVERY.saturating_sub(asked.elapsed()));
@@ -140,7 +140,7 @@ pub(super) fn watch(at: SocketAddr) -> io::Result<ServiceFeed> {
 }
 
 /// Probes the service once.
-pub(super) fn ask(at: SocketAddr) -> io::Result<Answer> {
+pub(super) fn probe(at: SocketAddr) -> io::Result<Answer> {
     let mut connection = TcpStream::connect_timeout(&at, PROBE_TIMEOUT)?;
     connection.set_read_timeout(Some(PROBE_TIMEOUT))?;
     connection.set_write_timeout(Some(PROBE_TIMEOUT))?;

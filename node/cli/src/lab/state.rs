@@ -44,7 +44,7 @@ impl LabAddresses {
     }
 
     /// The demo service's floating address and port.
-    pub(super) fn service(self) -> SocketAddr {
+    pub(super) fn service_address(self) -> SocketAddr {
         (Ipv4Addr::new(127, self.octet, 2, FLOATING), self.service_port).into()
     }
 }
@@ -76,13 +76,13 @@ pub(super) struct ServerPower {
 /// A lab's directory and state.
 #[derive(Clone, Debug)]
 pub(super) struct Lab {
-    pub(super) folder: PathBuf,
+    pub(super) dir: PathBuf,
     pub(super) state: LabState,
 }
 
 impl Lab {
-    pub(super) fn load(folder: &Path) -> Result<Option<Self>, LabError> {
-        let path = folder.join("lab.json");
+    pub(super) fn load(dir: &Path) -> Result<Option<Self>, LabError> {
+        let path = dir.join("lab.json");
         let text = match fs::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -90,13 +90,13 @@ impl Lab {
         };
         let state = serde_json::from_slice(&text)
             .map_err(|error| LabError::io(format!("reading {}", path.display()))(error.into()))?;
-        Ok(Some(Self { folder: folder.to_owned(), state }))
+        Ok(Some(Self { dir: dir.to_owned(), state }))
     }
 
     /// Replaces `lab.json` atomically: another terminal may be reading it.
     pub(super) fn save(&self) -> Result<(), LabError> {
-        let path = self.folder.join("lab.json");
-        let temporary = self.folder.join("lab.json.new");
+        let path = self.dir.join("lab.json");
+        let temporary = self.dir.join("lab.json.new");
         let write = || -> io::Result<()> {
             fs::write(&temporary, serde_json::to_vec_pretty(&self.state)?)?;
             fs::rename(&temporary, &path)
@@ -105,23 +105,23 @@ impl Lab {
     }
 
     /// A server's data directory.
-    pub(super) fn data(&self, server: &str) -> PathBuf {
-        self.folder.join(server)
+    pub(super) fn data_dir(&self, server: &str) -> PathBuf {
+        self.dir.join(server)
     }
 
     /// The log of a server's guard and node.
-    pub(super) fn log(&self, server: &str) -> PathBuf {
-        self.folder.join(format!("{server}.log"))
+    pub(super) fn log_path(&self, server: &str) -> PathBuf {
+        self.dir.join(format!("{server}.log"))
     }
 
     /// The file that lists a server's cut links. Its path also marks the server's processes.
-    pub(super) fn cuts(&self, server: &str) -> PathBuf {
-        self.folder.join(format!("{server}.cuts"))
+    pub(super) fn cuts_path(&self, server: &str) -> PathBuf {
+        self.dir.join(format!("{server}.cuts"))
     }
 
     /// The main process's control socket.
-    pub(super) fn socket(&self) -> PathBuf {
-        self.folder.join("lab.sock")
+    pub(super) fn socket_path(&self) -> PathBuf {
+        self.dir.join("lab.sock")
     }
 
     /// Whether a server's guard runs.
@@ -131,17 +131,21 @@ impl Lab {
     }
 
     /// Validates a server name; the error suggests the closest one.
-    pub(super) fn server(&self, name: &str) -> Result<String, LabError> {
-        known("server", name, SERVERS)
+    pub(super) fn validate_server(&self, name: &str) -> Result<String, LabError> {
+        validate_name("server", name, SERVERS)
     }
 }
 
 /// Validates a network name; the error suggests the closest one.
-pub(super) fn network(name: &str) -> Result<String, LabError> {
-    known("network", name, NETWORKS.map(|(network, _)| network))
+pub(super) fn validate_network(name: &str) -> Result<String, LabError> {
+    validate_name("network", name, NETWORKS.map(|(network, _)| network))
 }
 
-fn known<const N: usize>(kind: &'static str, name: &str, names: [&str; N]) -> Result<String, LabError> {
+fn validate_name<const N: usize>(
+    kind: &'static str,
+    name: &str,
+    names: [&str; N],
+) -> Result<String, LabError> {
     if names.contains(&name) {
         return Ok(name.to_owned());
     }
@@ -159,25 +163,25 @@ mod tests {
 
     #[test]
     fn a_wrong_name_is_answered_with_the_right_one() {
-        assert_eq!(network("public").unwrap(), "public");
-        assert!(network("pubic").unwrap_err().to_string().contains("did you mean public?"));
-        let error = known("server", "zorro", SERVERS).unwrap_err().to_string();
+        assert_eq!(validate_network("public").unwrap(), "public");
+        assert!(validate_network("pubic").unwrap_err().to_string().contains("did you mean public?"));
+        let error = validate_name("server", "zorro", SERVERS).unwrap_err().to_string();
         assert_eq!(error, "the lab has no server \"zorro\"; there are kiki, lala, mimi");
     }
 
     #[test]
     fn saved_state_is_loaded() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(Lab::load(folder.path()).unwrap().is_none());
+        let dir = tempfile::tempdir().unwrap();
+        assert!(Lab::load(dir.path()).unwrap().is_none());
         let process = ProcessId { pid: 7, start_time: 9 };
         let place = LabAddresses { octet: 77, port: 29001, service_port: 8080 };
         let power = ServerPower { guard: Some(process), since: WallTime(5) };
         let servers = BTreeMap::from([("kiki".to_owned(), power)]);
         let state = LabState { process, began: WallTime(3), place, keep: true, kept: false, servers };
-        let lab = Lab { folder: folder.path().to_owned(), state };
+        let lab = Lab { dir: dir.path().to_owned(), state };
         lab.save().unwrap();
-        assert_eq!(Lab::load(folder.path()).unwrap().unwrap().state, lab.state);
-        assert_eq!(place.service().to_string(), "127.77.2.100:8080");
+        assert_eq!(Lab::load(dir.path()).unwrap().unwrap().state, lab.state);
+        assert_eq!(place.service_address().to_string(), "127.77.2.100:8080");
         assert_eq!(place.address(1, 2).to_string(), "127.77.1.3");
     }
 }

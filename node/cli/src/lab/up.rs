@@ -23,7 +23,7 @@ use super::{
     control::{self, Request, Response},
     directory::{self, Lock},
     error::LabError,
-    form::{self, GuardEnded, step},
+    form::{self, GuardEnded, report_step},
     power,
     screen::{self, Screen},
     service::{self, Service},
@@ -37,22 +37,22 @@ const REDRAW: Duration = Duration::from_millis(100);
 const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
 /// Runs a lab until it is stopped.
-pub(super) fn run(folder: &Path, keep: bool, screen: &mut Screen, hints: &Hints) -> Result<(), LabError> {
+pub(super) fn run(dir: &Path, keep: bool, screen: &mut Screen, hints: &Hints) -> Result<(), LabError> {
     let began = Instant::now();
-    let (_lock, _reservation, mut lab) = open(folder, keep)?;
+    let (_lock, _reservation, mut lab) = open(dir, keep)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(LabError::io("starting the runtime"))?;
-    let ended = runtime.block_on(live(&mut lab, screen, hints, began));
+    let ended = runtime.block_on(form_and_serve(&mut lab, screen, hints, began));
     runtime.shutdown_background();
-    screen.end_live();
+    screen.clear_status_line();
     // Before the lock is released, so that a waiting subcommand finds nothing of this lab.
-    let down = take_down(&mut lab, keep);
+    let down = tear_down(&mut lab, keep);
     let why = ended?;
     down?;
-    let place = folder.display();
-    let rest = if keep { format!("{place} is kept") } else { format!("{place} is removed") };
+    let path = dir.display();
+    let rest = if keep { format!("{path} is kept") } else { format!("{path} is removed") };
     screen.event(&json!({ "event": "down", "because": why }), &format!("{why}: everything is down, {rest}"));
     Ok(())
 }
@@ -67,11 +67,11 @@ pub(super) struct Hints {
 }
 
 /// Prepares the directory for a new lab.
-fn open(folder: &Path, keep: bool) -> Result<(Lock, Reservation, Lab), LabError> {
-    directory::make(folder)?;
-    let taken = |what| LabError::Taken { what, place: folder.to_owned() };
-    let lock = Lock::make(folder)?.ok_or_else(|| taken("a lab is already running"))?;
-    if let Some(before) = Lab::load(folder)? {
+fn open(dir: &Path, keep: bool) -> Result<(Lock, Reservation, Lab), LabError> {
+    directory::prepare(dir)?;
+    let taken = |what| LabError::Taken { what, place: dir.to_owned() };
+    let lock = Lock::create(dir)?.ok_or_else(|| taken("a lab is already running"))?;
+    if let Some(before) = Lab::load(dir)? {
         if before.state.kept {
             return Err(taken("a lab was kept"));
         }
@@ -82,34 +82,34 @@ fn open(folder: &Path, keep: bool) -> Result<(Lock, Reservation, Lab), LabError>
         for server in SERVERS {
             power::off(&before, server)?;
         }
-        directory::remove(folder)?;
-        return open(folder, keep);
+        directory::remove(dir)?;
+        return open(dir, keep);
     }
     let process = i32::try_from(std::process::id()).ok().and_then(ProcessId::of);
     let process =
         process.ok_or_else(|| LabError::io("reading /proc")(io::Error::from(io::ErrorKind::NotFound)))?;
     let prepared = addresses::reserve().and_then(|reservation| {
-        let place = reservation.place;
+        let place = reservation.addresses;
         let servers = Default::default();
         let state = LabState { process, began: wall_now(), place, keep, kept: false, servers };
-        let lab = Lab { folder: folder.to_owned(), state };
+        let lab = Lab { dir: dir.to_owned(), state };
         lab.save()?;
-        let config = addresses::configuration(place, &power::program()?);
-        std::fs::write(folder.join("cluster.toml"), config)
+        let config = addresses::configuration(place, &power::executable()?);
+        std::fs::write(dir.join("cluster.toml"), config)
             .map_err(LabError::io("writing the configuration"))?;
         Ok((reservation, lab))
     });
     match prepared {
         Ok((reservation, lab)) => Ok((lock, reservation, lab)),
         Err(error) => {
-            directory::remove(folder)?;
+            directory::remove(dir)?;
             Err(error)
         }
     }
 }
 
 /// Powers all servers off in parallel, then removes or keeps the directory.
-pub(super) fn take_down(lab: &mut Lab, keep: bool) -> Result<(), LabError> {
+pub(super) fn tear_down(lab: &mut Lab, keep: bool) -> Result<(), LabError> {
     let ended: Vec<Result<(), LabError>> = std::thread::scope(|scope| {
         let lab = &*lab;
         let ending = SERVERS.map(|server| scope.spawn(move || power::off(lab, server)));
@@ -120,14 +120,14 @@ pub(super) fn take_down(lab: &mut Lab, keep: bool) -> Result<(), LabError> {
         power.guard = None;
     }
     if !keep {
-        return directory::remove(&lab.folder);
+        return directory::remove(&lab.dir);
     }
     lab.state.kept = true;
     lab.save()
 }
 
 /// Forms the cluster and serves requests until a signal arrives; returns the reason for exiting.
-async fn live(
+async fn form_and_serve(
     lab: &mut Lab,
     screen: &mut Screen,
     hints: &Hints,
@@ -136,13 +136,13 @@ async fn live(
     // Install the handlers before the first server starts, so that no signal skips the cleanup.
     let mut signals = Signals::new().map_err(LabError::io("signals"))?;
     let (ends, mut ended) = mpsc::unbounded_channel();
-    introduce(lab, screen);
+    print_intro(lab, screen);
     tokio::select! {
         why = signals.next() => return Ok(why),
         formed = form::form(lab, &ends, screen) => formed?,
     }
     let (seen, mut changes) =
-        service::watch(lab.state.place.service()).map_err(LabError::io("starting a thread"))?;
+        service::watch(lab.state.place.service_address()).map_err(LabError::io("starting a thread"))?;
     let first = tokio::select! {
         why = signals.next() => return Ok(why),
         first = tokio::time::timeout(SERVES_WITHIN, changes.recv()) => first,
@@ -151,27 +151,32 @@ async fn live(
         return Err(LabError::Step {
             step: "the demonstration service".to_owned(),
             why: format!("no answer within {} s", SERVES_WITHIN.as_secs()),
-            log: lab.log(SERVERS[0]),
+            log: lab.log_path(SERVERS[0]),
         });
     };
-    step(screen, "serves", &format!("http://{}/ from {server}", lab.state.place.service()), began);
-    let requests = UnixListener::bind(lab.socket()).map_err(LabError::io("the lab's socket"))?;
-    suggest(lab, screen, hints, &server);
+    report_step(
+        screen,
+        "serves",
+        &format!("http://{}/ from {server}", lab.state.place.service_address()),
+        began,
+    );
+    let requests = UnixListener::bind(lab.socket_path()).map_err(LabError::io("the lab's socket"))?;
+    print_hints(lab, screen, hints, &server);
 
     let mut redraw = tokio::time::interval(REDRAW);
     loop {
         tokio::select! {
             why = signals.next() => return Ok(why),
             Some((at, change)) = changes.recv() => {
-                let text = screen::change(at, &change, screen.color());
+                let text = screen::format_change(at, &change, screen.color());
                 screen.event(&ServiceEvent { at, change }, &text);
             }
-            Some(guard) = ended.recv() => tell_end(lab, screen, &guard)?,
+            Some(guard) = ended.recv() => report_guard_exit(lab, screen, &guard)?,
             Ok((stream, _)) = requests.accept() => serve(lab, screen, stream, &seen, &ends).await,
             _ = redraw.tick() => {}
         }
-        let line = screen::service(&seen.borrow(), wall_now(), screen.color());
-        screen.live(line);
+        let line = screen::format_service(&seen.borrow(), wall_now(), screen.color());
+        screen.set_status_line(line);
     }
 }
 
@@ -219,7 +224,7 @@ async fn serve(
     seen: &watch::Receiver<Service>,
     ends: &mpsc::UnboundedSender<GuardEnded>,
 ) {
-    let Some(request) = control::hear(&mut stream).await else { return };
+    let Some(request) = control::read_request(&mut stream).await else { return };
     let response = if request == Request::Service {
         Response::Service(seen.borrow().clone())
     } else {
@@ -227,7 +232,7 @@ async fn serve(
         // This may block: the service is measured from another thread.
         match control::perform(lab, &request, ends) {
             Ok(done) => {
-                let stamp = Style::Dim.paint(&screen::clock(at), screen.color());
+                let stamp = Style::Dim.paint(&screen::format_time(at), screen.color());
                 let text = format!("{stamp}  {}", Style::Bold.paint(&done.text, screen.color()));
                 screen.event(&done.event, &text);
                 Response::Done { event: done.event, text: done.text }
@@ -235,13 +240,13 @@ async fn serve(
             Err(error) => error.into(),
         }
     };
-    control::answer(&mut stream, &response).await;
+    control::write_response(&mut stream, &response).await;
 }
 
 /// Reports a guard's exit, unless the lab killed it.
-fn tell_end(lab: &mut Lab, screen: &mut Screen, ended: &GuardEnded) -> Result<(), LabError> {
-    let GuardEnded { server, pid, how, in_order } = ended;
-    let log = lab.log(server);
+fn report_guard_exit(lab: &mut Lab, screen: &mut Screen, ended: &GuardEnded) -> Result<(), LabError> {
+    let GuardEnded { server, pid, exit_status: how, clean_exit: in_order } = ended;
+    let log = lab.log_path(server);
     let Some(power) = lab.state.servers.get_mut(server) else { return Ok(()) };
     if power.guard.is_none_or(|guard| guard.pid.cast_unsigned() != *pid) {
         return Ok(());
@@ -254,36 +259,36 @@ fn tell_end(lab: &mut Lab, screen: &mut Screen, ended: &GuardEnded) -> Result<()
     } else {
         format!("the guard of {server} has exited ({how}); its log is {}", log.display())
     };
-    let stamp = Style::Dim.paint(&screen::clock(at), screen.color());
+    let stamp = Style::Dim.paint(&screen::format_time(at), screen.color());
     let value =
         json!({ "at": at, "event": "guard_ended", "server": server, "how": how, "in_order": in_order });
     screen.event(&value, &format!("{stamp}  {text}"));
     Ok(())
 }
 
-fn introduce(lab: &Lab, screen: &mut Screen) {
-    let place = lab.state.place;
+fn print_intro(lab: &Lab, screen: &mut Screen) {
+    let addresses = lab.state.place;
     let text = format!(
         "A Tasuki lab in {}: {} on 127.{octet}.1.1-3 (interconnect) and 127.{octet}.2.1-3 (public)",
-        lab.folder.display(),
+        lab.dir.display(),
         SERVERS.join(", "),
-        octet = place.octet,
+        octet = addresses.octet,
     );
-    let value = json!({ "event": "begins", "folder": lab.folder, "place": place, "servers": SERVERS });
+    let value = json!({ "event": "begins", "folder": lab.dir, "place": addresses, "servers": SERVERS });
     screen.event(&value, &text);
 }
 
-fn suggest(lab: &Lab, screen: &mut Screen, hints: &Hints, server: &str) {
-    let Hints { program, lab: word } = hints;
+fn print_hints(lab: &Lab, screen: &mut Screen, hints: &Hints, server: &str) {
+    let Hints { program, lab: lab_command } = hints;
     let other = SERVERS.iter().find(|name| **name != server).unwrap_or(&SERVERS[0]);
-    let data = lab.data(other);
+    let data = lab.data_dir(other);
     let verbs = [
-        (format!("{word} kill {server}"), "power off the active server"),
-        (format!("{word} start {server}"), "... and power it on again"),
-        (format!("{word} cut {server}"), "cut its links (only one: cut NAME public)"),
-        (format!("{word} heal"), "... and restore them"),
-        (format!("{word} status"), "show the cluster's status"),
-        (format!("{word} down"), "take everything down; Ctrl-C here does the same"),
+        (format!("{lab_command} kill {server}"), "power off the active server"),
+        (format!("{lab_command} start {server}"), "... and power it on again"),
+        (format!("{lab_command} cut {server}"), "cut its links (only one: cut NAME public)"),
+        (format!("{lab_command} heal"), "... and restore them"),
+        (format!("{lab_command} status"), "show the cluster's status"),
+        (format!("{lab_command} down"), "take everything down; Ctrl-C here does the same"),
     ];
     let width = verbs.iter().map(|(verb, _)| verb.len()).max().unwrap_or(0);
     let mut text = "\nType next, in another terminal:\n".to_owned();

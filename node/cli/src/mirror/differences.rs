@@ -7,18 +7,18 @@ use tasuki_render::mirror::bytes;
 const FILES: usize = 100;
 
 /// Renders one paragraph per replica.
-pub(super) fn text(parts: &[Difference]) -> String {
+pub(super) fn render(parts: &[Difference]) -> String {
     if parts.is_empty() {
         return "no known differences between the replicas".to_owned();
     }
-    parts.iter().map(one).collect::<Vec<_>>().join("\n")
+    parts.iter().map(render_difference).collect::<Vec<_>>().join("\n")
 }
 
-fn one(part: &Difference) -> String {
-    let Some(lacks) = &part.lacks else { return format!("{}: {}", part.server, part.note) };
-    let places = if part.places_in_all == 1 { "range" } else { "ranges" };
+fn render_difference(part: &Difference) -> String {
+    let Some(target) = &part.lacks else { return format!("{}: {}", part.server, part.note) };
+    let ranges = if part.places_in_all == 1 { "range" } else { "ranges" };
     let mut text = format!(
-        "{} has {} in {} {places} that {lacks} may lack",
+        "{} has {} in {} {ranges} that {target} may lack",
         part.server,
         bytes(part.bytes),
         part.places_in_all,
@@ -58,9 +58,9 @@ mod tests {
         };
         let lala = Difference::unknown("lala".into(), "it is off".into());
         assert_eq!(
-            text(&[kiki, lala]),
+            render(&[kiki, lala]),
             "kiki has 8.0 KiB in 1 range that lala may lack\n  1 file (ext4)\n    /a\nlala: it is off"
         );
-        assert!(text(&[]).contains("no known differences"));
+        assert!(render(&[]).contains("no known differences"));
     }
 }

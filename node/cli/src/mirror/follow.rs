@@ -47,7 +47,7 @@ impl VolumeBaseline {
 
     /// Whether a replica that is up to date now was not before, or was excluded in between, which started a
     /// new data generation.
-    fn was_other(&self, now: &VolumeStatus, copy: &ServerName) -> bool {
+    fn was_outdated(&self, now: &VolumeStatus, copy: &ServerName) -> bool {
         let Self(before) = self;
         before.as_ref().is_some_and(|before| {
             !before.good.contains(copy) || now.generation > before.generation && now.good.contains(copy)
@@ -75,11 +75,11 @@ pub(super) async fn rebuild(
     // An up-to-date replica stays so until the first block is copied, so it counts as done only after it was
     // seen resyncing.
     let mut moved: Vec<ServerName> = Vec::new();
-    let look = |status: &VolumeStatus| rebuilt(status, &before, &copies, &mut moved);
-    watch(context, client, volume, wait, look).await
+    let check = |status: &VolumeStatus| check_rebuild(status, &before, &copies, &mut moved);
+    watch(context, client, volume, wait, check).await
 }
 
-fn rebuilt(
+fn check_rebuild(
     status: &VolumeStatus,
     before: &VolumeBaseline,
     copies: &[ServerName],
@@ -97,15 +97,15 @@ fn rebuilt(
                 moved.push(copy.server.clone());
             }
             let rests = if copy.link == LinkState::Paused { " (paused)" } else { "" };
-            let far = copy.progress.as_ref().map(tables::progress).unwrap_or_default();
+            let far = copy.progress.as_ref().map(tables::progress_bar).unwrap_or_default();
             return Step::Underway(format!("{} to {}{rests} {far}", status.name, copy.server));
         }
         match here.disk {
             DiskState::Failed | DiskState::Diskless => {
                 return Step::Failed(format!("the replica on {} is {}", copy.server, here.disk));
             }
-            DiskState::UpToDate if moved.contains(&copy.server) || before.was_other(status, &copy.server) => {
-            }
+            DiskState::UpToDate
+                if moved.contains(&copy.server) || before.was_outdated(status, &copy.server) => {}
             _ => waiting = true,
         }
     }
@@ -114,7 +114,7 @@ fn rebuilt(
 
 /// Waits until a requested resync has visibly started, so that a later wait for its end does not return
 /// early.
-pub(super) async fn begun(
+pub(super) async fn wait_until_started(
     client: &Client,
     volume: &VolumeName,
     before: &VolumeBaseline,
@@ -126,7 +126,7 @@ pub(super) async fn begun(
             status.copies.iter().any(|copy| {
                 copy.progress.is_some()
                     || !status.good.contains(&copy.server)
-                    || before.was_other(status, &copy.server)
+                    || before.was_outdated(status, &copy.server)
             })
         });
         if has_begun {
@@ -138,7 +138,7 @@ pub(super) async fn begun(
 }
 
 /// Waits until every replica is up to date, regardless of who started the resync.
-pub(super) async fn until_good(
+pub(super) async fn wait_until_up_to_date(
     context: &Context,
     client: &Client,
     volume: &VolumeName,
@@ -146,10 +146,12 @@ pub(super) async fn until_good(
 ) -> Result<ExitCode, AppError> {
     // Fail at once for an unknown disk.
     client.mirror_status(Some(volume.clone())).await?;
-    let look = |status: &VolumeStatus| {
+    let check = |status: &VolumeStatus| {
         let progress = status.copies.iter().find_map(|copy| Some((&copy.server, copy.progress.as_ref()?)));
         match progress {
-            Some((server, far)) => Step::Underway(format!("{volume} to {server} {}", tables::progress(far))),
+            Some((server, far)) => {
+                Step::Underway(format!("{volume} to {server} {}", tables::progress_bar(far)))
+            }
             // Check the colour: a replica whose server was lost may still be recorded as up to date.
             None if status.copies.iter().all(|copy| copy.colour == Colour::Green) => {
                 Step::Done(format!("every replica of {volume} is up to date"))
@@ -157,7 +159,7 @@ pub(super) async fn until_good(
             None => Step::Idle,
         }
     };
-    watch(context, client, volume, wait, look).await
+    watch(context, client, volume, wait, check).await
 }
 
 /// Waits for the result of a verification.
@@ -176,24 +178,24 @@ pub(super) async fn verify(
             .show(&ordered, |one| format!("{} is being verified by {}", one.volume, one.done.server))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let look = |status: &VolumeStatus| {
+    let check = |status: &VolumeStatus| {
         let here =
             status.copies.iter().find(|copy| copy.server == server).and_then(|copy| copy.here.as_ref());
         match here {
-            Some(LocalReplica { verified: Some(verified), .. }) => judged(verified),
+            Some(LocalReplica { verified: Some(verified), .. }) => verify_outcome(verified),
             Some(here) => {
                 let progress = here.peers.iter().find_map(|peer| peer.progress.as_ref());
                 progress.map_or(Step::Idle, |far| {
-                    Step::Underway(format!("{} {}", status.name, tables::progress(far)))
+                    Step::Underway(format!("{} {}", status.name, tables::progress_bar(far)))
                 })
             }
             None => Step::Failed(format!("{server} does not answer")),
         }
     };
-    watch(context, client, volume, wait, look).await
+    watch(context, client, volume, wait, check).await
 }
 
-fn judged(verified: &VerifyResult) -> Step {
+fn verify_outcome(verified: &VerifyResult) -> Step {
     let verdict = tables::verdict(verified);
     let sound = verified.problem.is_empty() && (verified.different.is_empty() || verified.repaired);
     if sound { Step::Done(verdict) } else { Step::Failed(verdict) }
@@ -204,7 +206,7 @@ async fn watch(
     client: &Client,
     volume: &VolumeName,
     wait: WaitOptions,
-    mut look: impl FnMut(&VolumeStatus) -> Step,
+    mut check: impl FnMut(&VolumeStatus) -> Step,
 ) -> Result<ExitCode, AppError> {
     let mut line = ProgressLine::new(context.out.json);
     let following = async {
@@ -218,7 +220,7 @@ async fn watch(
                 found => found?,
             };
             if let Some(status) = found.into_iter().next() {
-                match look(&status) {
+                match check(&status) {
                     Step::Done(text) => return Ok((status, text)),
                     Step::Failed(why) => return Err(AppError::Failed(why)),
                     Step::Underway(text) => {
@@ -265,10 +267,10 @@ mod tests {
     #[test]
     fn unrepaired_differences_are_a_failure() {
         let clean = VerifyResult { compared: 4096, ..VerifyResult::default() };
-        assert!(matches!(judged(&clean), Step::Done(_)));
+        assert!(matches!(verify_outcome(&clean), Step::Done(_)));
         let differs = VerifyResult { different: vec![(0, 4096)], ..clean.clone() };
-        assert!(matches!(judged(&differs), Step::Failed(_)));
-        assert!(matches!(judged(&VerifyResult { repaired: true, ..differs }), Step::Done(_)));
-        assert!(matches!(judged(&VerifyResult { problem: "cut".into(), ..clean }), Step::Failed(_)));
+        assert!(matches!(verify_outcome(&differs), Step::Failed(_)));
+        assert!(matches!(verify_outcome(&VerifyResult { repaired: true, ..differs }), Step::Done(_)));
+        assert!(matches!(verify_outcome(&VerifyResult { problem: "cut".into(), ..clean }), Step::Failed(_)));
     }
 }

@@ -75,10 +75,10 @@ fn row(volume: &VolumeStatus, copy: &CopyStatus) -> Vec<Cell> {
         role.into(),
         disk,
         if copy.here.is_some() { copy.link.to_string() } else { String::new() }.into(),
-        colour(copy.colour),
+        colour_cell(copy.colour),
         copy.dirty.filter(|dirty| *dirty > 0).map(bytes).unwrap_or_default().into(),
         copy.progress.as_ref().map(percent).unwrap_or_default().into(),
-        copy.progress.as_ref().and_then(left).unwrap_or_default().into(),
+        copy.progress.as_ref().and_then(time_left).unwrap_or_default().into(),
         note.into(),
     ]
 }
@@ -91,14 +91,14 @@ fn style_of(disk: DiskState) -> Style {
     }
 }
 
-fn colour(colour: Colour) -> Cell {
-    let style = match colour {
+fn colour_cell(colour_cell: Colour) -> Cell {
+    let style = match colour_cell {
         Colour::Green => Style::Good,
         Colour::Yellow => Style::Warn,
         Colour::Red => Style::Bad,
         Colour::Grey => Style::Plain,
     };
-    Cell::new(colour.to_string(), style)
+    Cell::new(colour_cell.to_string(), style)
 }
 
 /// Renders all details of one disk.
@@ -156,7 +156,7 @@ fn copy_detail(copy: &CopyStatus, color: bool) -> String {
     line("metadata", copy.metadata.display().to_string());
     line("silent", copy.silent.clone());
     line("out of sync", copy.dirty.filter(|dirty| *dirty > 0).map(bytes).unwrap_or_default());
-    line("progress", copy.progress.as_ref().map(progress).unwrap_or_default());
+    line("progress", copy.progress.as_ref().map(progress_bar).unwrap_or_default());
     let Some(here) = &copy.here else { return text };
     line("role", here.role.to_string());
     line("disk", style_of(here.disk).paint(&here.disk.to_string(), color));
@@ -203,7 +203,7 @@ fn percent(progress: &ProgressView) -> String {
     format!("{} %", done.checked_div(u128::from(progress.total)).unwrap_or(100))
 }
 
-fn left(progress: &ProgressView) -> Option<String> {
+fn time_left(progress: &ProgressView) -> Option<String> {
     let seconds = progress.remaining_ms?.div_ceil(1000);
     Some(match seconds {
         0..=99 => format!("{seconds} s"),
@@ -214,18 +214,19 @@ fn left(progress: &ProgressView) -> Option<String> {
 
 /// Formats progress, with a bar.
 #[must_use]
-pub(super) fn progress(progress: &ProgressView) -> String {
-    let parts = u128::from(progress.done) * 20;
-    let parts =
-        usize::try_from(parts.checked_div(u128::from(progress.total)).unwrap_or(20)).unwrap_or(20).min(20);
+pub(super) fn progress_bar(progress_bar: &ProgressView) -> String {
+    let parts = u128::from(progress_bar.done) * 20;
+    let parts = usize::try_from(parts.checked_div(u128::from(progress_bar.total)).unwrap_or(20))
+        .unwrap_or(20)
+        .min(20);
     let bar = format!("[{}{}]", "#".repeat(parts), ".".repeat(20 - parts));
-    let left = left(progress).map(|left| format!(", {left} left")).unwrap_or_default();
+    let left = time_left(progress_bar).map(|left| format!(", {left} left")).unwrap_or_default();
     format!(
         "{bar} {}, {} of {}, {} a second{left}",
-        percent(progress),
-        bytes(progress.done),
-        bytes(progress.total),
-        bytes(progress.rate)
+        percent(progress_bar),
+        bytes(progress_bar.done),
+        bytes(progress_bar.total),
+        bytes(progress_bar.rate)
     )
 }
 
@@ -247,11 +248,14 @@ mod tests {
             assert_eq!(bytes(number), text);
         }
         let half = ProgressView { total: 200, done: 100, sent: 50, rate: 10, remaining_ms: Some(10_001) };
-        assert_eq!(progress(&half), "[##########..........] 50 %, 100 B of 200 B, 10 B a second, 11 s left");
-        let none = ProgressView::default();
-        assert_eq!(progress(&none), "[####################] 100 %, 0 B of 0 B, 0 B a second");
         assert_eq!(
-            left(&ProgressView { remaining_ms: Some(7_260_000), ..none }).as_deref(),
+            progress_bar(&half),
+            "[##########..........] 50 %, 100 B of 200 B, 10 B a second, 11 s left"
+        );
+        let none = ProgressView::default();
+        assert_eq!(progress_bar(&none), "[####################] 100 %, 0 B of 0 B, 0 B a second");
+        assert_eq!(
+            time_left(&ProgressView { remaining_ms: Some(7_260_000), ..none }).as_deref(),
             Some("2 h 1 min")
         );
     }

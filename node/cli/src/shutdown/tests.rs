@@ -8,7 +8,7 @@ use super::*;
 
 fn before(who: ShutdownTarget, guard: Option<ProcessId>) -> ShutdownWatch {
     let incarnations = ["kiki", "lala"].map(|name| (ServerName::from(name), Incarnation(3)));
-    ShutdownWatch { who, incarnations: incarnations.into(), here: "kiki".into(), guard }
+    ShutdownWatch { target: who, incarnations: incarnations.into(), queried_server: "kiki".into(), guard }
 }
 
 fn server(name: &str, state: &str, incarnation: u64, silent: bool) -> Value {
@@ -45,24 +45,28 @@ fn underway(progress: Progress) -> String {
 #[test]
 fn one_server_has_stopped_when_it_is_down_and_silent_or_a_new_one() {
     let kiki = before(ShutdownTarget::Server("kiki".into()), None);
-    let says = |server, web| kiki.progress(&seen("running", server, web));
-    let stopping = says(server("kiki", "leaving", 3, false), Some(("kiki", "offline_pending")));
+    let progress = |server, web| kiki.progress(&seen("running", server, web));
+    let stopping = progress(server("kiki", "leaving", 3, false), Some(("kiki", "offline_pending")));
     assert_eq!(underway(stopping), "kiki is stopping, waiting for web");
-    let stuck = says(server("kiki", "leaving", 3, false), Some(("kiki", "offline_failure")));
+    let stuck = progress(server("kiki", "leaving", 3, false), Some(("kiki", "offline_failure")));
     assert_eq!(underway(stuck), "kiki is stopping, waiting for web (its db does not stop)");
-    let elsewhere = says(server("kiki", "down", 3, false), Some(("lala", "online")));
+    let elsewhere = progress(server("kiki", "down", 3, false), Some(("lala", "online")));
     assert_eq!(underway(elsewhere), "kiki is stopping, waiting for the node to exit");
-    assert_eq!(says(server("kiki", "down", 3, true), None), Progress::Left);
-    assert_eq!(says(server("kiki", "up", 4, false), None), Progress::Left, "somebody has started it again");
+    assert_eq!(progress(server("kiki", "down", 3, true), None), Progress::Left);
+    assert_eq!(
+        progress(server("kiki", "up", 4, false), None),
+        Progress::Left,
+        "somebody has started it again"
+    );
 }
 
 #[test]
 fn a_cluster_stops_as_a_whole_and_can_be_called_back() {
     let all = before(ShutdownTarget::Cluster, None);
-    let says = |mode, kiki, web| all.progress(&seen(mode, kiki, web));
-    let stopping = says("stopping", server("kiki", "up", 3, false), Some(("lala", "offline_pending")));
+    let progress = |mode, kiki, web| all.progress(&seen(mode, kiki, web));
+    let stopping = progress("stopping", server("kiki", "up", 3, false), Some(("lala", "offline_pending")));
     assert_eq!(underway(stopping), "the cluster is stopping, waiting for web");
-    assert_eq!(says("running", server("kiki", "up", 3, false), None), Progress::CalledOff);
+    assert_eq!(progress("running", server("kiki", "up", 3, false), None), Progress::CalledOff);
 }
 
 #[test]
@@ -71,13 +75,13 @@ fn a_node_that_does_not_answer_has_left_when_its_guard_has_ended() {
     let gone = ProcessId { start_time: me.start_time + 1, ..me };
     let long = Duration::from_secs(60);
     let kiki = |guard| before(ShutdownTarget::Server("kiki".into()), guard);
-    assert!(!kiki(Some(me)).is_over(long, false), "it stops what is left");
-    assert!(kiki(Some(gone)).is_over(Duration::ZERO, true));
+    assert!(!kiki(Some(me)).has_exited(long, false), "it stops what is left");
+    assert!(kiki(Some(gone)).has_exited(Duration::ZERO, true));
     // A remote client can query only the node.
-    assert!(!kiki(None).is_over(long, true), "it crashed, or cannot be reached");
-    assert!(!kiki(None).is_over(Duration::ZERO, false) && kiki(None).is_over(long, false));
+    assert!(!kiki(None).has_exited(long, true), "it crashed, or cannot be reached");
+    assert!(!kiki(None).has_exited(Duration::ZERO, false) && kiki(None).has_exited(long, false));
     assert!(
-        !before(ShutdownTarget::Server("lala".into()), None).is_over(long, false),
+        !before(ShutdownTarget::Server("lala".into()), None).has_exited(long, false),
         "another one has ended"
     );
 }

@@ -30,9 +30,9 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
             let Some(address) = address else { continue };
             let label = format!("server {name} (network {})", network.get_ref());
             claim(reading, &mut users, address, label, None);
-            let known = draft.networks.iter().find(|n| named(n, network.get_ref()));
+            let known = draft.networks.iter().find(|n| is_named(n, network.get_ref()));
             if let Some(subnet) = known.and_then(|network| network.subnet) {
-                inside(reading, address, subnet, network.get_ref());
+                check_in_subnet(reading, address, subnet, network.get_ref());
             }
         }
     }
@@ -41,8 +41,8 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
         let name = label(resource.name.as_ref());
         for address in floating_addresses(floating) {
             claim(reading, &mut users, address, format!("floating address {name}"), Some(number));
-            if same_family(reading, floating, address) {
-                in_public_network(reading, draft, address);
+            if check_same_family(reading, floating, address) {
+                check_in_public_network(reading, draft, address);
             }
         }
     }
@@ -53,7 +53,7 @@ fn floating_addresses(floating: &FloatingIpDraft) -> impl Iterator<Item = &Spann
     floating.address.iter().chain(single)
 }
 
-fn named(network: &NetworkDraft, name: &str) -> bool {
+fn is_named(network: &NetworkDraft, name: &str) -> bool {
     network.name.as_ref().is_some_and(|own| own.get_ref() == name)
 }
 
@@ -81,13 +81,13 @@ fn claim(
     };
     let problem = reading
         .problem(Code::DuplicateAddress, &address.span(), message)
-        .found(format!("`{ip}`, first used{}", reading.source.in_line(&first.span)))
+        .found(format!("`{ip}`, first used{}", reading.source.line_suffix(&first.span)))
         .expected("a unique address")
         .remedy(remedy);
     reading.add(problem);
 }
 
-fn inside(reading: &Reading, address: &Spanned<IpAddr>, subnet: Subnet, network: &str) {
+fn check_in_subnet(reading: &Reading, address: &Spanned<IpAddr>, subnet: Subnet, network: &str) {
     let ip = *address.get_ref();
     let message = if !subnet.contains(ip) {
         format!("this address is outside network {network}")
@@ -105,7 +105,7 @@ fn inside(reading: &Reading, address: &Spanned<IpAddr>, subnet: Subnet, network:
 }
 
 /// Clients reach a floating address over a public network, and its prefix comes from there.
-fn in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<IpAddr>) {
+fn check_in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<IpAddr>) {
     let ip = *address.get_ref();
     // The address might be in a network that failed to parse.
     if draft.networks.is_empty() || draft.networks.iter().any(|network| network.subnet.is_none()) {
@@ -118,7 +118,7 @@ fn in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<IpAddr>
         .filter_map(|network| Some((network.name.as_ref()?.get_ref().as_str(), network.subnet?)))
         .collect();
     if let Some((name, subnet)) = public.iter().find(|(_, subnet)| subnet.contains(ip)) {
-        inside(reading, address, *subnet, name);
+        check_in_subnet(reading, address, *subnet, name);
         return;
     }
     let expected = if public.is_empty() {
@@ -140,7 +140,7 @@ fn in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<IpAddr>
 }
 
 /// One resource has one prefix, so all its addresses are of one family.
-fn same_family(reading: &Reading, floating: &FloatingIpDraft, address: &Spanned<IpAddr>) -> bool {
+fn check_same_family(reading: &Reading, floating: &FloatingIpDraft, address: &Spanned<IpAddr>) -> bool {
     let Some(main) = &floating.address else { return true };
     if main.get_ref().is_ipv4() == address.get_ref().is_ipv4() {
         return true;

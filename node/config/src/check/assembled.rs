@@ -25,7 +25,7 @@ pub(crate) struct ConfigSpans {
     pools: BTreeMap<String, (Span, Option<Span>)>,
     typed: typed::ValueSpans,
     /// The span of `monitors` in each `multi` monitor.
-    counted: BTreeMap<String, Span>,
+    multi_monitors: BTreeMap<String, Span>,
     voting_witness: Option<(String, Span)>,
 }
 
@@ -54,8 +54,14 @@ impl ConfigSpans {
         let pools = pools
             .filter_map(|one| Some(pool(one.name.as_ref()?, one.min.as_ref().map(|min| min.span()))))
             .collect();
-        let (typed, counted) = (typed::places(draft), monitors::places(draft));
-        Self { dependencies, pools, typed, counted, voting_witness: witnesses::voting(draft) }
+        let (typed, counted) = (typed::value_spans(draft), monitors::multi_spans(draft));
+        Self {
+            dependencies,
+            pools,
+            typed,
+            multi_monitors: counted,
+            voting_witness: witnesses::first_voter(draft),
+        }
     }
 }
 
@@ -64,24 +70,26 @@ fn spans<T>(placed: &[WithSpan<T>]) -> Vec<Span> {
 }
 
 /// Reports errors and returns warnings.
-pub(crate) fn check(reading: &Reading, places: &ConfigSpans, config: &ClusterConfig) -> Vec<Problem> {
-    typed::check(reading, &places.typed, config);
-    monitors::check_counted(reading, &places.counted, config);
+pub(crate) fn check(reading: &Reading, spans: &ConfigSpans, config: &ClusterConfig) -> Vec<Problem> {
+    typed::check(reading, &spans.typed, config);
+    monitors::check_multi(reading, &spans.multi_monitors, config);
     for problem in pool_problems(config) {
-        pool(reading, places, &problem);
+        report_pool(reading, spans, &problem);
     }
-    let witness = places.voting_witness.as_ref();
-    let mut warnings: Vec<Problem> =
-        witness.and_then(|witness| witnesses::knows_secrets(reading, witness, config)).into_iter().collect();
+    let witness = spans.voting_witness.as_ref();
+    let mut warnings: Vec<Problem> = witness
+        .and_then(|witness| witnesses::secrets_warning(reading, witness, config))
+        .into_iter()
+        .collect();
     let mut missing = BTreeSet::new();
     for found in problems(config) {
         // The implicit dependencies of an address on its network share one span, and are reported once.
-        let place = places.dependencies.get(&found.place).map(|span| (span.start, span.end));
-        if matches!(found.fault, GraphFault::NoResource { .. }) && place.is_some_and(|at| !missing.insert(at))
+        let range = spans.dependencies.get(&found.place).map(|span| (span.start, span.end));
+        if matches!(found.fault, GraphFault::NoResource { .. }) && range.is_some_and(|at| !missing.insert(at))
         {
             continue;
         }
-        let problem = dependency(reading, places, &found);
+        let problem = dependency_problem(reading, spans, &found);
         if found.fault.is_warning() {
             warnings.push(problem);
         } else {
@@ -91,7 +99,7 @@ pub(crate) fn check(reading: &Reading, places: &ConfigSpans, config: &ClusterCon
     warnings
 }
 
-fn dependency(reading: &Reading, places: &ConfigSpans, found: &GraphProblem) -> Problem {
+fn dependency_problem(reading: &Reading, spans: &ConfigSpans, found: &GraphProblem) -> Problem {
     let code = match &found.fault {
         GraphFault::NoResource { .. } | GraphFault::NoType { .. } => Code::UnknownName,
         GraphFault::Circle { .. } => Code::DependencyCycle,
@@ -102,17 +110,17 @@ fn dependency(reading: &Reading, places: &ConfigSpans, found: &GraphProblem) -> 
         GraphFault::Disabled { .. } | GraphFault::NoneOfType { .. } => Code::NothingToWaitFor,
         GraphFault::NoReturn { .. } => Code::StaysDown,
     };
-    let span = places.dependencies.get(&found.place).cloned().unwrap_or(0..0);
+    let span = spans.dependencies.get(&found.place).cloned().unwrap_or(0..0);
     let problem = reading.problem(code, &span, found.to_string());
     problem
-        .found(written(config_word(places, found, &span), reading, &span))
+        .found(quote_entry(source_key(spans, found, &span), reading, &span))
         .expected(found.fault.expected())
         .remedy(found.fault.remedy())
 }
 
 /// The key that a dependency comes from: a dependency list, or the key of an address that implies it.
-fn config_word(places: &ConfigSpans, found: &GraphProblem, span: &Span) -> &'static str {
-    if let Some(((_, key), _)) = places.typed.iter().find(|(_, own)| *own == span) {
+fn source_key(spans: &ConfigSpans, found: &GraphProblem, span: &Span) -> &'static str {
+    if let Some(((_, key), _)) = spans.typed.iter().find(|(_, own)| *own == span) {
         return key;
     }
     match found.place.side {
@@ -121,13 +129,13 @@ fn config_word(places: &ConfigSpans, found: &GraphProblem, span: &Span) -> &'sta
     }
 }
 
-fn written(list: &str, reading: &Reading, span: &Span) -> String {
+fn quote_entry(list: &str, reading: &Reading, span: &Span) -> String {
     let text = reading.source.slice(span).unwrap_or_default().trim_matches('"');
     format!("`{text}` in `{list}`")
 }
 
-fn pool(reading: &Reading, places: &ConfigSpans, found: &PoolProblem) {
-    let Some((name, min)) = places.pools.get(found.pool.as_str()) else { return };
+fn report_pool(reading: &Reading, spans: &ConfigSpans, found: &PoolProblem) {
+    let Some((name, min)) = spans.pools.get(found.pool.as_str()) else { return };
     let span = match &found.fault {
         PoolFault::Reserved(_) => name,
         PoolFault::MinAboveMax { .. } | PoolFault::TooFew { .. } => min.as_ref().unwrap_or(name),

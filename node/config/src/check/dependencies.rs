@@ -11,7 +11,7 @@ use crate::{
 struct Node<'a> {
     name: &'a Name,
     /// Its dependencies, each with the name as written; `None` for one from the default order.
-    before: Vec<(&'a str, Option<&'a Name>)>,
+    dependencies: Vec<(&'a str, Option<&'a Name>)>,
 }
 
 /// Reports each cycle once, at the dependency that closes it.
@@ -42,7 +42,7 @@ fn nodes(group: &GroupDraft) -> BTreeMap<&str, Node<'_>> {
             let list = resource.depends_on.iter().flatten();
             list.map(|other| (other.get_ref().as_str(), Some(other))).collect()
         };
-        nodes.entry(name.get_ref().as_str()).or_insert(Node { name, before: edges });
+        nodes.entry(name.get_ref().as_str()).or_insert(Node { name, dependencies: edges });
     }
     nodes
 }
@@ -59,9 +59,9 @@ fn visit<'a>(
         return;
     }
     path.push(at);
-    for (next, written) in &node.before {
+    for (next, written) in &node.dependencies {
         match path.iter().position(|on| on == next) {
-            Some(begin) => report(reading, nodes, &path[begin..], written.unwrap_or(node.name)),
+            Some(begin) => report_cycle(reading, nodes, &path[begin..], written.unwrap_or(node.name)),
             None => visit(reading, nodes, next, path, done),
         }
     }
@@ -69,11 +69,11 @@ fn visit<'a>(
     done.push(at);
 }
 
-fn report(reading: &Reading, nodes: &BTreeMap<&str, Node<'_>>, cycle: &[&str], place: &Name) {
+fn report_cycle(reading: &Reading, nodes: &BTreeMap<&str, Node<'_>>, cycle: &[&str], edge: &Name) {
     let mut shown: Vec<String> = cycle.iter().map(|name| format!("`{name}`")).collect();
     shown.extend(shown.first().cloned());
     let by_default = cycle.iter().find(|name| {
-        nodes.get(*name).is_some_and(|node| node.before.iter().any(|(_, written)| written.is_none()))
+        nodes.get(*name).is_some_and(|node| node.dependencies.iter().any(|(_, written)| written.is_none()))
     });
     let remedy = match by_default {
         Some(name) => format!(
@@ -83,7 +83,7 @@ fn report(reading: &Reading, nodes: &BTreeMap<&str, Node<'_>>, cycle: &[&str], p
         None => "remove one of these dependencies".to_owned(),
     };
     let problem = reading
-        .problem(Code::DependencyCycle, &place.span(), "these resources form a dependency cycle")
+        .problem(Code::DependencyCycle, &edge.span(), "these resources form a dependency cycle")
         .found(shown.join(" after "))
         .expected("dependencies without a cycle")
         .remedy(remedy);

@@ -16,25 +16,25 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     for fence in &draft.fences {
         for (server, _) in &fence.ports {
             let user = format!("`ports` of fencing device {} names", label(fence.name.as_ref()));
-            servers.look_up(reading, server, &user);
+            servers.check_defined(reading, server, &user);
         }
     }
     let no_devices = draft.fences.is_empty();
     let look_up = |name: &Name, user: &str| {
         if no_devices {
-            let word = name.get_ref();
+            let device_name = name.get_ref();
             let problem = reading
                 .problem(
                     Code::UnknownName,
                     &name.span(),
-                    format!("{user} `{word}`, but there is no fencing device"),
+                    format!("{user} `{device_name}`, but there is no fencing device"),
                 )
-                .found(format!("`{word}`"))
+                .found(format!("`{device_name}`"))
                 .expected("the name of a [[fence]]")
-                .remedy(format!("add a [[fence]] with name = \"{word}\""));
+                .remedy(format!("add a [[fence]] with name = \"{device_name}\""));
             reading.add(problem);
         } else {
-            fences.look_up(reading, name, user);
+            fences.check_defined(reading, name, user);
         }
     };
     if let Some(name) = draft.cluster.as_ref().and_then(|cluster| cluster.fence.as_ref()) {
@@ -45,13 +45,13 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
         for name in server.fencing.iter().flatten() {
             look_up(name, &user);
         }
-        levels(reading, server);
+        check_levels(reading, server);
     }
-    tie_break(reading, draft);
+    check_tie_break(reading, draft);
 }
 
 /// An empty level would confirm without fencing anything, and a repeated device acts only once.
-fn levels(reading: &Reading, server: &ServerDraft) {
+fn check_levels(reading: &Reading, server: &ServerDraft) {
     let name = label(server.name.as_ref());
     if server.fencing.iter().any(Vec::is_empty) {
         let span = server.fence_span.clone().unwrap_or_else(|| server.span.clone());
@@ -65,14 +65,14 @@ fn levels(reading: &Reading, server: &ServerDraft) {
     for level in &server.fencing {
         let mut seen = BTreeSet::new();
         let Some(twice) = level.iter().find(|device| !seen.insert(device.get_ref())) else { continue };
-        let word = twice.get_ref();
+        let device_name = twice.get_ref();
         let problem = reading
             .problem(
                 Code::BadFence,
                 &twice.span(),
-                format!("a level of `fence` of server {name} names {word} twice"),
+                format!("a level of `fence` of server {name} names {device_name} twice"),
             )
-            .found(format!("`{word}` twice in one level"))
+            .found(format!("`{device_name}` twice in one level"))
             .expected("each device once in a level")
             .remedy("remove one; to retry a device, set its `retries`");
         reading.add(problem);
@@ -80,8 +80,8 @@ fn levels(reading: &Reading, server: &ServerDraft) {
 }
 
 /// R19: a device that breaks a tie must prove that the other server is powered off.
-fn tie_break(reading: &Reading, draft: &Draft) {
-    let Some(place) = breaks_tie(draft) else { return };
+fn check_tie_break(reading: &Reading, draft: &Draft) {
+    let Some(span) = fence_tie_break_span(draft) else { return };
     for server in &draft.servers {
         let named = draft.levels_of(server);
         let fence = |name: &&Name| {
@@ -98,7 +98,7 @@ fn tie_break(reading: &Reading, draft: &Draft) {
         let found = match named.first().and_then(|level| level.first()) {
             None => format!("server {name} without a fencing device"),
             Some(device) => {
-                let waits = fence(device).is_some_and(FenceDraft::only_waits);
+                let waits = fence(device).is_some_and(FenceDraft::is_watchdog);
                 let does = if waits { "only waits for a watchdog" } else { "protects only its disks" };
                 format!("server {name} with `{}`, which {does}", device.get_ref())
             }
@@ -106,7 +106,7 @@ fn tie_break(reading: &Reading, draft: &Draft) {
         let problem = reading
             .problem(
                 Code::FenceNoTieBreak,
-                &place,
+                &span,
                 format!(
                     "fencing is the tie-break, but no device can confirm that server {name} is powered off"
                 ),
@@ -121,9 +121,9 @@ fn tie_break(reading: &Reading, draft: &Draft) {
 }
 
 /// The span of the key that makes fencing the tie-break.
-fn breaks_tie(draft: &Draft) -> Option<Span> {
+fn fence_tie_break_span(draft: &Draft) -> Option<Span> {
     match draft.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) {
-        Some(word) => (*word.get_ref() == TieBreakKeyword::Fence).then(|| word.span()),
+        Some(keyword) => (*keyword.get_ref() == TieBreakKeyword::Fence).then(|| keyword.span()),
         None if draft.fence_is_tie_break() => {
             draft.cluster.as_ref().and_then(|cluster| cluster.fence.as_ref()).map(Name::span)
         }
@@ -132,7 +132,7 @@ fn breaks_tie(draft: &Draft) -> Option<Span> {
 }
 
 /// Warns of devices that no server uses.
-pub(crate) fn idle(reading: &Reading, draft: &Draft) -> Vec<Problem> {
+pub(crate) fn unused_warnings(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     let used: BTreeSet<&str> = draft
         .servers
         .iter()
@@ -141,18 +141,20 @@ pub(crate) fn idle(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     let idle = draft.fences.iter().filter_map(|fence| fence.name.as_ref());
     idle.filter(|name| !used.contains(name.get_ref().as_str()))
         .map(|name| {
-            let word = name.get_ref();
+            let device_name = name.get_ref();
             reading
-                .problem(Code::IdleFence, &name.span(), format!("fencing device {word} is not used"))
-                .found(format!("no server with `{word}` in its `fence`"))
+                .problem(Code::IdleFence, &name.span(), format!("fencing device {device_name} is not used"))
+                .found(format!("no server with `{device_name}` in its `fence`"))
                 .expected("a server that uses it")
-                .remedy(format!("add fence = \"{word}\" to the servers that it can power off, or remove it"))
+                .remedy(format!(
+                    "add fence = \"{device_name}\" to the servers that it can power off, or remove it"
+                ))
         })
         .collect()
 }
 
 impl FenceDraft {
-    fn only_waits(&self) -> bool {
+    fn is_watchdog(&self) -> bool {
         matches!(self.kind, Some(tasuki_core::config::FenceKind::Watchdog))
     }
 
@@ -174,9 +176,9 @@ impl Draft {
 
     /// Whether `fence` of `[cluster]` is the tie-break: there are two voters and no other tie-break.
     pub(crate) fn fence_is_tie_break(&self) -> bool {
-        let said = self.voting.as_ref().is_some_and(|votes| votes.tie_break.is_some());
+        let explicit = self.voting.as_ref().is_some_and(|votes| votes.tie_break.is_some());
         let short = self.cluster.as_ref().is_some_and(|cluster| cluster.fence.is_some());
-        let other = self.registers().next().is_some() || !self.voting_files().is_empty();
-        short && !said && !other && self.votes() == 2
+        let other = self.register_witnesses().next().is_some() || !self.voting_files().is_empty();
+        short && !explicit && !other && self.voter_count() == 2
     }
 }

@@ -11,7 +11,7 @@ use crate::{
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     for (_, resource) in draft.resources() {
         let Some(KindDraft::Exec(exec)) = &resource.kind else { continue };
-        if exec.config.only_configures || reading.runs_already(&exec.config.start) {
+        if exec.config.only_configures || reading.is_already_configured(&exec.config.start) {
             continue;
         }
         let Some(handover) = hands_over(&exec.config.start) else { continue };

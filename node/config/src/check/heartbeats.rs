@@ -10,15 +10,15 @@ use crate::{
 };
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
-    no_network(reading, draft);
+    check_has_network(reading, draft);
     for path in draft.heartbeats.iter().filter(|path| path.kind == Some(HeartbeatKind::Com)) {
-        line(reading, draft, path);
+        check_serial_line(reading, draft, path);
     }
-    twice(reading, draft);
+    check_duplicate_devices(reading, draft);
 }
 
 /// R21: serial lines and disks carry neither votes nor leases.
-fn no_network(reading: &Reading, draft: &Draft) {
+fn check_has_network(reading: &Reading, draft: &Draft) {
     let Some(first) = draft.heartbeats.first() else { return };
     // A path whose kind failed to parse has been reported, and might be a network.
     if draft.heartbeats.iter().any(|path| matches!(path.kind, None | Some(HeartbeatKind::Lan))) {
@@ -37,7 +37,7 @@ fn no_network(reading: &Reading, draft: &Draft) {
 }
 
 /// A serial cable has two ends.
-fn line(reading: &Reading, draft: &Draft, path: &HeartbeatDraft) {
+fn check_serial_line(reading: &Reading, draft: &Draft, path: &HeartbeatDraft) {
     let servers = draft.servers.len();
     if servers == 2 {
         return;
@@ -51,14 +51,14 @@ fn line(reading: &Reading, draft: &Draft, path: &HeartbeatDraft) {
     reading.add(problem);
 }
 
-fn twice(reading: &Reading, draft: &Draft) {
+fn check_duplicate_devices(reading: &Reading, draft: &Draft) {
     let mut seen = BTreeMap::new();
     for device in draft.heartbeats.iter().filter_map(|path| path.device.as_ref()) {
         let Some(first) = seen.insert(device.get_ref().clone(), device) else { continue };
         let shown = device.get_ref().display();
         let problem = reading
             .problem(Code::DuplicateName, &device.span(), format!("two heartbeat paths use {shown}"))
-            .found(format!("`{shown}`, and again{}", reading.source.in_line(&first.span())))
+            .found(format!("`{shown}`, and again{}", reading.source.line_suffix(&first.span())))
             .expected("a separate device for each path")
             .remedy("remove one of the two");
         reading.add(problem);

@@ -26,13 +26,13 @@ const WEB_PORT: u16 = 29003;
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let mut taken = BTreeMap::new();
     for (group, name, disk) in disks(draft) {
-        copies(reading, group, name, disk);
-        areas(reading, draft, group, name, disk, &mut taken);
-        network(reading, draft, group, name, disk);
+        check_replica_count(reading, group, name, disk);
+        check_areas(reading, draft, group, name, disk, &mut taken);
+        check_network(reading, draft, group, name, disk);
     }
-    mounts(reading, draft);
-    ports(reading, draft);
-    voting_files(reading, draft);
+    check_mounts(reading, draft);
+    check_ports(reading, draft);
+    check_voting_files(reading, draft);
 }
 
 fn disks(draft: &Draft) -> impl Iterator<Item = (&GroupDraft, &str, &MirrorDraft)> {
@@ -45,7 +45,7 @@ fn disks(draft: &Draft) -> impl Iterator<Item = (&GroupDraft, &str, &MirrorDraft
     })
 }
 
-fn copies(reading: &Reading, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
+fn check_replica_count(reading: &Reading, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
     let servers = group.servers.len();
     if servers == 0 || servers == COPIES {
         return; // without servers at all: that has been reported
@@ -72,7 +72,7 @@ struct AreaUse {
 
 type UsedAreas = BTreeMap<(String, PathBuf), AreaUse>;
 
-fn areas(
+fn check_areas(
     reading: &Reading,
     draft: &Draft,
     group: &GroupDraft,
@@ -80,46 +80,56 @@ fn areas(
     disk: &MirrorDraft,
     taken: &mut UsedAreas,
 ) {
-    per_server(reading, draft, group, name, disk);
-    let mut told: Vec<Span> = Vec::new();
+    check_per_server(reading, draft, group, name, disk);
+    let mut reported: Vec<Span> = Vec::new();
     for server in &group.servers {
         let own = disk.per_server.iter().find(|(of, _)| of.get_ref() == server.get_ref()).map(|(_, own)| own);
         let data = own.and_then(|own| own.data.as_ref()).or(disk.data.as_ref());
         let metadata = own.and_then(|own| own.metadata.as_ref()).or(disk.metadata.as_ref());
-        for (word, path) in [("data area", data), ("management area", metadata)] {
+        for (area_kind, path) in [("data area", data), ("management area", metadata)] {
             let Some(path) = path else { continue };
-            let this = format!("the {word} of {name}");
+            let this = format!("the {area_kind} of {name}");
             let key = (server.get_ref().clone(), path.get_ref().clone());
             if let Some(first) = taken.get(&key) {
-                if !told.contains(&path.span()) {
-                    told.push(path.span());
-                    twice(reading, path, &this, first, server);
+                if !reported.contains(&path.span()) {
+                    reported.push(path.span());
+                    report_shared_area(reading, path, &this, first, server);
                 }
                 continue;
             }
             let below = disk.mount.as_ref().filter(|mount| path.get_ref().starts_with(mount.get_ref()));
             if let Some(mount) = below
-                && !told.contains(&path.span())
+                && !reported.contains(&path.span())
             {
-                told.push(path.span());
-                on_itself(reading, path, &this, mount.get_ref());
+                reported.push(path.span());
+                report_area_on_own_mount(reading, path, &this, mount.get_ref());
             }
             taken.insert(key, AreaUse { what: this, span: path.span() });
         }
     }
 }
 
-fn twice(reading: &Reading, path: &Spanned<PathBuf>, this: &str, first: &AreaUse, server: &Name) {
+fn report_shared_area(
+    reading: &Reading,
+    path: &Spanned<PathBuf>,
+    this: &str,
+    first: &AreaUse,
+    server: &Name,
+) {
     let message = format!("{this} is also {} on {}", first.what, server.get_ref());
     let problem = reading
         .problem(Code::MirrorArea, &path.span(), message)
-        .found(format!("`{}`, first used{}", path.get_ref().display(), reading.source.in_line(&first.span)))
+        .found(format!(
+            "`{}`, first used{}",
+            path.get_ref().display(),
+            reading.source.line_suffix(&first.span)
+        ))
         .expected("an area that nothing else uses")
         .remedy("give each area its own partition or file; a management area needs 10 MB");
     reading.add(problem);
 }
 
-fn on_itself(reading: &Reading, path: &Spanned<PathBuf>, this: &str, mount: &Path) {
+fn report_area_on_own_mount(reading: &Reading, path: &Spanned<PathBuf>, this: &str, mount: &Path) {
     let problem = reading
         .problem(
             Code::MirrorArea,
@@ -132,42 +142,45 @@ fn on_itself(reading: &Reading, path: &Spanned<PathBuf>, this: &str, mount: &Pat
     reading.add(problem);
 }
 
-fn per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
+fn check_per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
     let servers = DefinedNames::new("server", draft.servers.iter().map(|server| server.name.as_ref()))
-        .but(draft.witnesses.iter().filter_map(|witness| witness.name.as_ref()));
+        .ignoring(draft.witnesses.iter().filter_map(|witness| witness.name.as_ref()));
     let own: Vec<&str> = group.servers.iter().map(|server| server.get_ref().as_str()).collect();
     for (server, _) in &disk.per_server {
-        servers.look_up(reading, server, &format!("`per_server` of {name} names"));
-        let word = server.get_ref().as_str();
-        if !servers.has(server) || own.contains(&word) || own.is_empty() {
+        servers.check_defined(reading, server, &format!("`per_server` of {name} names"));
+        let server_name = server.get_ref().as_str();
+        if !servers.contains(server) || own.contains(&server_name) || own.is_empty() {
             continue;
         }
-        let message = format!("`per_server` of {name} names `{word}`, which has no replica of it");
+        let message = format!("`per_server` of {name} names `{server_name}`, which has no replica of it");
         let problem = reading
             .problem(Code::UnknownName, &server.span(), message)
-            .found(format!("`{word}`"))
+            .found(format!("`{server_name}`"))
             .expected(one_of(own.iter().copied()))
-            .remedy(format!("add `{word}` to the servers of group {}, or remove it here", group.label()));
+            .remedy(format!(
+                "add `{server_name}` to the servers of group {}, or remove it here",
+                group.label()
+            ));
         reading.add(problem);
     }
 }
 
 /// The replication network must exist, and every server with a replica must have an address on it.
-fn network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
+fn check_network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
     let Some(network) = &disk.network else { return };
     let networks = DefinedNames::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
-    networks.look_up(reading, network, &format!("`network` of {name} names"));
-    if !networks.has(network) {
+    networks.check_defined(reading, network, &format!("`network` of {name} names"));
+    if !networks.contains(network) {
         return;
     }
-    let lacks = |server: &&Name| {
+    let lacks_address = |server: &&Name| {
         let own = draft.servers.iter().find(|one| {
             one.name.as_ref().is_some_and(|own| own.get_ref() == server.get_ref())
                 && !one.addresses.is_empty()
         });
         own.is_some_and(|own| own.addresses.iter().all(|(on, _)| on.get_ref() != network.get_ref()))
     };
-    let Some(server) = group.servers.iter().find(lacks) else { return };
+    let Some(server) = group.servers.iter().find(lacks_address) else { return };
     let message = format!(
         "server {} has a replica of {name}, but no address on network {}",
         server.get_ref(),
@@ -182,7 +195,7 @@ fn network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, dis
 }
 
 /// Reports two disks with one mount point and a server in common.
-fn mounts(reading: &Reading, draft: &Draft) {
+fn check_mounts(reading: &Reading, draft: &Draft) {
     let mut seen: Vec<(&GroupDraft, &str, &Spanned<PathBuf>)> = Vec::new();
     for (group, name, disk) in disks(draft) {
         let Some(mount) = &disk.mount else { continue };
@@ -200,7 +213,7 @@ fn mounts(reading: &Reading, draft: &Draft) {
                 .found(format!(
                     "`{}`, first{}",
                     mount.get_ref().display(),
-                    reading.source.in_line(&at.span())
+                    reading.source.line_suffix(&at.span())
                 ))
                 .expected("a unique mount point")
                 .remedy("change one of the two mount points");
@@ -211,7 +224,7 @@ fn mounts(reading: &Reading, draft: &Draft) {
 }
 
 /// All mirrored disks share one replication port, which nothing else may use.
-fn ports(reading: &Reading, draft: &Draft) {
+fn check_ports(reading: &Reading, draft: &Draft) {
     let Some(cluster) = &draft.cluster else { return };
     let mut used: BTreeMap<u16, String> = BTreeMap::from([
         (cluster.settings.port, "the cluster API".to_owned()),
@@ -233,7 +246,7 @@ fn ports(reading: &Reading, draft: &Draft) {
             }
             Some(_) => {}
             None => {
-                taken(reading, &used, &disk.port, name);
+                check_port_unused(reading, &used, &disk.port, name);
                 common = Some((port, name));
                 used.insert(port, "replication".to_owned());
             }
@@ -241,12 +254,12 @@ fn ports(reading: &Reading, draft: &Draft) {
     }
     for (_, name, disk) in disks(draft) {
         let Some(port) = &disk.export_port else { continue };
-        taken(reading, &used, port, name);
+        check_port_unused(reading, &used, port, name);
         used.insert(*port.get_ref(), format!("the export of {name}"));
     }
 }
 
-fn taken(reading: &Reading, used: &BTreeMap<u16, String>, port: &Spanned<u16>, name: &str) {
+fn check_port_unused(reading: &Reading, used: &BTreeMap<u16, String>, port: &Spanned<u16>, name: &str) {
     let Some(by) = used.get(port.get_ref()) else { return };
     let problem = reading
         .problem(Code::MirrorPort, &port.span(), format!("a port of {name} is already used by {by}"))
@@ -257,7 +270,7 @@ fn taken(reading: &Reading, used: &BTreeMap<u16, String>, port: &Spanned<u16>, n
 }
 
 /// R18: the replicas of a mirrored disk can diverge, so it must not hold a voting file.
-fn voting_files(reading: &Reading, draft: &Draft) {
+fn check_voting_files(reading: &Reading, draft: &Draft) {
     for file in draft.voting_files() {
         let path = file.get_ref();
         let on = disks(draft).find_map(|(_, name, disk)| {
@@ -281,7 +294,7 @@ fn voting_files(reading: &Reading, draft: &Draft) {
 }
 
 /// R34: one warning, at the first disk.
-pub(crate) fn restart(reading: &Reading, draft: &Draft) -> Option<Problem> {
+pub(crate) fn restart_warning(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let (_, name, disk) = disks(draft).next()?;
     let outlives = "a device that outlives the node process; this version has none";
     Some(

@@ -24,33 +24,34 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     for monitor in &draft.monitors {
         let name = label(monitor.name.as_ref());
         if let Some(target) = &monitor.target {
-            resources.look_up(reading, target, &format!("monitor {name} watches"));
+            resources.check_defined(reading, target, &format!("monitor {name} watches"));
             if matches!(monitor.kind, Some(MonitorKindDraft::Pid)) {
-                process_of(reading, draft, name, target);
+                check_process_target(reading, draft, name, target);
             }
         }
         if let (Some(target), Some(MonitorKindDraft::Mirror | MonitorKindDraft::MirrorLink)) =
             (&monitor.target, &monitor.kind)
         {
-            disk_of(reading, draft, name, target);
+            check_disk_target(reading, draft, name, target);
         }
         if let (Some(target), Some(MonitorKindDraft::Look(what, _))) = (&monitor.target, &monitor.kind)
             && what.name.as_str() == FLOATING_IP
             && what.text("address").is_empty()
         {
-            address_of(reading, draft, name, target);
+            check_address_target(reading, draft, name, target);
         }
-        timing(reading, monitor);
+        check_timing(reading, monitor);
         if let Some(recovery) = &monitor.recovery {
-            recovery_target(reading, draft, name, recovery);
+            check_recovery_target(reading, draft, name, recovery);
         }
     }
 }
 
 /// A `pid` monitor watches a process, so there must be one.
-fn process_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
-    let word = target.get_ref().as_str();
-    let named = |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == word);
+fn check_process_target(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
+    let target_name = target.get_ref().as_str();
+    let named =
+        |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == target_name);
     let Some(resource) = draft.resources().map(|(_, resource)| resource).find(named) else { return };
     let (why, remedy) = match &resource.kind {
         Some(KindDraft::Exec(exec)) if exec.config.wait => (
@@ -71,17 +72,18 @@ fn process_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
         .problem(
             Code::BadMonitor,
             &target.span(),
-            format!("monitor {monitor} watches a process, but {word} {why}"),
+            format!("monitor {monitor} watches a process, but {target_name} {why}"),
         )
-        .found(format!("`{word}`"))
+        .found(format!("`{target_name}`"))
         .expected("an exec resource with `wait = false`")
         .remedy(remedy);
     reading.add(problem);
 }
 
-fn disk_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
-    let word = target.get_ref().as_str();
-    let named = |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == word);
+fn check_disk_target(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
+    let target_name = target.get_ref().as_str();
+    let named =
+        |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == target_name);
     let Some(resource) = draft.resources().map(|(_, resource)| resource).find(named) else { return };
     if !matches!(resource.kind, Some(KindDraft::Exec(_) | KindDraft::FloatingIp(_) | KindDraft::Typed(_))) {
         return;
@@ -90,18 +92,19 @@ fn disk_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
         .problem(
             Code::BadMonitor,
             &target.span(),
-            format!("monitor {monitor} watches a mirrored disk, but {word} is not one"),
+            format!("monitor {monitor} watches a mirrored disk, but {target_name} is not one"),
         )
-        .found(format!("`{word}`"))
+        .found(format!("`{target_name}`"))
         .expected("a resource with type = \"mirror_disk\"")
         .remedy("set `target` to a mirrored disk, or use another monitor type");
     reading.add(problem);
 }
 
 /// Without `address`, a `floating_ip` monitor checks the address of its target.
-fn address_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
-    let word = target.get_ref().as_str();
-    let named = |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == word);
+fn check_address_target(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
+    let target_name = target.get_ref().as_str();
+    let named =
+        |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == target_name);
     let Some(resource) = draft.resources().map(|(_, resource)| resource).find(named) else { return };
     if matches!(resource.kind, None | Some(KindDraft::FloatingIp(_))) {
         return;
@@ -110,43 +113,43 @@ fn address_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
         .problem(
             Code::BadMonitor,
             &target.span(),
-            format!("monitor {monitor} checks a floating address, but {word} is not one"),
+            format!("monitor {monitor} checks a floating address, but {target_name} is not one"),
         )
-        .found(format!("`{word}`"))
+        .found(format!("`{target_name}`"))
         .expected("a resource with type = \"floating_ip\"")
         .remedy("set `target` to a floating address, or set `address`");
     reading.add(problem);
 }
 
 /// The span of `monitors` in each `multi` monitor.
-pub(crate) fn places(draft: &Draft) -> BTreeMap<String, Span> {
-    let place = |monitor: &MonitorDraft| match &monitor.kind {
-        Some(MonitorKindDraft::Look(_, places)) => {
-            Some((monitor.name.as_ref()?.get_ref().clone(), places.get("monitors")?.clone()))
+pub(crate) fn multi_spans(draft: &Draft) -> BTreeMap<String, Span> {
+    let span_of = |monitor: &MonitorDraft| match &monitor.kind {
+        Some(MonitorKindDraft::Look(_, spans)) => {
+            Some((monitor.name.as_ref()?.get_ref().clone(), spans.get("monitors")?.clone()))
         }
         _ => None,
     };
-    draft.monitors.iter().filter_map(place).collect()
+    draft.monitors.iter().filter_map(span_of).collect()
 }
 
 /// A `multi` monitor may count only monitors that exist and are not `multi` themselves. This needs the
 /// assembled configuration, because some monitors are added automatically.
-pub(crate) fn check_counted(reading: &Reading, places: &BTreeMap<String, Span>, config: &ClusterConfig) {
+pub(crate) fn check_multi(reading: &Reading, spans: &BTreeMap<String, Span>, config: &ClusterConfig) {
     let counts = |name: &MonitorName| {
         config.monitors.get(name).is_some_and(|monitor| counted(&monitor.kind).next().is_some())
     };
     let looking = config.monitors.keys().filter(|name| !counts(name)).map(MonitorName::as_str);
-    let known = DefinedNames::all("monitor with its own health check", looking);
+    let known = DefinedNames::new_complete("monitor with its own health check", looking);
     for (name, monitor) in &config.monitors {
-        let span = places.get(name.as_str()).cloned().unwrap_or(0..0);
+        let span = spans.get(name.as_str()).cloned().unwrap_or(0..0);
         for other in counted(&monitor.kind) {
             let other = Spanned::new(span.clone(), other.to_string());
-            known.look_up(reading, &other, &format!("monitor {name} counts"));
+            known.check_defined(reading, &other, &format!("monitor {name} counts"));
         }
     }
 }
 
-fn timing(reading: &Reading, monitor: &MonitorDraft) {
+fn check_timing(reading: &Reading, monitor: &MonitorDraft) {
     let name = label(monitor.name.as_ref());
     let active = *monitor.timing.get_ref() == MonitorTiming::WhileActive;
     let (message, found, remedy) = match (&monitor.kind, &monitor.target) {
@@ -173,20 +176,20 @@ fn timing(reading: &Reading, monitor: &MonitorDraft) {
     reading.add(problem);
 }
 
-fn recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &RecoveryDraft) {
-    let word = recovery.target.get_ref().as_str();
-    let is = |name: Option<&Name>| name.is_some_and(|name| name.get_ref() == word);
+fn check_recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &RecoveryDraft) {
+    let target_name = recovery.target.get_ref().as_str();
+    let is = |name: Option<&Name>| name.is_some_and(|name| name.get_ref() == target_name);
     let group = draft.groups.iter().any(|group| is(group.name.as_ref()));
     let resource = draft.resources().any(|(_, resource)| is(resource.name.as_ref()));
-    let meanings = usize::from(group) + usize::from(resource) + usize::from(word == CLUSTER);
+    let meanings = usize::from(group) + usize::from(resource) + usize::from(target_name == CLUSTER);
     if meanings > 1 {
         let problem = reading
             .problem(
                 Code::BadMonitor,
                 &recovery.target.span(),
-                format!("the recovery target `{word}` of monitor {monitor} is ambiguous"),
+                format!("the recovery target `{target_name}` of monitor {monitor} is ambiguous"),
             )
-            .found(format!("several definitions named `{word}`"))
+            .found(format!("several definitions named `{target_name}`"))
             .expected("a name that only one resource or group has, or `cluster`")
             .remedy("rename one of them");
         reading.add(problem);
@@ -196,6 +199,6 @@ fn recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &R
         let groups = draft.groups.iter().map(|group| group.name.as_ref());
         let resources = draft.resources().map(|(_, resource)| resource.name.as_ref());
         let known = DefinedNames::new("resource or group", groups.chain(resources)).with(CLUSTER);
-        known.look_up(reading, &recovery.target, &format!("monitor {monitor} recovers"));
+        known.check_defined(reading, &recovery.target, &format!("monitor {monitor} recovers"));
     }
 }

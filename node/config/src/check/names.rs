@@ -44,44 +44,56 @@ impl Rule {
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let cluster = draft.cluster.as_ref().and_then(|cluster| cluster.name.as_ref());
-    each(reading, "cluster", Rule::HostName, cluster);
-    each(reading, "network", Rule::HostName, draft.networks.iter().filter_map(|n| n.name.as_ref()));
+    check_names(reading, "cluster", Rule::HostName, cluster);
+    check_names(reading, "network", Rule::HostName, draft.networks.iter().filter_map(|n| n.name.as_ref()));
     let witnesses = draft.witnesses.iter().filter_map(|witness| witness.name.as_ref());
     let servers = draft.servers.iter().filter_map(|s| s.name.as_ref()).chain(witnesses);
-    each(reading, "server", Rule::HostName, servers);
-    each(reading, "group", Rule::Word, draft.groups.iter().filter_map(|g| g.name.as_ref()));
+    check_names(reading, "server", Rule::HostName, servers);
+    check_names(reading, "group", Rule::Word, draft.groups.iter().filter_map(|g| g.name.as_ref()));
     let members = draft.groups.iter().flat_map(|group| &group.resources);
     let members = members.filter_map(|member| Some((Rule::Word, member.name.as_ref()?)));
     let alone = draft.definitions.iter();
     let alone = alone.filter_map(|alone| Some((Rule::Dotted, alone.resource.name.as_ref()?)));
-    each_with_rule(reading, "resource", members.chain(alone));
-    each(reading, "type", Rule::Dotted, draft.types.iter().filter_map(|t| t.name.as_ref()));
-    each(reading, "server pool", Rule::Word, draft.pools.iter().filter_map(|p| p.name.as_ref()));
-    each(reading, "fencing device", Rule::Word, draft.fences.iter().filter_map(|f| f.name.as_ref()));
-    each(reading, "monitor", Rule::Word, draft.monitors.iter().filter_map(|m| m.name.as_ref()));
+    check_names_with_rules(reading, "resource", members.chain(alone));
+    check_names(reading, "type", Rule::Dotted, draft.types.iter().filter_map(|t| t.name.as_ref()));
+    check_names(reading, "server pool", Rule::Word, draft.pools.iter().filter_map(|p| p.name.as_ref()));
+    check_names(reading, "fencing device", Rule::Word, draft.fences.iter().filter_map(|f| f.name.as_ref()));
+    check_names(reading, "monitor", Rule::Word, draft.monitors.iter().filter_map(|m| m.name.as_ref()));
     for group in &draft.groups {
-        once(reading, &group.servers, &format!("group {} names server", group.label()));
-        once(reading, &group.pools, &format!("group {} names server pool", group.label()));
+        check_no_repeats(reading, &group.servers, &format!("group {} names server", group.label()));
+        check_no_repeats(reading, &group.pools, &format!("group {} names server pool", group.label()));
         for resource in &group.resources {
             let name = label(resource.name.as_ref());
             let others = resource.depends_on.iter().flatten();
-            once(reading, others, &format!("`depends_on` of {name} names resource"));
+            check_no_repeats(reading, others, &format!("`depends_on` of {name} names resource"));
         }
     }
     for definition in &draft.definitions {
         let name = label(definition.resource.name.as_ref());
-        once(reading, &definition.hosting_members, &format!("`hosting_members` of {name} names server"));
-        once(reading, &definition.server_pools, &format!("`server_pools` of {name} names server pool"));
+        check_no_repeats(
+            reading,
+            &definition.hosting_members,
+            &format!("`hosting_members` of {name} names server"),
+        );
+        check_no_repeats(
+            reading,
+            &definition.server_pools,
+            &format!("`server_pools` of {name} names server pool"),
+        );
     }
     for pool in &draft.pools {
-        once(reading, &pool.servers, &format!("pool {} names server", label(pool.name.as_ref())));
+        check_no_repeats(reading, &pool.servers, &format!("pool {} names server", label(pool.name.as_ref())));
     }
     for monitor in &draft.monitors {
-        once(reading, &monitor.servers, &format!("monitor {} names server", label(monitor.name.as_ref())));
+        check_no_repeats(
+            reading,
+            &monitor.servers,
+            &format!("monitor {} names server", label(monitor.name.as_ref())),
+        );
     }
     let networks = draft.heartbeats.iter().filter_map(|heartbeat| heartbeat.network.as_ref());
-    once(reading, networks, "a heartbeat is configured on network");
-    numbers(reading, draft);
+    check_no_repeats(reading, networks, "a heartbeat is configured on network");
+    check_server_numbers(reading, draft);
     if let Some(server) = draft.servers.get(MOST_SERVERS) {
         let count = draft.servers.len();
         let problem = reading
@@ -98,9 +110,9 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
 }
 
 /// Server numbers must be unique: they index the blocks of voting files and the instances of resources.
-fn numbers(reading: &Reading, draft: &Draft) {
+fn check_server_numbers(reading: &Reading, draft: &Draft) {
     let mut seen: BTreeMap<u32, &str> = BTreeMap::new();
-    let numbers = draft.numbers();
+    let numbers = draft.server_numbers();
     let highest = numbers.iter().max().copied().unwrap_or_default();
     for (number, server) in numbers.into_iter().zip(&draft.servers) {
         let name = label(server.name.as_ref());
@@ -119,28 +131,32 @@ fn numbers(reading: &Reading, draft: &Draft) {
     }
 }
 
-fn each<'a>(reading: &Reading, kind: &str, rule: Rule, names: impl IntoIterator<Item = &'a Name>) {
-    each_with_rule(reading, kind, names.into_iter().map(|name| (rule, name)));
+fn check_names<'a>(reading: &Reading, kind: &str, rule: Rule, names: impl IntoIterator<Item = &'a Name>) {
+    check_names_with_rules(reading, kind, names.into_iter().map(|name| (rule, name)));
 }
 
-fn each_with_rule<'a>(reading: &Reading, kind: &str, names: impl IntoIterator<Item = (Rule, &'a Name)>) {
+fn check_names_with_rules<'a>(
+    reading: &Reading,
+    kind: &str,
+    names: impl IntoIterator<Item = (Rule, &'a Name)>,
+) {
     let mut seen: BTreeMap<String, &Name> = BTreeMap::new();
     for (rule, name) in names {
-        let word = name.get_ref();
-        let lower = word.to_lowercase();
+        let text = name.get_ref();
+        let lower = text.to_lowercase();
         if let Some(first) = seen.get(&lower) {
-            let same = first.get_ref() == word;
+            let same = first.get_ref() == text;
             let how = if same { "" } else { ", ignoring case," };
             let problem = reading
                 .problem(
                     Code::DuplicateName,
                     &name.span(),
-                    format!("the name `{word}` is already used{how} by another {kind}"),
+                    format!("the name `{text}` is already used{how} by another {kind}"),
                 )
                 .found(format!(
-                    "`{word}`, and `{}`{}",
+                    "`{text}`, and `{}`{}",
                     first.get_ref(),
-                    reading.source.in_line(&first.span())
+                    reading.source.line_suffix(&first.span())
                 ))
                 .expected("a unique name")
                 .remedy("rename one of the two");
@@ -148,49 +164,49 @@ fn each_with_rule<'a>(reading: &Reading, kind: &str, names: impl IntoIterator<It
             continue;
         }
         seen.insert(lower, name);
-        let ends = word.starts_with(['-', '.']) || word.ends_with(['-', '.']);
-        if word.is_empty() || word.len() > LONGEST_NAME || ends || !word.chars().all(|c| rule.allows(c)) {
+        let ends = text.starts_with(['-', '.']) || text.ends_with(['-', '.']);
+        if text.is_empty() || text.len() > LONGEST_NAME || ends || !text.chars().all(|c| rule.allows(c)) {
             let problem = reading
                 .problem(Code::BadName, &name.span(), format!("invalid name for a {kind}"))
-                .found(found(word, rule))
+                .found(describe_invalid(text, rule))
                 .expected(rule.expected())
-                .remedy(suggestion(word, rule));
+                .remedy(suggestion(text, rule));
             reading.add(problem);
         }
     }
 }
 
-fn found(word: &str, rule: Rule) -> String {
-    match word.chars().find(|c| !rule.allows(*c)) {
-        _ if word.is_empty() => "nothing".to_owned(),
-        Some(c) => format!("`{word}`, which contains {c:?}"),
-        None if word.len() > LONGEST_NAME => format!("{} characters", word.len()),
-        None => format!("`{word}`"),
+fn describe_invalid(name: &str, rule: Rule) -> String {
+    match name.chars().find(|c| !rule.allows(*c)) {
+        _ if name.is_empty() => "nothing".to_owned(),
+        Some(c) => format!("`{name}`, which contains {c:?}"),
+        None if name.len() > LONGEST_NAME => format!("{} characters", name.len()),
+        None => format!("`{name}`"),
     }
 }
 
 /// Suggests the nearest valid name.
-fn suggestion(word: &str, rule: Rule) -> String {
-    let host = word.split('.').next().unwrap_or_default();
-    let word = if rule == Rule::HostName { host.to_lowercase() } else { word.to_owned() };
+fn suggestion(name: &str, rule: Rule) -> String {
+    let host = name.split('.').next().unwrap_or_default();
+    let name = if rule == Rule::HostName { host.to_lowercase() } else { name.to_owned() };
     let plain: String =
-        word.chars().map(|c| if rule.allows(c) { c } else { '-' }).take(LONGEST_NAME).collect();
+        name.chars().map(|c| if rule.allows(c) { c } else { '-' }).take(LONGEST_NAME).collect();
     let plain = plain.trim_matches(['-', '.']);
     if plain.is_empty() { "give it a name".to_owned() } else { format!("use \"{plain}\"") }
 }
 
 /// Reports names that a list repeats.
-fn once<'a>(reading: &Reading, names: impl IntoIterator<Item = &'a Name>, what: &str) {
+fn check_no_repeats<'a>(reading: &Reading, names: impl IntoIterator<Item = &'a Name>, what: &str) {
     let mut seen: Vec<&Name> = Vec::new();
     for name in names {
-        let word = name.get_ref();
-        let Some(first) = seen.iter().find(|first| first.get_ref() == word) else {
+        let text = name.get_ref();
+        let Some(first) = seen.iter().find(|first| first.get_ref() == text) else {
             seen.push(name);
             continue;
         };
         let problem = reading
-            .problem(Code::DuplicateName, &name.span(), format!("{what} `{word}` twice"))
-            .found(format!("`{word}`, first{}", reading.source.in_line(&first.span())))
+            .problem(Code::DuplicateName, &name.span(), format!("{what} `{text}` twice"))
+            .found(format!("`{text}`, first{}", reading.source.line_suffix(&first.span())))
             .expected("each name once")
             .remedy("remove one of the two");
         reading.add(problem);

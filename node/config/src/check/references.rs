@@ -13,12 +13,12 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let networks = DefinedNames::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
     // A witness in place of a server is reported by `witnesses`.
     let servers = DefinedNames::new("server", draft.servers.iter().map(|server| server.name.as_ref()))
-        .but(draft.witnesses.iter().filter_map(|witness| witness.name.as_ref()));
+        .ignoring(draft.witnesses.iter().filter_map(|witness| witness.name.as_ref()));
     let pools = draft.pools.iter().map(|pool| pool.name.as_ref());
     let pools = DefinedNames::new("server pool", pools).with(FREE).with(GENERIC);
     for server in &draft.servers {
         for (network, _) in &server.addresses {
-            networks.look_up(
+            networks.check_defined(
                 reading,
                 network,
                 &format!("server {} has an address on", label(server.name.as_ref())),
@@ -27,37 +27,41 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     }
     for heartbeat in &draft.heartbeats {
         let Some(network) = &heartbeat.network else { continue };
-        networks.look_up(reading, network, "this heartbeat names");
-        if networks.has(network) {
-            heartbeat_addresses(reading, draft, &networks, network);
+        networks.check_defined(reading, network, "this heartbeat names");
+        if networks.contains(network) {
+            check_heartbeat_addresses(reading, draft, &networks, network);
         }
     }
     for group in &draft.groups {
         let user = format!("group {} names", group.label());
         for server in &group.servers {
-            servers.look_up(reading, server, &user);
+            servers.check_defined(reading, server, &user);
         }
         for pool in &group.pools {
-            pools.look_up(reading, pool, &user);
+            pools.check_defined(reading, pool, &user);
         }
-        in_group(reading, &servers, group);
+        check_group(reading, &servers, group);
     }
     for pool in &draft.pools {
         for server in &pool.servers {
-            servers.look_up(reading, server, &format!("pool {} names", label(pool.name.as_ref())));
+            servers.check_defined(reading, server, &format!("pool {} names", label(pool.name.as_ref())));
         }
     }
     for definition in &draft.definitions {
-        alone(reading, &servers, &pools, definition);
+        check_standalone(reading, &servers, &pools, definition);
     }
     for monitor in &draft.monitors {
         for server in &monitor.servers {
-            servers.look_up(reading, server, &format!("monitor {} names", label(monitor.name.as_ref())));
+            servers.check_defined(
+                reading,
+                server,
+                &format!("monitor {} names", label(monitor.name.as_ref())),
+            );
         }
     }
 }
 
-fn alone(
+fn check_standalone(
     reading: &Reading,
     servers: &DefinedNames<'_>,
     pools: &DefinedNames<'_>,
@@ -66,37 +70,40 @@ fn alone(
     let name = label(definition.resource.name.as_ref());
     let key = definition.resource.home().map_or("hosting_members", |_| "home");
     for server in &definition.hosting_members {
-        servers.look_up(reading, server, &format!("`{key}` of {name} names"));
+        servers.check_defined(reading, server, &format!("`{key}` of {name} names"));
     }
     for pool in &definition.server_pools {
-        pools.look_up(reading, pool, &format!("`server_pools` of {name} names"));
+        pools.check_defined(reading, pool, &format!("`server_pools` of {name} names"));
     }
     for server in definition.resource.kind.iter().flat_map(KindDraft::servers_named) {
-        servers.look_up(reading, server, &format!("`per_server` of {name} names"));
+        servers.check_defined(reading, server, &format!("`per_server` of {name} names"));
     }
 }
 
-fn in_group(reading: &Reading, servers: &DefinedNames<'_>, group: &GroupDraft) {
+fn check_group(reading: &Reading, servers: &DefinedNames<'_>, group: &GroupDraft) {
     let names = group.resources.iter().map(|resource| resource.name.as_ref());
     let resources = DefinedNames::new("resource in its group", names);
     let own: Vec<&str> = group.servers.iter().map(|server| server.get_ref().as_str()).collect();
     for resource in &group.resources {
         let name = label(resource.name.as_ref());
         for other in resource.depends_on.iter().flatten() {
-            resources.look_up(reading, other, &format!("`depends_on` of {name} names"));
+            resources.check_defined(reading, other, &format!("`depends_on` of {name} names"));
         }
         for server in resource.kind.iter().flat_map(KindDraft::servers_named) {
-            let word = server.get_ref().as_str();
-            servers.look_up(reading, server, &format!("`per_server` of {name} names"));
-            if !servers.has(server) || own.contains(&word) || own.is_empty() {
+            let server_name = server.get_ref().as_str();
+            servers.check_defined(reading, server, &format!("`per_server` of {name} names"));
+            if !servers.contains(server) || own.contains(&server_name) || own.is_empty() {
                 continue;
             }
-            let message = format!("`per_server` of {name} names `{word}`, where its group never runs");
+            let message = format!("`per_server` of {name} names `{server_name}`, where its group never runs");
             let problem = reading
                 .problem(Code::UnknownName, &server.span(), message)
-                .found(format!("`{word}`"))
+                .found(format!("`{server_name}`"))
                 .expected(one_of(own.iter().copied()))
-                .remedy(format!("add `{word}` to the servers of group {}, or remove it here", group.label()));
+                .remedy(format!(
+                    "add `{server_name}` to the servers of group {}, or remove it here",
+                    group.label()
+                ));
             reading.add(problem);
         }
     }
@@ -110,7 +117,7 @@ pub(super) struct DefinedNames<'a> {
     /// the missing one.
     complete: bool,
     /// Names of another kind, which another check reports.
-    others: Vec<&'a str>,
+    ignored: Vec<&'a str>,
 }
 
 impl<'a> DefinedNames<'a> {
@@ -118,17 +125,17 @@ impl<'a> DefinedNames<'a> {
         let all: Vec<Option<&Name>> = names.collect();
         let names: Vec<&str> = all.iter().flatten().map(|name| name.get_ref().as_str()).collect();
         let complete = !names.is_empty() && names.len() == all.len();
-        Self { kind, names, complete, others: Vec::new() }
+        Self { kind, names, complete, ignored: Vec::new() }
     }
 
     /// A set that is complete even if it is empty.
-    pub(super) fn all(kind: &'static str, names: impl Iterator<Item = &'a str>) -> Self {
-        Self { kind, names: names.collect(), complete: true, others: Vec::new() }
+    pub(super) fn new_complete(kind: &'static str, names: impl Iterator<Item = &'a str>) -> Self {
+        Self { kind, names: names.collect(), complete: true, ignored: Vec::new() }
     }
 
     /// Suppresses reports for these names.
-    pub(super) fn but(mut self, others: impl Iterator<Item = &'a Name>) -> Self {
-        self.others = others.map(|name| name.get_ref().as_str()).collect();
+    pub(super) fn ignoring(mut self, others: impl Iterator<Item = &'a Name>) -> Self {
+        self.ignored = others.map(|name| name.get_ref().as_str()).collect();
         self
     }
 
@@ -139,44 +146,46 @@ impl<'a> DefinedNames<'a> {
         self
     }
 
-    pub(super) fn has(&self, name: &Name) -> bool {
+    pub(super) fn contains(&self, name: &Name) -> bool {
         self.names.contains(&name.get_ref().as_str())
     }
 
-    pub(super) fn look_up(&self, reading: &Reading, name: &Name, user: &str) {
-        if self.has(name) || !self.complete || self.others.contains(&name.get_ref().as_str()) {
+    pub(super) fn check_defined(&self, reading: &Reading, name: &Name, user: &str) {
+        if self.contains(name) || !self.complete || self.ignored.contains(&name.get_ref().as_str()) {
             return;
         }
-        let (word, kind) = (name.get_ref().as_str(), self.kind);
+        let (text, kind) = (name.get_ref().as_str(), self.kind);
         let names = || self.names.iter().copied();
         let problem = reading
-            .problem(Code::UnknownName, &name.span(), format!("{user} `{word}`, but there is no such {kind}"))
-            .found(format!("`{word}`"))
+            .problem(Code::UnknownName, &name.span(), format!("{user} `{text}`, but there is no such {kind}"))
+            .found(format!("`{text}`"))
             .expected(one_of(names()))
-            .remedy(did_you_mean(nearest(word, names()), format!("define it, or use {}", one_of(names()))));
+            .remedy(did_you_mean(nearest(text, names()), format!("define it, or use {}", one_of(names()))));
         reading.add(problem);
     }
 }
 
 /// Without an address on a heartbeat network, a server would always appear down on that path.
-fn heartbeat_addresses(reading: &Reading, draft: &Draft, networks: &DefinedNames<'_>, network: &Name) {
-    let word = network.get_ref();
+fn check_heartbeat_addresses(reading: &Reading, draft: &Draft, networks: &DefinedNames<'_>, network: &Name) {
+    let network_name = network.get_ref();
     for server in &draft.servers {
         let Some(name) = &server.name else { continue };
         // No address at all, or one on a misspelt network: that has been reported.
-        let misspelt = server.addresses.iter().any(|(on, _)| !networks.has(on));
-        let heard = server.addresses.iter().any(|(on, _)| on.get_ref() == word);
+        let misspelt = server.addresses.iter().any(|(on, _)| !networks.contains(on));
+        let heard = server.addresses.iter().any(|(on, _)| on.get_ref() == network_name);
         if heard || misspelt || server.addresses.is_empty() {
             continue;
         }
         let on: Vec<&str> = server.addresses.iter().map(|(on, _)| on.get_ref().as_str()).collect();
-        let message =
-            format!("server {} has no address on network {word}, which carries heartbeats", name.get_ref());
+        let message = format!(
+            "server {} has no address on network {network_name}, which carries heartbeats",
+            name.get_ref()
+        );
         let problem = reading
             .problem(Code::NoHeartbeatAddress, &name.span(), message)
             .found(format!("addresses on {}", one_of(on)))
-            .expected(format!("an address on `{word}` too"))
-            .remedy(format!("add {word} = \"ADDRESS\" to its addresses, or remove the heartbeat"));
+            .expected(format!("an address on `{network_name}` too"))
+            .remedy(format!("add {network_name} = \"ADDRESS\" to its addresses, or remove the heartbeat"));
         reading.add(problem);
     }
 }

@@ -20,13 +20,13 @@ use crate::{
 /// The span of each value, by resource and attribute.
 pub(crate) type ValueSpans = BTreeMap<(String, &'static str), Span>;
 
-pub(crate) fn places(draft: &Draft) -> ValueSpans {
+pub(crate) fn value_spans(draft: &Draft) -> ValueSpans {
     let mut values = ValueSpans::new();
     for (_, resource) in draft.resources() {
         let Some(name) = &resource.name else { continue };
         let own: Vec<(&'static str, Span)> = match &resource.kind {
             Some(KindDraft::Typed(typed)) => {
-                typed.places.iter().map(|(attribute, span)| (*attribute, span.clone())).collect()
+                typed.spans.iter().map(|(attribute, span)| (*attribute, span.clone())).collect()
             }
             Some(KindDraft::FloatingIp(address)) => {
                 let named = [("home", &address.home), (NETWORK, &address.network)];

@@ -16,12 +16,12 @@ const MOST_FILES: usize = 15;
 const LONGEST_NAMES: usize = 1400;
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
-    both_forms(reading, draft);
-    files(reading, draft);
-    tie_break(reading, draft);
+    check_single_form(reading, draft);
+    check_files(reading, draft);
+    check_tie_break(reading, draft);
 }
 
-fn both_forms(reading: &Reading, draft: &Draft) {
+fn check_single_form(reading: &Reading, draft: &Draft) {
     let short = draft.cluster.as_ref().and_then(|cluster| cluster.voting_file.as_ref());
     let Some(short) = short.filter(|_| draft.voting.as_ref().is_some_and(|votes| !votes.files.is_empty()))
     else {
@@ -35,7 +35,7 @@ fn both_forms(reading: &Reading, draft: &Draft) {
     reading.add(problem);
 }
 
-fn files(reading: &Reading, draft: &Draft) {
+fn check_files(reading: &Reading, draft: &Draft) {
     let files = draft.voting_files();
     let mut seen: BTreeMap<&PathBuf, Span> = BTreeMap::new();
     for file in &files {
@@ -47,7 +47,7 @@ fn files(reading: &Reading, draft: &Draft) {
                     &file.span(),
                     format!("voting file {} is listed twice", path.display()),
                 )
-                .found(format!("`{}`, first listed{}", path.display(), reading.source.in_line(first)))
+                .found(format!("`{}`, first listed{}", path.display(), reading.source.line_suffix(first)))
                 .expected("each file once: a repeated file adds no redundancy")
                 .remedy("remove one, or use a file on another disk");
             reading.add(problem);
@@ -83,10 +83,10 @@ fn files(reading: &Reading, draft: &Draft) {
     }
 }
 
-fn tie_break(reading: &Reading, draft: &Draft) {
-    let Some(word) = draft.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) else { return };
-    let (lacks, remedy) = match word.get_ref() {
-        TieBreakKeyword::Witness if draft.registers().next().is_none() => (
+fn check_tie_break(reading: &Reading, draft: &Draft) {
+    let Some(keyword) = draft.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) else { return };
+    let (missing, remedy) = match keyword.get_ref() {
+        TieBreakKeyword::Witness if draft.register_witnesses().next().is_none() => (
             "a [[witness]] that stores the tie-break record",
             "add a [[witness]] with kind = \"register\" on a third machine, or remove `tie_break`",
         ),
@@ -99,26 +99,26 @@ fn tie_break(reading: &Reading, draft: &Draft) {
     let problem = reading
         .problem(
             Code::BadTieBreak,
-            &word.span(),
+            &keyword.span(),
             "the tie-break has no witness or voting files to store its record",
         )
         .found("`tie_break` alone")
-        .expected(lacks)
+        .expected(missing)
         .remedy(remedy);
     reading.add(problem);
 }
 
 /// Warns that `unsafe_ping` allows split brain.
-pub(crate) fn unsafe_ping(reading: &Reading, draft: &Draft) -> Option<Problem> {
-    let word = draft.voting.as_ref()?.tie_break.as_ref()?;
-    if *word.get_ref() != TieBreakKeyword::UnsafePing {
+pub(crate) fn unsafe_ping_warning(reading: &Reading, draft: &Draft) -> Option<Problem> {
+    let keyword = draft.voting.as_ref()?.tie_break.as_ref()?;
+    if *keyword.get_ref() != TieBreakKeyword::UnsafePing {
         return None;
     }
     Some(
         reading
             .problem(
                 Code::UnsafeTieBreak,
-                &word.span(),
+                &keyword.span(),
                 "this tie-break allows SPLIT BRAIN: both servers may reach the addresses but not each other",
             )
             .found("tie_break = \"unsafe_ping\"")
@@ -138,9 +138,9 @@ impl Draft {
     /// Whether one of two partitioned servers can continue.
     pub(crate) fn has_tie_break(&self) -> bool {
         match self.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) {
-            Some(word) => *word.get_ref() != TieBreakKeyword::None,
+            Some(keyword) => *keyword.get_ref() != TieBreakKeyword::None,
             None => {
-                let record = self.registers().next().is_some() || !self.voting_files().is_empty();
+                let record = self.register_witnesses().next().is_some() || !self.voting_files().is_empty();
                 record || self.fence_is_tie_break()
             }
         }

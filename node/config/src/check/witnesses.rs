@@ -12,9 +12,9 @@ use crate::{
 };
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
-    addresses(reading, draft);
-    nothing_runs_there(reading, draft);
-    let mut registers = draft.registers();
+    check_addresses(reading, draft);
+    check_not_in_server_lists(reading, draft);
+    let mut registers = draft.register_witnesses();
     let Some(first) = registers.next() else { return };
     for second in registers {
         let message = format!(
@@ -34,13 +34,13 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
 }
 
 /// The name and span of the first voting witness.
-pub(super) fn voting(draft: &Draft) -> Option<(String, Span)> {
+pub(super) fn first_voter(draft: &Draft) -> Option<(String, Span)> {
     let witness = draft.witnesses.iter().find(|witness| draft.kind_of(witness) == WitnessKind::Voter)?;
     Some((label(witness.name.as_ref()).to_owned(), witness.span.clone()))
 }
 
 /// A voter stores the registry, including every password in the configuration.
-pub(super) fn knows_secrets(
+pub(super) fn secrets_warning(
     reading: &Reading,
     (name, span): &(String, Span),
     config: &ClusterConfig,
@@ -74,7 +74,7 @@ pub(super) fn knows_secrets(
 }
 
 /// A witness at the address of a server would fail together with it.
-fn addresses(reading: &Reading, draft: &Draft) {
+fn check_addresses(reading: &Reading, draft: &Draft) {
     let mut users: BTreeMap<IpAddr, (String, std::ops::Range<usize>)> = BTreeMap::new();
     for server in &draft.servers {
         for address in server.addresses.iter().filter_map(|(_, address)| address.as_ref()) {
@@ -96,7 +96,7 @@ fn addresses(reading: &Reading, draft: &Draft) {
                     &address.span(),
                     format!("{name} has the same address as {first}: they would fail together"),
                 )
-                .found(format!("`{ip}`, first used{}", reading.source.in_line(span)))
+                .found(format!("`{ip}`, first used{}", reading.source.line_suffix(span)))
                 .expected("a separate machine")
                 .remedy("run the witness on another machine, and give its address here");
             reading.add(problem);
@@ -105,7 +105,7 @@ fn addresses(reading: &Reading, draft: &Draft) {
 }
 
 /// Reports witnesses in lists of servers.
-fn nothing_runs_there(reading: &Reading, draft: &Draft) {
+fn check_not_in_server_lists(reading: &Reading, draft: &Draft) {
     let groups = draft.groups.iter().map(|group| (format!("group {}", group.label()), &group.servers));
     let pools = draft.pools.iter().map(|pool| (format!("pool {}", label(pool.name.as_ref())), &pool.servers));
     let resources = draft.definitions.iter().map(|alone| {
@@ -137,9 +137,9 @@ pub(super) fn is_witness(draft: &Draft, name: &Name) -> bool {
 }
 
 /// Warns of a witness whose tie-break record is never used.
-pub(crate) fn idle(reading: &Reading, draft: &Draft) -> Option<Problem> {
-    let register: &WitnessDraft = draft.registers().next()?;
-    let votes = draft.votes();
+pub(crate) fn unused_warning(reading: &Reading, draft: &Draft) -> Option<Problem> {
+    let register: &WitnessDraft = draft.register_witnesses().next()?;
+    let votes = draft.voter_count();
     if votes == 2 {
         return None;
     }
@@ -164,12 +164,12 @@ impl Draft {
     }
 
     /// The witnesses that keep the tie-break record.
-    pub(crate) fn registers(&self) -> impl Iterator<Item = &WitnessDraft> {
+    pub(crate) fn register_witnesses(&self) -> impl Iterator<Item = &WitnessDraft> {
         self.witnesses.iter().filter(|witness| self.kind_of(witness) == WitnessKind::Register)
     }
 
     /// How many members could vote.
-    pub(crate) fn votes(&self) -> usize {
-        self.servers.len() + self.witnesses.len() - self.registers().count()
+    pub(crate) fn voter_count(&self) -> usize {
+        self.servers.len() + self.witnesses.len() - self.register_witnesses().count()
     }
 }

@@ -2,12 +2,12 @@
 
 use tasuki_core::config::ClusterConfig;
 
-use super::{Kind, MEMBER, change, only};
+use super::{Kind, MEMBER, apply_changes, ensure_no_other_changes};
 use crate::{
     parse_unnumbered,
     problem::{Code, ConfigErrors, Problem},
     spell::{did_you_mean, nearest, one_of},
-    write::{TomlSection, render, sheets},
+    write::{TomlSection, render, to_sections},
 };
 
 /// Adds a resource to a group. Attributes are given as text, as for [`edit_define`](super::edit_define).
@@ -21,19 +21,20 @@ pub fn edit_member_add(
     attributes: &[(String, String)],
     source: &str,
 ) -> Result<ClusterConfig, ConfigErrors> {
-    let mut all = sheets(config);
+    let mut all = to_sections(config);
     let Some(at) = all.iter().position(|sheet| sheet.header == "[[group]]" && sheet.name == group) else {
         let names = || config.groups.keys().map(|name| name.as_str());
-        let problem = Problem::nowhere(Code::UnknownName, source, format!("there is no group `{group}`"))
-            .found(format!("`{group}`"))
-            .expected(one_of(names()))
-            .remedy(did_you_mean(nearest(group, names()), "see `tasuki group status`"));
+        let problem =
+            Problem::without_location(Code::UnknownName, source, format!("there is no group `{group}`"))
+                .found(format!("`{group}`"))
+                .expected(one_of(names()))
+                .remedy(did_you_mean(nearest(group, names()), "see `tasuki group status`"));
         return Err(ConfigErrors::one(problem));
     };
     let mut sheet = TomlSection::named(MEMBER, name);
-    change(config, Kind::Resource, &mut sheet, attributes, source)?;
+    apply_changes(config, Kind::Resource, &mut sheet, attributes, source)?;
     let members = all.iter().skip(at + 1).take_while(|sheet| sheet.header == MEMBER).count();
     all.insert(at + 1 + members, sheet);
     let edited = parse_unnumbered(&render(&all), source, config)?.config;
-    only(config, Kind::Resource, edited, source)
+    ensure_no_other_changes(config, Kind::Resource, edited, source)
 }

@@ -27,7 +27,7 @@ use crate::{
     parse_unnumbered,
     problem::{Code, ConfigErrors, Problem},
     spell::{did_you_mean, nearest, one_of},
-    write::{Item, TomlSection, render, sheets},
+    write::{Item, TomlSection, render, to_sections},
 };
 
 /// The kinds of definition that can be added, changed and deleted individually.
@@ -64,7 +64,7 @@ impl Kind {
         }
     }
 
-    fn is_of(self, sheet: &TomlSection) -> bool {
+    fn matches(self, sheet: &TomlSection) -> bool {
         sheet.header == self.header() || (self == Self::Resource && sheet.header == MEMBER)
     }
 }
@@ -78,9 +78,9 @@ pub(crate) const MEMBER: &str = "[[group.resource]]";
 pub fn edit_add(config: &ClusterConfig, kind: Kind, toml: &str) -> Result<ClusterConfig, ConfigErrors> {
     let source = format!("{} add", kind.word());
     let header = if toml.trim_start().starts_with("[[") { "" } else { kind.header() };
-    let text = format!("{}\n{header}\n{toml}\n", render(&sheets(config)));
+    let text = format!("{}\n{header}\n{toml}\n", render(&to_sections(config)));
     let edited = parse_unnumbered(&text, &source, config)?.config;
-    only(config, kind, edited, &source)
+    ensure_no_other_changes(config, kind, edited, &source)
 }
 
 /// Adds a definition from attributes given as text, each parsed according to its kind. As in Oracle
@@ -95,12 +95,12 @@ pub fn edit_define(
     attributes: &[(String, String)],
 ) -> Result<ClusterConfig, ConfigErrors> {
     let source = format!("{} add", kind.word());
-    let mut all = sheets(config);
+    let mut all = to_sections(config);
     let mut sheet = TomlSection::named(kind.header(), name);
-    change(config, kind, &mut sheet, attributes, &source)?;
+    apply_changes(config, kind, &mut sheet, attributes, &source)?;
     all.push(sheet);
     let edited = parse_unnumbered(&render(&all), &source, config)?.config;
-    only(config, kind, edited, &source)
+    ensure_no_other_changes(config, kind, edited, &source)
 }
 
 /// Changes attributes of a definition, given as for [`edit_define`]. An empty value restores the default. A
@@ -115,22 +115,22 @@ pub fn edit_modify(
     changes: &[(String, String)],
 ) -> Result<ClusterConfig, ConfigErrors> {
     let source = format!("{} modify", kind.word());
-    let mut all = sheets(config);
+    let mut all = to_sections(config);
     let at = find(&all, kind, name, &source)?;
     for (key, _) in changes {
-        let key = typed::key(key);
+        let key = typed::toml_key(key);
         if key == "name" || (key == "type" && kind != Kind::Pool) {
             let message = format!("`{key}` of {} {name} cannot be changed", kind.word());
-            let problem = Problem::nowhere(Code::BadValue, &source, message)
+            let problem = Problem::without_location(Code::BadValue, &source, message)
                 .found(format!("`{key}`"))
                 .expected("other attributes")
                 .remedy(format!("delete it, and add another {}", kind.word()));
             return Err(ConfigErrors::one(problem));
         }
     }
-    change(config, kind, &mut all[at], changes, &source)?;
+    apply_changes(config, kind, &mut all[at], changes, &source)?;
     let edited = parse_unnumbered(&render(&all), &source, config)?.config;
-    only(config, kind, edited, &source)
+    ensure_no_other_changes(config, kind, edited, &source)
 }
 
 /// Deletes a definition.
@@ -139,7 +139,7 @@ pub fn edit_modify(
 /// The definition does not exist, or is still in use.
 pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<ClusterConfig, ConfigErrors> {
     let source = format!("{} delete", kind.word());
-    let mut all = sheets(config);
+    let mut all = to_sections(config);
     let at = find(&all, kind, name, &source)?;
     let subject = match kind {
         Kind::Resource => Some(Subject::Resource(name.into())),
@@ -155,7 +155,7 @@ pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<Clu
         .collect();
     if !needed.is_empty() {
         let message = format!("{} {name} is still in use", kind.word());
-        let problem = Problem::nowhere(Code::StillNeeded, &source, message)
+        let problem = Problem::without_location(Code::StillNeeded, &source, message)
             .found(needed.join(", "))
             .expected("no references to it")
             .remedy("change or delete these first");
@@ -166,12 +166,12 @@ pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<Clu
 }
 
 fn find(all: &[TomlSection], kind: Kind, name: &str, source: &str) -> Result<usize, ConfigErrors> {
-    if let Some(at) = all.iter().position(|sheet| kind.is_of(sheet) && sheet.name == name) {
+    if let Some(at) = all.iter().position(|sheet| kind.matches(sheet) && sheet.name == name) {
         return Ok(at);
     }
-    let names = || all.iter().filter(|sheet| kind.is_of(sheet)).map(|sheet| sheet.name.as_str());
+    let names = || all.iter().filter(|sheet| kind.matches(sheet)).map(|sheet| sheet.name.as_str());
     let problem =
-        Problem::nowhere(Code::UnknownName, source, format!("there is no {} `{name}`", kind.word()))
+        Problem::without_location(Code::UnknownName, source, format!("there is no {} `{name}`", kind.word()))
             .found(format!("`{name}`"))
             .expected(one_of(names()))
             .remedy(did_you_mean(nearest(name, names()), format!("see `tasuki {} list`", kind.word())));
@@ -179,7 +179,7 @@ fn find(all: &[TomlSection], kind: Kind, name: &str, source: &str) -> Result<usi
 }
 
 /// Puts attributes that are given as text into a section.
-fn change(
+fn apply_changes(
     config: &ClusterConfig,
     kind: Kind,
     sheet: &mut TomlSection,
@@ -188,12 +188,13 @@ fn change(
 ) -> Result<(), ConfigErrors> {
     let tree = TypeTree::new(&config.types).unwrap_or_else(|_| TypeTree::built_in());
     // The type decides how values are parsed, wherever it is in the list of changes.
-    let type_name = changes.iter().find(|(key, _)| typed::key(key) == "type").map(|(_, text)| text.clone());
+    let type_name =
+        changes.iter().find(|(key, _)| typed::toml_key(key) == "type").map(|(_, text)| text.clone());
     let type_name = type_name.or_else(|| sheet.text_of("type")).unwrap_or_default();
     for (given, text) in changes {
-        let key = typed::key(given);
+        let key = typed::toml_key(given);
         if !typed::is_key(&key) {
-            let problem = Problem::nowhere(Code::BadName, source, "invalid attribute name")
+            let problem = Problem::without_location(Code::BadName, source, "invalid attribute name")
                 .found(format!("{given:?}"))
                 .expected("letters, digits, `-` and `_`, with a `.` before an entry of a table")
                 .remedy("write NAME=VALUE");
@@ -205,19 +206,19 @@ fn change(
                 sheet.lines.retain(|(line, _)| line != other);
             }
         }
-        sheet.set(&key, typed::value(kind, &tree, &type_name, &key, text));
+        sheet.set(&key, typed::toml_value(kind, &tree, &type_name, &key, text));
     }
     Ok(())
 }
 
 /// The edited configuration, provided that nothing else has changed with it.
-fn only(
+fn ensure_no_other_changes(
     before: &ClusterConfig,
     kind: Kind,
     after: ClusterConfig,
     source: &str,
 ) -> Result<ClusterConfig, ConfigErrors> {
-    let before = parse_unnumbered(&render(&sheets(before)), source, before)?.config;
+    let before = parse_unnumbered(&render(&to_sections(before)), source, before)?.config;
     let mut masked = after.clone();
     match kind {
         Kind::Resource => {
@@ -248,7 +249,7 @@ fn only(
         return Ok(after);
     }
     let message = format!("this would change more than one {}", kind.word());
-    let problem = Problem::nowhere(Code::BadValue, source, message)
+    let problem = Problem::without_location(Code::BadValue, source, message)
         .found("additional sections")
         .expected(format!("the keys of one {}", kind.header()))
         .remedy("give one definition, or push a whole file with `tasuki config push`");

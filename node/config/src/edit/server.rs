@@ -34,12 +34,13 @@ pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<Cluste
     let source = "server add";
     let name = ServerName::new(new.name.as_str());
     if config.servers.contains_key(&name) {
-        let problem = Problem::nowhere(Code::DuplicateName, source, format!("server {name} already exists"))
-            .found(format!("`{name}`"))
-            .expected("a unique name")
-            .remedy(format!(
-                "choose another name, or replace its machine with `tasuki server replace {name}`"
-            ));
+        let problem =
+            Problem::without_location(Code::DuplicateName, source, format!("server {name} already exists"))
+                .found(format!("`{name}`"))
+                .expected("a unique name")
+                .remedy(format!(
+                    "choose another name, or replace its machine with `tasuki server replace {name}`"
+                ));
         return Err(ConfigErrors::one(problem));
     }
     let server = ServerConfig {
@@ -67,13 +68,14 @@ pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<Cluste
 /// The server is still in use, or the result is invalid.
 pub fn edit_server_remove(config: &ClusterConfig, gone: &ServerName) -> Result<ClusterConfig, ConfigErrors> {
     let source = "server remove";
-    let edited = config.without_server(gone).map_err(|needs| ConfigErrors::one(needed(gone, &needs)))?;
+    let edited =
+        config.without_server(gone).map_err(|needs| ConfigErrors::one(still_in_use(gone, &needs)))?;
     Ok(parse_unnumbered(&to_toml(&edited), source, config)?.config)
 }
 
-fn needed(server: &ServerName, needs: &[RemovalBlocker]) -> Problem {
+fn still_in_use(server: &ServerName, needs: &[RemovalBlocker]) -> Problem {
     let all: Vec<String> = needs.iter().map(ToString::to_string).collect();
-    Problem::nowhere(Code::StillNeeded, "server remove", format!("server {server} is still in use"))
+    Problem::without_location(Code::StillNeeded, "server remove", format!("server {server} is still in use"))
         .found(all.join("; "))
         .expected("nothing that depends on it")
         .remedy(

@@ -7,10 +7,10 @@ use tasuki_core::{
 };
 
 use super::Kind;
-use crate::write::text::{inline, quoted, quoted_key, texts};
+use crate::write::text::{inline, quoted, quoted_key, string_list};
 
 /// The TOML key for an attribute name, which may be in Oracle Clusterware's spelling.
-pub(super) fn key(given: &str) -> String {
+pub(super) fn toml_key(given: &str) -> String {
     let given = given.trim();
     let named = |one: &BuiltIn| one.reference().eq_ignore_ascii_case(given);
     if let Some((_, attribute)) = types::attributes().find(|(_, one)| named(one)) {
@@ -31,7 +31,13 @@ pub(super) fn is_key(key: &str) -> bool {
 }
 
 /// The value as TOML; `None` for an empty text.
-pub(super) fn value(kind: Kind, tree: &TypeTree, type_name: &str, key: &str, text: &str) -> Option<String> {
+pub(super) fn toml_value(
+    kind: Kind,
+    tree: &TypeTree,
+    type_name: &str,
+    key: &str,
+    text: &str,
+) -> Option<String> {
     let text = text.trim();
     if text.is_empty() {
         return None;
@@ -44,7 +50,7 @@ pub(super) fn value(kind: Kind, tree: &TypeTree, type_name: &str, key: &str, tex
         Shape::Integer => integer(text),
         Shape::Boolean => boolean(text),
         Shape::Duration => duration(text),
-        Shape::List => texts(text.split([' ', ',']).filter(|part| !part.is_empty())),
+        Shape::List => string_list(text.split([' ', ',']).filter(|part| !part.is_empty())),
         Shape::Table if text.starts_with('{') => text.to_owned(),
         Shape::Table => quoted(text),
     })
@@ -76,7 +82,7 @@ fn shape(kind: Kind, tree: &TypeTree, type_name: &str, key: &str) -> Shape {
         (Kind::Resource, _, "") => {
             let type_name = TypeName::from(type_name);
             let own = tree.attribute(&type_name, key).map(|attribute| attribute.kind);
-            own.or_else(|| Some(types::attribute(key)?.1.kind)).map_or(Shape::Text, of_kind)
+            own.or_else(|| Some(types::attribute(key)?.1.kind)).map_or(Shape::Text, shape_of_kind)
         }
         (Kind::Pool, "min" | "max" | "importance", "") | (Kind::Monitor, "retries" | "nice", "") => {
             Shape::Integer
@@ -84,14 +90,14 @@ fn shape(kind: Kind, tree: &TypeTree, type_name: &str, key: &str) -> Shape {
         (Kind::Pool | Kind::Monitor, "servers" | "addresses", "") => Shape::List,
         (Kind::Monitor, "interval" | "timeout" | "start_delay", "") => Shape::Duration,
         (Kind::Monitor, _, "") => {
-            let keys = tasuki_probes::probe_type(type_name).map(|look| look.keys).unwrap_or_default();
-            keys.iter().find(|row| row.name == key).map_or(Shape::Text, |row| of_kind(row.kind))
+            let keys = tasuki_probes::probe_type(type_name).map(|probe| probe.keys).unwrap_or_default();
+            keys.iter().find(|row| row.name == key).map_or(Shape::Text, |row| shape_of_kind(row.kind))
         }
         _ => Shape::Text,
     }
 }
 
-fn of_kind(kind: AttributeKind) -> Shape {
+fn shape_of_kind(kind: AttributeKind) -> Shape {
     match kind {
         AttributeKind::Value(ValueKind::Integer) | AttributeKind::NumberOr(_) => Shape::Integer,
         AttributeKind::Value(ValueKind::Boolean) => Shape::Boolean,

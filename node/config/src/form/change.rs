@@ -4,78 +4,81 @@ use std::ops::Range;
 
 use super::{Field, FormDocument, Input, SectionKind, SectionRef, input::read_pairs};
 use crate::{
-    layout::{Edit, Value, apply, end},
+    layout::{Edit, Value, apply, value_end},
     write::text::{inline, quoted, quoted_key},
 };
 
 impl FormDocument<'_> {
     /// The text with a field set to `typed`. An empty value removes the key.
     #[must_use]
-    pub fn set(&self, place: SectionRef, field: &Field, typed: &str) -> String {
-        let was = self.behind(place, &field.key);
+    pub fn set(&self, section_ref: SectionRef, field: &Field, typed: &str) -> String {
+        let was = self.lookup(section_ref, &field.key);
         match was.filter(|was| was.get_ref().is_table() && field.input == Input::Pairs) {
             Some(was) if !typed.trim().is_empty() => {
-                self.set_pairs(place, &field.key, &field.input.shown(was), typed)
+                self.set_pairs(section_ref, &field.key, &field.input.format_value(was), typed)
             }
-            _ => self.with_value(place, &field.key, field.input.written(typed, was)),
+            _ => self.with_value(section_ref, &field.key, field.input.to_toml(typed, was)),
         }
     }
 
     /// The text with the section's name emptied, but its key kept in position.
     #[must_use]
-    pub fn unnamed(&self, place: SectionRef) -> String {
-        self.with_value(place, "name", Some(quoted("")))
+    pub fn unnamed(&self, section_ref: SectionRef) -> String {
+        self.with_value(section_ref, "name", Some(quoted("")))
     }
 
     /// The text with a new section, and that section's place.
     #[must_use]
     pub fn add(&self, part: SectionKind, group: usize) -> (String, SectionRef) {
-        let place = SectionRef { part, group, number: self.count(part, group) };
+        let section_ref = SectionRef { part, group, number: self.count(part, group) };
         let header = format!("{}\n", part.header());
         let list = self.list(part, group);
         let last = list.and_then(|list| list.get_ref().as_array()?.last());
         let edit = match (list, last) {
             // A list on one line, or an empty one.
             (Some(list), last) if list.get_ref().is_array() && !self.layout.is_section(list) => match last {
-                Some(last) => (end(last)..end(last), ", {}".to_owned()),
+                Some(last) => (value_end(last)..value_end(last), ", {}".to_owned()),
                 None => (list.span(), "[{}]".to_owned()),
             },
-            (_, Some(last)) => self.layout.insert(self.layout.whole_end(last), &format!("\n{header}")),
+            (_, Some(last)) => self.layout.insert(self.layout.section_end(last), &format!("\n{header}")),
             _ if part == SectionKind::Member => {
                 let group = self.find(SectionRef::of(SectionKind::Group, group));
-                let at = group.map_or(self.layout.text.len(), |group| self.layout.whole_end(group));
+                let at = group.map_or(self.layout.text.len(), |group| self.layout.section_end(group));
                 self.layout.insert(at, &format!("\n{header}"))
             }
             _ if self.layout.text.trim().is_empty() => (0..self.layout.text.len(), header),
             _ => self.layout.insert(self.layout.text.len(), &format!("\n{header}")),
         };
-        (self.changed(vec![edit]), place)
+        (self.with_edits(vec![edit]), section_ref)
     }
 
     /// The text without a section and its subsections.
     #[must_use]
-    pub fn remove(&self, place: SectionRef) -> String {
-        self.find(place).map_or_else(
+    pub fn remove(&self, section_ref: SectionRef) -> String {
+        self.find(section_ref).map_or_else(
             || self.layout.text.to_owned(),
-            |section| self.changed(vec![(self.all_of(section), String::new())]),
+            |section| self.with_edits(vec![(self.section_range(section), String::new())]),
         )
     }
 
     /// The text without a key, which need not have a field.
     #[must_use]
-    pub fn without(&self, place: SectionRef, key: &str) -> String {
-        self.with_value(place, key, None)
+    pub fn without(&self, section_ref: SectionRef, key: &str) -> String {
+        self.with_value(section_ref, key, None)
     }
 
     /// The text with a section moved before its predecessor.
     #[must_use]
-    pub fn earlier(&self, place: SectionRef) -> String {
-        let before = place.number.checked_sub(1).and_then(|number| self.find(SectionRef { number, ..place }));
-        let (Some(first), Some(second)) = (before, self.find(place)) else {
+    pub fn earlier(&self, section_ref: SectionRef) -> String {
+        let before = section_ref
+            .number
+            .checked_sub(1)
+            .and_then(|number| self.find(SectionRef { number, ..section_ref }));
+        let (Some(first), Some(second)) = (before, self.find(section_ref)) else {
             return self.layout.text.to_owned();
         };
         let reach = |section: &Value<'_>| match self.layout.is_section(section) {
-            true => self.layout.whole(section),
+            true => self.layout.section_range(section),
             false => section.span(),
         };
         let (first, second) = (reach(first), reach(second));
@@ -86,63 +89,68 @@ impl FormDocument<'_> {
             format!("{text}{end}")
         };
         let (one, other) = (text(&first), text(&second));
-        self.changed(vec![(first, other), (second, one)])
+        self.with_edits(vec![(first, other), (second, one)])
     }
 
     /// The text with a key, or an entry of its table, set to a TOML value.
-    fn with_value(&self, place: SectionRef, key: &str, new: Option<String>) -> String {
-        let edits = match (self.find(place), new) {
+    fn with_value(&self, section_ref: SectionRef, key: &str, new: Option<String>) -> String {
+        let edits = match (self.find(section_ref), new) {
             // A section without keys would be invalid.
             (Some(section), None)
-                if place.part.is_single()
-                    && place.part != SectionKind::Cluster
-                    && super::inside(section).count() == 1
-                    && self.has(place, key) =>
+                if section_ref.part.is_single()
+                    && section_ref.part != SectionKind::Cluster
+                    && super::child_values(section).count() == 1
+                    && self.has(section_ref, key) =>
             {
-                vec![(self.all_of(section), String::new())]
+                vec![(self.section_range(section), String::new())]
             }
-            (Some(section), new) => self.edits(section, key, new),
-            (None, Some(new)) if place.part.is_single() => {
+            (Some(section), new) => self.key_edits(section, key, new),
+            (None, Some(new)) if section_ref.part.is_single() => {
                 let begun = if self.layout.text.trim().is_empty() { "" } else { "\n" };
-                let lines = format!("{begun}{}\n{}\n", place.part.header(), line(key, &new));
+                let lines = format!("{begun}{}\n{}\n", section_ref.part.header(), format_entry(key, &new));
                 vec![self.layout.insert(self.layout.text.len(), &lines)]
             }
             (None, _) => Vec::new(),
         };
-        self.changed(edits)
+        self.with_edits(edits)
     }
 
-    fn changed(&self, edits: Vec<Edit>) -> String {
+    fn with_edits(&self, edits: Vec<Edit>) -> String {
         apply(self.layout.text, edits).unwrap_or_else(|| self.layout.text.to_owned())
     }
 
-    fn edits(&self, section: &Value<'_>, key: &str, new: Option<String>) -> Vec<Edit> {
-        let Some((outer, entry)) = key.split_once('.') else { return self.entry(section, key, new) };
+    fn key_edits(&self, section: &Value<'_>, key: &str, new: Option<String>) -> Vec<Edit> {
+        let Some((outer, entry)) = key.split_once('.') else { return self.entry_edits(section, key, new) };
         let whole = |new: &String| inline([(quoted_key(entry), new.clone())]);
         let table = section.get_ref().as_table().and_then(|table| table.get(outer));
         match table {
             Some(there) if there.get_ref().is_table() => {
                 let last = new.is_none() && there.get_ref().get(entry).is_some();
-                let alone = last && !self.layout.is_section(there) && super::inside(there).count() == 1;
-                if alone { self.entry(section, outer, None) } else { self.entry(there, entry, new) }
+                let alone = last && !self.layout.is_section(there) && super::child_values(there).count() == 1;
+                if alone {
+                    self.entry_edits(section, outer, None)
+                } else {
+                    self.entry_edits(there, entry, new)
+                }
             }
-            _ => new.map_or_else(Vec::new, |new| self.entry(section, outer, Some(whole(&new)))),
+            _ => new.map_or_else(Vec::new, |new| self.entry_edits(section, outer, Some(whole(&new)))),
         }
     }
 
     /// Edits one key of a table, whether that has a header, is inline or uses dotted keys.
-    fn entry(&self, table: &Value<'_>, key: &str, new: Option<String>) -> Vec<Edit> {
+    fn entry_edits(&self, table: &Value<'_>, key: &str, new: Option<String>) -> Vec<Edit> {
         let (layout, text) = (self.layout, self.layout.text);
         let inline = text[table.span().start..].starts_with('{');
         let there = table.get_ref().as_table().and_then(|table| table.get_key_value(key));
-        let lines = |name: usize, value: &Value<'_>| layout.line_start(name)..layout.line_end(end(value));
+        let lines =
+            |name: usize, value: &Value<'_>| layout.line_start(name)..layout.line_end(value_end(value));
         match (there, new) {
             (None, None) => Vec::new(),
             (Some((_, value)), None) if layout.is_section(value) => {
-                vec![(layout.whole(value), String::new())]
+                vec![(layout.section_range(value), String::new())]
             }
             (Some((name, value)), None) if inline => {
-                vec![(self.cut(name.span().start..end(value)), String::new())]
+                vec![(self.cut(name.span().start..value_end(value)), String::new())]
             }
             (Some((name, value)), None) => vec![(lines(name.span().start, value), String::new())],
             (Some((name, value)), Some(new)) => {
@@ -150,33 +158,44 @@ impl FormDocument<'_> {
                 match (layout.is_section(value), spread) {
                     (false, false) => vec![(value.span(), new)],
                     (is_section, _) => {
-                        let old =
-                            if is_section { layout.whole(value) } else { lines(name.span().start, value) };
+                        let old = if is_section {
+                            layout.section_range(value)
+                        } else {
+                            lines(name.span().start, value)
+                        };
                         vec![
                             (old, String::new()),
-                            layout.insert(layout.own_end(table), &(line(key, &new) + "\n")),
+                            layout.insert(layout.own_keys_end(table), &(format_entry(key, &new) + "\n")),
                         ]
                     }
                 }
             }
-            (None, Some(new)) if inline => match super::inside(table).map(end).max() {
-                Some(last) => vec![(last..last, format!(", {}", line(key, &new)))],
-                None => vec![(table.span(), format!("{{ {} }}", line(key, &new)))],
+            (None, Some(new)) if inline => match super::child_values(table).map(value_end).max() {
+                Some(last) => vec![(last..last, format!(", {}", format_entry(key, &new)))],
+                None => vec![(table.span(), format!("{{ {} }}", format_entry(key, &new)))],
             },
             (None, Some(new)) => {
                 // Keep the dotted style.
                 let first = table.get_ref().as_table().and_then(|table| table.keys().next());
                 let first = first.filter(|_| !layout.is_section(table)).map(|key| key.span().start);
                 let begun = first.map_or("", |first| &text[layout.line_start(first)..first]);
-                let at = if first.is_some() { layout.line_end(end(table)) } else { layout.own_end(table) };
-                vec![layout.insert(at, &format!("{begun}{}\n", line(key, &new)))]
+                let at = if first.is_some() {
+                    layout.line_end(value_end(table))
+                } else {
+                    layout.own_keys_end(table)
+                };
+                vec![layout.insert(at, &format!("{begun}{}\n", format_entry(key, &new)))]
             }
         }
     }
 
     /// The range of a section and its subsections.
-    fn all_of(&self, section: &Value<'_>) -> Range<usize> {
-        if self.layout.is_section(section) { self.layout.whole(section) } else { self.cut(section.span()) }
+    fn section_range(&self, section: &Value<'_>) -> Range<usize> {
+        if self.layout.is_section(section) {
+            self.layout.section_range(section)
+        } else {
+            self.cut(section.span())
+        }
     }
 
     /// The range of an entry of an inline list or table, with its comma.
@@ -192,7 +211,7 @@ impl FormDocument<'_> {
     }
 
     /// Rewrites only the entries that changed, so that the others keep their formatting.
-    fn set_pairs(&self, place: SectionRef, key: &str, was: &str, typed: &str) -> String {
+    fn set_pairs(&self, section_ref: SectionRef, key: &str, was: &str, typed: &str) -> String {
         let (old, new) = (read_pairs(was), read_pairs(typed));
         let gone = old.iter().filter(|(name, _)| new.iter().all(|(other, _)| other != name));
         let gone = gone.map(|(name, _)| (name, None));
@@ -201,13 +220,13 @@ impl FormDocument<'_> {
         // Add before removing: a table disappears with its last entry.
         other.chain(gone).fold(self.layout.text.to_owned(), |text, (name, value)| {
             FormDocument::read(&text)
-                .map_or(text.clone(), |now| now.with_value(place, &format!("{key}.{name}"), value))
+                .map_or(text.clone(), |now| now.with_value(section_ref, &format!("{key}.{name}"), value))
         })
     }
 }
 
 /// A key with its value, or with a table that has one entry.
-fn line(key: &str, value: &str) -> String {
+fn format_entry(key: &str, value: &str) -> String {
     match key.split_once('.') {
         Some((outer, entry)) => format!("{outer} = {}", inline([(quoted_key(entry), value.to_owned())])),
         None => format!("{} = {value}", quoted_key(key)),

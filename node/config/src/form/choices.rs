@@ -8,16 +8,16 @@ use tasuki_probes::PROBE_TYPES;
 
 use super::{Choice, Input};
 
-pub(super) fn words<T>(all: &[(&str, T)]) -> Vec<String> {
-    all.iter().map(|(word, _)| (*word).to_owned()).collect()
+pub(super) fn keywords<T>(all: &[(&str, T)]) -> Vec<String> {
+    all.iter().map(|(keyword, _)| (*keyword).to_owned()).collect()
 }
 
-pub(super) fn choices(words: impl IntoIterator<Item = String>) -> Vec<Choice> {
-    words.into_iter().map(|word| Choice { word, about: String::new() }).collect()
+pub(super) fn choices(keywords: impl IntoIterator<Item = String>) -> Vec<Choice> {
+    keywords.into_iter().map(|word| Choice { word, about: String::new() }).collect()
 }
 
-pub(crate) fn one<T>(all: &[(&str, T)]) -> Input {
-    Input::Word(choices(words(all)))
+pub(crate) fn one_of<T>(all: &[(&str, T)]) -> Input {
+    Input::Word(choices(keywords(all)))
 }
 
 /// The types for a group member, or for a standalone resource.
@@ -45,13 +45,13 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
 }
 
 /// The condition that a monitor of this type checks.
-pub(super) fn about_monitor(name: &str) -> String {
+pub(super) fn monitor_description(name: &str) -> String {
     let own = match name {
         "pid" => "the process of a program is running",
         "mirror" => "the local replica of a mirrored disk is healthy",
         "mirror_link" => "the replication link of a mirrored disk is up",
         _ => "",
     };
-    let table = PROBE_TYPES.iter().find(|look| look.name == name).map_or("", |look| look.doc);
+    let table = PROBE_TYPES.iter().find(|probe| probe.name == name).map_or("", |probe| probe.doc);
     if own.is_empty() { table.to_owned() } else { own.to_owned() }
 }

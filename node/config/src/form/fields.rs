@@ -10,7 +10,7 @@ use tasuki_probes::probe_type;
 
 use super::{
     Choice, FormDocument, Input, SectionKind, SectionRef,
-    choices::{about_monitor, choices, one, type_choices, words},
+    choices::{choices, keywords, monitor_description, one_of, type_choices},
     manual::{Row, row},
 };
 use crate::{
@@ -76,50 +76,51 @@ const FAILURE: [&str; 4] = ["restart_attempts", "uptime_threshold", "failure_thr
 impl FormDocument<'_> {
     /// The fields of a section, in the order in which they are filled in.
     #[must_use]
-    pub fn fields(&self, place: SectionRef) -> Vec<Field> {
-        let mut fields = match place.part {
+    pub fn fields(&self, section_ref: SectionRef) -> Vec<Field> {
+        let mut fields = match section_ref.part {
             SectionKind::Cluster => cluster_fields(),
-            SectionKind::Network => of(
+            SectionKind::Network => documented_fields(
                 "[[network]]",
                 [
                     ("name", Input::Text),
                     ("subnet", Input::Text),
-                    ("use", Input::Several(words(&network::USES))),
+                    ("use", Input::Several(keywords(&network::USES))),
                 ],
             ),
             SectionKind::Server => self.server_fields(),
-            SectionKind::Heartbeat => self.heartbeat_fields(place),
-            SectionKind::Witness => of(
+            SectionKind::Heartbeat => self.heartbeat_fields(section_ref),
+            SectionKind::Witness => documented_fields(
                 "[[witness]]",
                 [
                     ("name", Input::Text),
                     ("comment", Input::Text),
                     ("addresses", Input::Names(Vec::new())),
                     ("port", Input::Number),
-                    ("kind", one(&witness::WITNESS_KINDS)),
+                    ("kind", one_of(&witness::WITNESS_KINDS)),
                     ("domain", Input::Text),
                 ],
             ),
-            SectionKind::Votes => of(
+            SectionKind::Votes => documented_fields(
                 "[votes]",
                 [
-                    ("tie_break", one(&votes::TIE_BREAKS)),
+                    ("tie_break", one_of(&votes::TIE_BREAKS)),
                     ("files", Input::Names(Vec::new())),
                     ("disk_timeout", Input::Time),
                     ("addresses", Input::Names(Vec::new())),
                 ],
             ),
             SectionKind::Web => {
-                let mut fields = of("[web]", [("floating_ip", Input::Text), ("port", Input::Number)]);
+                let mut fields =
+                    documented_fields("[web]", [("floating_ip", Input::Text), ("port", Input::Number)]);
                 fields[1].shelf = FieldGroup::More;
                 fields
             }
-            SectionKind::Fence => of(
+            SectionKind::Fence => documented_fields(
                 "[[fence]]",
                 [
                     ("name", Input::Text),
                     ("comment", Input::Text),
-                    ("kind", one(&fence::FENCE_KINDS)),
+                    ("kind", one_of(&fence::FENCE_KINDS)),
                     ("program", Input::Text),
                     ("parameters", Input::Pairs),
                     ("devices", Input::Names(Vec::new())),
@@ -129,7 +130,7 @@ impl FormDocument<'_> {
                     ("delay", Input::Time),
                 ],
             ),
-            SectionKind::Pool => of(
+            SectionKind::Pool => documented_fields(
                 "[[pool]]",
                 [
                     ("name", Input::Text),
@@ -141,8 +142,8 @@ impl FormDocument<'_> {
                 ],
             ),
             SectionKind::Group => self.group_fields(),
-            SectionKind::Member | SectionKind::Resource => self.resource_fields(place),
-            SectionKind::Monitor => self.monitor_fields(place),
+            SectionKind::Member | SectionKind::Resource => self.resource_fields(section_ref),
+            SectionKind::Monitor => self.monitor_fields(section_ref),
         };
         for field in fields.iter_mut().filter(|field| field.about.is_empty()) {
             field.about = match field.key.as_str() {
@@ -155,63 +156,70 @@ impl FormDocument<'_> {
     }
 
     fn server_fields(&self) -> Vec<Field> {
-        let mut fields = of("[[server]]", [("name", Input::Text), ("comment", Input::Text)]);
+        let mut fields = documented_fields("[[server]]", [("name", Input::Text), ("comment", Input::Text)]);
         fields.extend(
-            self.places(SectionKind::Network).into_iter().filter(|place| !self.name(*place).is_empty()).map(
-                |place| Field {
-                    key: format!("addresses.{}", self.name(place)),
+            self.places(SectionKind::Network)
+                .into_iter()
+                .filter(|section_ref| !self.name(*section_ref).is_empty())
+                .map(|section_ref| Field {
+                    key: format!("addresses.{}", self.name(section_ref)),
                     input: Input::Text,
                     about: format!(
                         "The server's address on this network, `{}`.",
-                        self.text_of(place, "subnet")
+                        self.text_of(section_ref, "subnet")
                     ),
                     default: String::new(),
                     needed: false,
                     shelf: FieldGroup::Front,
-                },
-            ),
+                }),
         );
         let more = [("number", Input::Number), ("domain", Input::Text), ("fence", Input::Any)];
         fields.extend(
-            of("[[server]]", more).into_iter().map(|field| Field { shelf: FieldGroup::More, ..field }),
+            documented_fields("[[server]]", more)
+                .into_iter()
+                .map(|field| Field { shelf: FieldGroup::More, ..field }),
         );
         fields
     }
 
-    fn heartbeat_fields(&self, place: SectionRef) -> Vec<Field> {
+    fn heartbeat_fields(&self, section_ref: SectionRef) -> Vec<Field> {
         let networks = choices(self.names(SectionKind::Network));
-        let mut fields = of(
+        let mut fields = documented_fields(
             "[[heartbeat]]",
-            [("kind", one(&heartbeat::KINDS)), ("network", Input::Word(networks)), ("device", Input::Text)],
+            [
+                ("kind", one_of(&heartbeat::KINDS)),
+                ("network", Input::Word(networks)),
+                ("device", Input::Text),
+            ],
         );
         // Show a key of another kind only if it is set, so that it can be removed.
-        let other = if self.text_of(place, "kind") == "lan" { "device" } else { "network" };
-        let chosen = !self.text_of(place, "kind").is_empty();
-        fields.retain(|field| !chosen || field.key != other || self.behind(place, other).is_some());
+        let other = if self.text_of(section_ref, "kind") == "lan" { "device" } else { "network" };
+        let chosen = !self.text_of(section_ref, "kind").is_empty();
+        fields.retain(|field| !chosen || field.key != other || self.lookup(section_ref, other).is_some());
         fields
     }
 
     fn group_fields(&self) -> Vec<Field> {
-        let mut fields = of(
+        let mut fields = documented_fields(
             "[[group]]",
             [
                 ("name", Input::Text),
                 ("comment", Input::Text),
                 ("servers", Input::Names(self.names(SectionKind::Server))),
-                ("startup", one(&group::STARTUP)),
-                ("failover", one(&group::AUTOMATIC)),
-                ("failback", one(&group::AUTOMATIC)),
+                ("startup", one_of(&group::STARTUP)),
+                ("failover", one_of(&group::AUTOMATIC)),
+                ("failback", one_of(&group::AUTOMATIC)),
             ],
         );
-        let more = of(
+        let more = documented_fields(
             "[[group]]",
             [
-                ("exclusive", one(&group::EXCLUSIVE)),
-                ("placement", one(&group::PLACEMENT)),
+                ("exclusive", one_of(&group::EXCLUSIVE)),
+                ("placement", one_of(&group::PLACEMENT)),
                 ("server_pools", Input::Several(self.names(SectionKind::Pool))),
                 ("load", Input::Number),
                 ("enabled", Input::Flag),
-                ("on_quorum_loss", one(&group::QUORUM_LOSS)),
+                ("on_quorum_loss", one_of(&group::QUORUM_LOSS)),
                 ("start_dependencies", Input::Any),
                 ("stop_dependencies", Input::Any),
             ],
@@ -220,15 +228,15 @@ impl FormDocument<'_> {
         fields
     }
 
-    fn resource_fields(&self, place: SectionRef) -> Vec<Field> {
+    fn resource_fields(&self, section_ref: SectionRef) -> Vec<Field> {
         let tree = self.types();
-        let type_name = self.text_of(place, "type");
+        let type_name = self.text_of(section_ref, "type");
         let of_type = TypeName::from(type_name.as_str());
         let root = tree.root_of(&of_type);
-        let member = place.part == SectionKind::Member;
+        let member = section_ref.part == SectionKind::Member;
         let mut fields = vec![
-            field("name", Input::Text, "The resource's name, unique in the cluster.").needed(),
-            field("type", Input::Proposed(type_choices(&tree, member)), "The resource type.").needed(),
+            field("name", Input::Text, "The resource's name, unique in the cluster.").required(),
+            field("type", Input::Proposed(type_choices(&tree, member)), "The resource type.").required(),
             field("comment", Input::Text, "Free text."),
         ];
         let Some(root) = root.filter(|root| root.name != ROOT) else { return fields };
@@ -242,7 +250,7 @@ impl FormDocument<'_> {
                 ("resync", AttributeKind::Table) => {
                     for (key, about) in [("resync.floor", "minimum"), ("resync.ceiling", "maximum")] {
                         let about = format!("The {about} resync rate per second, such as `10 MiB`.");
-                        fields.push(field(key, Input::Text, &about).on_shelf(FieldGroup::More));
+                        fields.push(field(key, Input::Text, &about).in_group(FieldGroup::More));
                     }
                 }
                 _ => fields.push(self.attribute_field(root, attribute)),
@@ -256,7 +264,7 @@ impl FormDocument<'_> {
                 .map(|row| format!("`{}`", row.name))
                 .collect();
             let about = format!("Per-server overrides of {}: `{{ SERVER = {{ … }} }}`.", own.join(", "));
-            fields.push(field("per_server", Input::Any, &about).on_shelf(FieldGroup::More));
+            fields.push(field("per_server", Input::Any, &about).in_group(FieldGroup::More));
         }
         if !root.facts.by_table && !root.is_address() && root.name != MIRROR_DISK {
             // Attributes of the type have their fields already.
@@ -268,20 +276,20 @@ impl FormDocument<'_> {
             let others = self
                 .places(SectionKind::Member)
                 .into_iter()
-                .filter(|other| other.group == place.group && *other != place);
+                .filter(|other| other.group == section_ref.group && *other != section_ref);
             let others = others.map(|other| self.name(other)).filter(|name| !name.is_empty()).collect();
             fields.push(
-                described("[[group.resource]]", "depends_on", Input::Several(others))
-                    .on_shelf(FieldGroup::Front),
+                documented_field("[[group.resource]]", "depends_on", Input::Several(others))
+                    .in_group(FieldGroup::Front),
             );
         }
-        fields.extend(self.failure_fields(place));
+        fields.extend(self.failure_fields(section_ref));
         fields
     }
 
     /// The failure policy fields that are not attributes of a type.
-    fn failure_fields(&self, place: SectionRef) -> Vec<Field> {
-        let last = || one(&policies::FINAL_ACTIONS);
+    fn failure_fields(&self, section_ref: SectionRef) -> Vec<Field> {
+        let last = || one_of(&policies::FINAL_ACTIONS);
         let mut keys = vec![
             ("on_start_failure.retries", Input::Number, "The number of retries on the same server."),
             (
@@ -298,7 +306,7 @@ impl FormDocument<'_> {
             ),
         ];
         // `restart_attempts` is equivalent.
-        if self.behind(place, "on_start_failure.retries").is_none() {
+        if self.lookup(section_ref, "on_start_failure.retries").is_none() {
             keys.remove(0);
         }
         let fields = keys.into_iter().map(|(key, input, about)| {
@@ -310,7 +318,7 @@ impl FormDocument<'_> {
             };
             Field {
                 default: format!("`{default}`"),
-                ..field(key, input, about).on_shelf(FieldGroup::Failure)
+                ..field(key, input, about).in_group(FieldGroup::Failure)
             }
         });
         fields.collect()
@@ -319,7 +327,7 @@ impl FormDocument<'_> {
     fn attribute_field(&self, root: &ResourceType, attribute: &Attribute) -> Field {
         let own = attribute.defined_by.as_str() == root.name && root.name != ROOT;
         let name = attribute.name.as_str();
-        let shelf = match name {
+        let field_group = match name {
             name if FAILURE.contains(&name) => FieldGroup::Failure,
             _ if attribute.required || FRONT.contains(&name) => FieldGroup::Front,
             "prefix" | "mount_options" | "promotable" if own => FieldGroup::Front,
@@ -334,23 +342,24 @@ impl FormDocument<'_> {
             key: name.to_owned(),
             input,
             about: attribute.doc.clone(),
-            default: attribute.default.as_ref().map(told).unwrap_or_default(),
+            default: attribute.default.as_ref().map(format_default).unwrap_or_default(),
             needed: attribute.required,
-            shelf,
+            shelf: field_group,
         }
     }
 
-    fn monitor_fields(&self, place: SectionRef) -> Vec<Field> {
+    fn monitor_fields(&self, section_ref: SectionRef) -> Vec<Field> {
         let title = "[[monitor]]";
-        let type_name = self.text_of(place, "type");
+        let type_name = self.text_of(section_ref, "type");
         let mut kinds: Vec<Choice> = monitor::types()
             .into_iter()
-            .map(|(name, _)| Choice { word: name.to_owned(), about: about_monitor(name) })
+            .map(|(name, _)| Choice { word: name.to_owned(), about: monitor_description(name) })
             .collect();
         kinds.sort_by(|one, other| one.word.cmp(&other.word));
         let resources = [self.names(SectionKind::Member), self.names(SectionKind::Resource)].concat();
-        let mends = [vec!["cluster".to_owned()], self.names(SectionKind::Group), resources.clone()].concat();
-        let front = of(
+        let recovery_targets =
+            [vec!["cluster".to_owned()], self.names(SectionKind::Group), resources.clone()].concat();
+        let front = documented_fields(
             title,
             [
                 ("name", Input::Text),
@@ -360,19 +369,23 @@ impl FormDocument<'_> {
             ],
         );
         let own = match type_name.as_str() {
-            "ip" => of(title, [("addresses", Input::Names(Vec::new())), ("answers", one(&monitor::ANSWERS))]),
-            "exec" => {
-                of(title, [("command", Input::Command), ("user", Input::Text), ("directory", Input::Text)])
-            }
+            "ip" => documented_fields(
+                title,
+                [("addresses", Input::Names(Vec::new())), ("answers", one_of(&monitor::ANSWERS))],
+            ),
+            "exec" => documented_fields(
+                title,
+                [("command", Input::Command), ("user", Input::Text), ("directory", Input::Text)],
+            ),
             name => {
-                let keys = probe_type(name).map(|look| look.keys).unwrap_or_default();
+                let keys = probe_type(name).map(|probe| probe.keys).unwrap_or_default();
                 keys.iter().map(|row| row_field(row, self.input(row.kind))).collect()
             }
         };
         let recovery = [
             (
                 "recovery.target",
-                Input::Proposed(choices(mends)),
+                Input::Proposed(choices(recovery_targets)),
                 "",
                 "The resource or group to restart and then fail over, or `cluster` for every group on \
                  the server where the check failed.",
@@ -386,28 +399,28 @@ impl FormDocument<'_> {
             ),
             (
                 "recovery.final",
-                one(&policies::FINAL_ACTIONS),
+                one_of(&policies::FINAL_ACTIONS),
                 "`none`",
                 "The final action once the failovers are used up.",
             ),
         ];
         let recovery = recovery.into_iter().map(|(key, input, default, about)| Field {
             default: default.to_owned(),
-            ..field(key, input, about).on_shelf(FieldGroup::Failure)
+            ..field(key, input, about).in_group(FieldGroup::Failure)
         });
-        let more = of(
+        let more = documented_fields(
             title,
             [
                 ("interval", Input::Time),
                 ("timeout", Input::Time),
                 ("retries", Input::Number),
                 ("start_delay", Input::Time),
-                ("timing", one(&monitor::TIMINGS)),
+                ("timing", one_of(&monitor::TIMINGS)),
                 ("nice", Input::Number),
                 ("servers", Input::Several(self.names(SectionKind::Server))),
             ],
         );
-        let more = more.into_iter().map(|field| field.on_shelf(FieldGroup::More));
+        let more = more.into_iter().map(|field| field.in_group(FieldGroup::More));
         front.into_iter().chain(own).chain(recovery).chain(more).collect()
     }
 
@@ -421,7 +434,7 @@ impl FormDocument<'_> {
             | AttributeKind::Address
             | AttributeKind::Path
             | AttributeKind::Size => Input::Text,
-            AttributeKind::Word(words) => Input::Word(choices(words.iter().map(ToString::to_string))),
+            AttributeKind::Word(keywords) => Input::Word(choices(keywords.iter().map(ToString::to_string))),
             AttributeKind::Names("servers") => Input::Names(self.names(SectionKind::Server)),
             AttributeKind::Names("server pools") => Input::Several(self.names(SectionKind::Pool)),
             AttributeKind::Names("monitors") => Input::Several(self.names(SectionKind::Monitor)),
@@ -440,11 +453,11 @@ impl Field {
         field(&format!("parameters.{name}"), Input::Told, "")
     }
 
-    fn needed(self) -> Self {
+    fn required(self) -> Self {
         Self { needed: true, ..self }
     }
 
-    fn on_shelf(self, shelf: FieldGroup) -> Self {
+    fn in_group(self, shelf: FieldGroup) -> Self {
         Self { shelf, ..self }
     }
 }
@@ -455,22 +468,22 @@ fn field(key: &str, input: Input, about: &str) -> Field {
 }
 
 /// A field with its description from the manual.
-fn described(title: &str, key: &str, input: Input) -> Field {
-    let Row { meaning, default, needed } = row(title, key);
+fn documented_field(title: &str, key: &str, input: Input) -> Field {
+    let Row { meaning, default, required: needed } = row(title, key);
     Field { default, needed, ..field(key, input, &sentence(&meaning)) }
 }
 
 /// Capitalises a table cell and adds a full stop.
-fn sentence(words: &str) -> String {
-    let mut letters = words.chars();
-    let end = if words.is_empty() || words.ends_with(['.', ':']) { "" } else { "." };
+fn sentence(text: &str) -> String {
+    let mut letters = text.chars();
+    let end = if text.is_empty() || text.ends_with(['.', ':']) { "" } else { "." };
     letters
         .next()
         .map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect::<String>() + end)
 }
 
-fn of<const N: usize>(title: &str, keys: [(&str, Input); N]) -> Vec<Field> {
-    keys.into_iter().map(|(key, input)| described(title, key, input)).collect()
+fn documented_fields<const N: usize>(title: &str, keys: [(&str, Input); N]) -> Vec<Field> {
+    keys.into_iter().map(|(key, input)| documented_field(title, key, input)).collect()
 }
 
 /// The fields of `[cluster]` and `[cluster.timing]`.
@@ -478,11 +491,11 @@ fn of<const N: usize>(title: &str, keys: [(&str, Input); N]) -> Vec<Field> {
 pub fn cluster_fields() -> Vec<Field> {
     let defaults = ClusterSettings::new("");
     let own = cluster::KEYS.iter().map(|key| match key.name {
-        "name" => key_field("", key, &defaults).on_shelf(FieldGroup::Front).needed(),
-        "comment" | "detect" => key_field("", key, &defaults).on_shelf(FieldGroup::Front),
+        "name" => key_field("", key, &defaults).in_group(FieldGroup::Front).required(),
+        "comment" | "detect" => key_field("", key, &defaults).in_group(FieldGroup::Front),
         _ => key_field("", key, &defaults),
     });
-    let timing = |key| key_field("timing.", key, &defaults.timing).on_shelf(FieldGroup::Times);
+    let timing = |key| key_field("timing.", key, &defaults.timing).in_group(FieldGroup::Times);
     own.chain(cluster::TIMING_KEYS.iter().map(timing)).collect()
 }
 
@@ -505,18 +518,19 @@ fn key_field<T>(prefix: &str, key: &Key<T>, defaults: &T) -> Field {
         if key.default.is_empty() { as_code(&key.literal(defaults)) } else { key.default.to_owned() };
     Field {
         default,
-        ..field(&format!("{prefix}{}", key.name), key.input.clone(), key.doc).on_shelf(FieldGroup::More)
+        ..field(&format!("{prefix}{}", key.name), key.input.clone(), key.doc).in_group(FieldGroup::More)
     }
 }
 
 fn row_field(row: &BuiltIn, input: Input) -> Field {
-    let shelf = if row.required || FRONT.contains(&row.name) { FieldGroup::Front } else { FieldGroup::More };
-    let default = row.default.value().as_ref().map(told).unwrap_or_default();
-    Field { default, needed: row.required, ..field(row.name, input, row.doc).on_shelf(shelf) }
+    let field_group =
+        if row.required || FRONT.contains(&row.name) { FieldGroup::Front } else { FieldGroup::More };
+    let default = row.default.value().as_ref().map(format_default).unwrap_or_default();
+    Field { default, needed: row.required, ..field(row.name, input, row.doc).in_group(field_group) }
 }
 
 /// A default as the manual writes it.
-fn told(default: &Value) -> String {
+fn format_default(default: &Value) -> String {
     as_code(&value(default))
 }
 

@@ -6,7 +6,7 @@ use toml::de::{DeTable, DeValue};
 use crate::{
     edit::{boolean, duration, integer},
     layout::Value,
-    write::text::{inline, list, quoted, quoted_key, texts},
+    write::text::{inline, list, quoted, quoted_key, string_list},
 };
 
 /// One option of a field.
@@ -49,13 +49,13 @@ pub enum Input {
 
 impl Input {
     /// Formats a TOML value for a form.
-    pub(super) fn shown(&self, value: &Value<'_>) -> String {
+    pub(super) fn format_value(&self, value: &Value<'_>) -> String {
         let words = || {
             let words = value.get_ref().as_array()?.iter().map(|word| word.get_ref().as_str());
             words.collect::<Option<Vec<&str>>>()
         };
         match (self, value.get_ref()) {
-            (Self::Any, DeValue::String(text)) if plain(text).is_some() => quoted(text),
+            (Self::Any, DeValue::String(text)) if as_single_value(text).is_some() => quoted(text),
             (_, DeValue::String(text)) => text.to_string(),
             (Self::Command, DeValue::Array(_)) => match words().as_deref() {
                 Some(["sh", "-c", script]) if script.contains('\n') => (*script).to_owned(),
@@ -65,13 +65,13 @@ impl Input {
             (Self::Several(_) | Self::Names(_), DeValue::Array(_)) => {
                 words().map_or_else(|| literal(value.get_ref()), listed)
             }
-            (Self::Pairs, DeValue::Table(table)) => pairs(table),
+            (Self::Pairs, DeValue::Table(table)) => format_pairs(table),
             (_, other) => literal(other),
         }
     }
 
     /// Whether the value has the TOML type that this input would write.
-    pub(super) fn fits(&self, value: &Value<'_>) -> bool {
+    pub(super) fn matches_type(&self, value: &Value<'_>) -> bool {
         match (self, value.get_ref()) {
             (Self::Any, _) | (Self::Pairs, DeValue::Table(_)) => true,
             (Self::Told, value) => !value.is_array() && !value.is_table(),
@@ -80,43 +80,47 @@ impl Input {
             (Self::Number, DeValue::Integer(_)) | (Self::Flag, DeValue::Boolean(_)) => true,
             (Self::Several(_) | Self::Names(_) | Self::Command, DeValue::Array(_)) => true,
             // Some keys have `false` among their words.
-            (Self::Word(words), DeValue::Boolean(yes)) => words.iter().any(|one| one.word == yes.to_string()),
+            (Self::Word(choices), DeValue::Boolean(yes)) => {
+                choices.iter().any(|one| one.word == yes.to_string())
+            }
             (_, value) => value.is_str(),
         }
     }
 
     /// Converts form input to TOML; `None` if it is empty. `was` is the current value.
-    pub(super) fn written(&self, typed: &str, was: Option<&Value<'_>>) -> Option<String> {
-        let word = typed.trim();
-        if typed.is_empty() || (word.is_empty() && *self != Self::Text) {
+    pub(super) fn to_toml(&self, typed: &str, was: Option<&Value<'_>>) -> Option<String> {
+        let trimmed = typed.trim();
+        if typed.is_empty() || (trimmed.is_empty() && *self != Self::Text) {
             return None;
         }
         Some(match self {
             Self::Text => quoted(typed),
-            Self::Number => integer(word),
-            Self::Flag => boolean(word),
-            Self::Time => duration(word),
-            Self::Word(words)
-                if ["true", "false"].contains(&word) && words.iter().any(|one| one.word == word) =>
+            Self::Number => integer(trimmed),
+            Self::Flag => boolean(trimmed),
+            Self::Time => duration(trimmed),
+            Self::Word(choices)
+                if ["true", "false"].contains(&trimmed) && choices.iter().any(|one| one.word == trimmed) =>
             {
-                word.to_owned()
+                trimmed.to_owned()
             }
-            Self::Word(_) | Self::Proposed(_) => quoted(word),
+            Self::Word(_) | Self::Proposed(_) => quoted(trimmed),
             Self::Several(_) | Self::Names(_) => {
                 let names = names(typed);
                 match &names[..] {
                     [one] if was.is_some_and(|was| was.get_ref().is_str()) => quoted(one),
-                    names => texts(names.iter().map(String::as_str)),
+                    names => string_list(names.iter().map(String::as_str)),
                 }
             }
-            Self::Command if word.contains('\n') => list([quoted("sh"), quoted("-c"), block(typed)]),
-            Self::Command => quoted(word),
-            Self::Told if ["true", "false"].contains(&word) => word.to_owned(),
-            Self::Told => match word.parse::<i64>() {
-                Ok(number) if number.to_string() == word => word.to_owned(),
+            Self::Command if trimmed.contains('\n') => {
+                list([quoted("sh"), quoted("-c"), multiline_literal(typed)])
+            }
+            Self::Command => quoted(trimmed),
+            Self::Told if ["true", "false"].contains(&trimmed) => trimmed.to_owned(),
+            Self::Told => match trimmed.parse::<i64>() {
+                Ok(number) if number.to_string() == trimmed => trimmed.to_owned(),
                 _ => quoted(typed),
             },
-            Self::Any => plain(word).unwrap_or_else(|| quoted(word)),
+            Self::Any => as_single_value(trimmed).unwrap_or_else(|| quoted(trimmed)),
             Self::Pairs => {
                 inline(read_pairs(typed).into_iter().map(|(name, value)| (quoted_key(&name), quoted(&value))))
             }
@@ -125,7 +129,7 @@ impl Input {
 }
 
 /// The text itself, if it is a single TOML value.
-fn plain(text: &str) -> Option<String> {
+fn as_single_value(text: &str) -> Option<String> {
     let line = format!("x = {text}");
     let root = DeTable::parse(&line).ok()?;
     let value = root.get_ref().get("x")?;
@@ -143,7 +147,7 @@ fn unquoted(text: &str) -> Option<String> {
 }
 
 /// A script as a multi-line literal string, if TOML allows that.
-fn block(script: &str) -> String {
+fn multiline_literal(script: &str) -> String {
     let odd = |c: char| c.is_control() && c != '\n' && c != '\t';
     if script.contains("'''") || script.ends_with('\'') || script.contains(odd) {
         return quoted(script);
@@ -188,7 +192,7 @@ pub fn names(text: &str) -> Vec<String> {
 }
 
 /// A table as `NAME=value` lines, in file order.
-fn pairs(table: &DeTable<'_>) -> String {
+fn format_pairs(table: &DeTable<'_>) -> String {
     let odd = |text: &str| text.starts_with('"') || text != text.trim() || text.contains(['\n', '\r']);
     let mut entries: Vec<_> = table.iter().collect();
     entries.sort_by_key(|(key, _)| key.span().start);

@@ -10,7 +10,7 @@ pub(super) struct Row {
     pub(super) meaning: String,
     /// Empty if the key has no default.
     pub(super) default: String,
-    pub(super) needed: bool,
+    pub(super) required: bool,
 }
 
 /// Each heading, and the keys below it.
@@ -56,7 +56,7 @@ fn rows(text: &str) -> BTreeMap<String, Row> {
             let needed = own == "required";
             let nothing = ["none", "empty"].contains(&own) || own.starts_with("required");
             let default = if nothing { "" } else { own };
-            let row = Row { meaning: (*meaning).to_owned(), default: default.to_owned(), needed };
+            let row = Row { meaning: (*meaning).to_owned(), default: default.to_owned(), required: needed };
             let name = if table.is_empty() { (*key).to_owned() } else { format!("{table}.{key}") };
             found.entry(name).or_insert(row);
         }
@@ -72,8 +72,8 @@ mod tests {
     fn the_manual_is_found_by_heading_and_key() {
         let port = row("[[witness]]", "port");
         assert!(port.meaning.contains("TCP port"), "{port:?}");
-        assert_eq!((port.default.as_str(), port.needed), ("29004", false));
-        assert!(row("[[group]]", "name").needed && !row("[[group]]", "comment").needed);
+        assert_eq!((port.default.as_str(), port.required), ("29004", false));
+        assert!(row("[[group]]", "name").required && !row("[[group]]", "comment").required);
         let timeouts =
             ["start_timeout", "stop_timeout"].map(|key| row("type = \"mirror_disk\"", key).default);
         assert_eq!(timeouts, ["`5m`", "`1m`"]);

@@ -30,7 +30,7 @@ pub use self::{
     section_ref::{SectionKind, SectionRef},
 };
 use crate::{
-    layout::{Layout, Value, end, inside},
+    layout::{Layout, Value, child_values, value_end},
     problem::Problem,
     reader::Section,
     section::{resource_type, types},
@@ -67,33 +67,33 @@ impl<'a> FormDocument<'a> {
 
     /// The name that a section gives to what it defines.
     #[must_use]
-    pub fn name(&self, place: SectionRef) -> String {
-        self.text_of(place, "name")
+    pub fn name(&self, section_ref: SectionRef) -> String {
+        self.text_of(section_ref, "name")
     }
 
     /// The string value of a key; empty if there is none.
     #[must_use]
-    pub fn text_of(&self, place: SectionRef, key: &str) -> String {
-        let value = self.find(place).and_then(|section| section.get_ref().as_table()?.get(key));
+    pub fn text_of(&self, section_ref: SectionRef, key: &str) -> String {
+        let value = self.find(section_ref).and_then(|section| section.get_ref().as_table()?.get(key));
         value.and_then(|value| value.get_ref().as_str()).unwrap_or_default().to_owned()
     }
 
     /// The value of a field as its form shows it; empty if the key is absent.
     #[must_use]
-    pub fn value(&self, place: SectionRef, field: &Field) -> String {
-        self.behind(place, &field.key).map_or_else(String::new, |value| field.input.shown(value))
+    pub fn value(&self, section_ref: SectionRef, field: &Field) -> String {
+        self.lookup(section_ref, &field.key).map_or_else(String::new, |value| field.input.format_value(value))
     }
 
     /// Whether the key is set.
     #[must_use]
-    pub fn has(&self, place: SectionRef, key: &str) -> bool {
-        self.behind(place, key).is_some()
+    pub fn has(&self, section_ref: SectionRef, key: &str) -> bool {
+        self.lookup(section_ref, key).is_some()
     }
 
     /// The keys of the table at `key`, in file order.
     #[must_use]
-    pub fn entries(&self, place: SectionRef, key: &str) -> Vec<String> {
-        let table = self.behind(place, key).and_then(|value| value.get_ref().as_table());
+    pub fn entries(&self, section_ref: SectionRef, key: &str) -> Vec<String> {
+        let table = self.lookup(section_ref, key).and_then(|value| value.get_ref().as_table());
         let mut keys: Vec<_> = table.into_iter().flat_map(|table| table.keys()).collect();
         keys.sort_by_key(|key| key.span().start);
         keys.into_iter().map(|key| key.get_ref().to_string()).collect()
@@ -101,8 +101,8 @@ impl<'a> FormDocument<'a> {
 
     /// Whether a field's value has the wrong TOML type, such as a number in quotes.
     #[must_use]
-    pub fn is_misspelt(&self, place: SectionRef, field: &Field) -> bool {
-        self.behind(place, &field.key).is_some_and(|value| !field.input.fits(value))
+    pub fn is_misspelt(&self, section_ref: SectionRef, field: &Field) -> bool {
+        self.lookup(section_ref, &field.key).is_some_and(|value| !field.input.matches_type(value))
     }
 
     /// The section and key that a problem belongs to.
@@ -115,33 +115,34 @@ impl<'a> FormDocument<'a> {
             return Some((SectionRef::of(part, 0), String::new()));
         }
         let at = self.offset(problem.line?, problem.column?);
-        let (_, place, section) = SectionKind::ALL
+        let (_, section_ref, section) = SectionKind::ALL
             .into_iter()
             .flat_map(|part| self.places(part))
-            .filter_map(|place| Some((place, self.find(place)?)))
-            .map(|(place, section)| (section.span().start, place, section))
-            .filter(|(start, _, section)| *start <= at && at <= self.layout.whole_end(section))
+            .filter_map(|section_ref| Some((section_ref, self.find(section_ref)?)))
+            .map(|(section_ref, section)| (section.span().start, section_ref, section))
+            .filter(|(start, _, section)| *start <= at && at <= self.layout.section_end(section))
             .max_by_key(|(start, ..)| *start)?;
         if let Some(missing) = &problem.missing {
-            return Some((place, missing.clone()));
+            return Some((section_ref, missing.clone()));
         }
         let within = |table: &DeTable<'_>| {
             let mut keys = table.iter();
-            let of = keys.find(|(key, value)| key.span().start <= at && at < end(value).max(key.span().end));
+            let of =
+                keys.find(|(key, value)| key.span().start <= at && at < value_end(value).max(key.span().end));
             of.map(|(key, _)| key.get_ref().to_string())
         };
         let table = section.get_ref().as_table()?;
-        let Some(key) = within(table) else { return Some((place, String::new())) };
+        let Some(key) = within(table) else { return Some((section_ref, String::new())) };
         let entry = table.get(key.as_str()).and_then(|value| within(value.get_ref().as_table()?));
-        Some((place, entry.map_or(key.clone(), |entry| format!("{key}.{entry}"))))
+        Some((section_ref, entry.map_or(key.clone(), |entry| format!("{key}.{entry}"))))
     }
 
     /// The section that a place names.
-    fn find(&self, place: SectionRef) -> Option<&Value<'a>> {
-        let list = self.list(place.part, place.group)?;
+    fn find(&self, section_ref: SectionRef) -> Option<&Value<'a>> {
+        let list = self.list(section_ref.part, section_ref.group)?;
         match list.get_ref().as_array() {
-            Some(list) => list.get(place.number),
-            None => (place.number == 0).then_some(list),
+            Some(list) => list.get(section_ref.number),
+            None => (section_ref.number == 0).then_some(list),
         }
     }
 
@@ -154,8 +155,8 @@ impl<'a> FormDocument<'a> {
     }
 
     /// The value of a key, or of an entry of its table: `addresses.public`.
-    fn behind(&self, place: SectionRef, key: &str) -> Option<&Value<'a>> {
-        let table = self.find(place)?.get_ref().as_table()?;
+    fn lookup(&self, section_ref: SectionRef, key: &str) -> Option<&Value<'a>> {
+        let table = self.find(section_ref)?.get_ref().as_table()?;
         match key.split_once('.') {
             Some((outer, entry)) => table.get(outer)?.get_ref().as_table()?.get(entry),
             None => table.get(key),
@@ -179,7 +180,7 @@ impl<'a> FormDocument<'a> {
 
     /// The names of all sections of a kind.
     fn names(&self, part: SectionKind) -> Vec<String> {
-        let names = self.places(part).into_iter().map(|place| self.name(place));
+        let names = self.places(part).into_iter().map(|section_ref| self.name(section_ref));
         names.filter(|name| !name.is_empty()).collect()
     }
 }

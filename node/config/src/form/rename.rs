@@ -55,36 +55,37 @@ const REFERENCES: [(SectionKind, &[SectionKind], &str, ReferenceForm); 20] = {
 };
 
 impl FormDocument<'_> {
-    /// The text with every reference to `old` replaced by the current name of the section at `place`. `None`
+    /// The text with every reference to `old` replaced by the current name of the section at `section_ref`. `None`
     /// while that name is empty or ambiguous.
     #[must_use]
-    pub fn followed(&self, place: SectionRef, old: &str) -> Option<String> {
-        let new = self.name(place);
+    pub fn followed(&self, section_ref: SectionRef, old: &str) -> Option<String> {
+        let new = self.name(section_ref);
         // Group members and standalone resources share one namespace.
-        let alike: &[SectionKind] = match place.part {
+        let alike: &[SectionKind] = match section_ref.part {
             SectionKind::Member | SectionKind::Resource => &[SectionKind::Member, SectionKind::Resource],
-            _ => std::slice::from_ref(&place.part),
+            _ => std::slice::from_ref(&section_ref.part),
         };
-        let others = alike.iter().flat_map(|part| self.places(*part)).filter(|other| *other != place);
+        let others = alike.iter().flat_map(|part| self.places(*part)).filter(|other| *other != section_ref);
         let others: Vec<String> = others.map(|other| self.name(other)).collect();
         if new.is_empty() || old.is_empty() || others.contains(&new) || others.iter().any(|name| name == old)
         {
             return None;
         }
         let mut edits = Vec::new();
-        for (_, holders, key, said) in REFERENCES.iter().filter(|(of, ..)| *of == place.part) {
+        for (_, holders, key, form) in REFERENCES.iter().filter(|(of, ..)| *of == section_ref.part) {
             for holder in holders.iter().flat_map(|part| self.places(*part)) {
                 let elsewhere = match *key {
                     // Members depend on those of their own group.
-                    "depends_on" => holder.group != place.group,
+                    "depends_on" => holder.group != section_ref.group,
                     // Mirror data goes over a `[[network]]`; addresses need a resource of that type.
                     "network" if holder.part == SectionKind::Member => {
-                        (self.text_of(holder, "type") == MIRROR_DISK) != (place.part == SectionKind::Network)
+                        (self.text_of(holder, "type") == MIRROR_DISK)
+                            != (section_ref.part == SectionKind::Network)
                     }
                     _ => false,
                 };
-                if let Some(value) = self.behind(holder, key).filter(|_| !elsewhere) {
-                    speak(value, *said, old, &new, &mut edits);
+                if let Some(value) = self.lookup(holder, key).filter(|_| !elsewhere) {
+                    rename_in_value(value, *form, old, &new, &mut edits);
                 }
             }
         }
@@ -92,31 +93,31 @@ impl FormDocument<'_> {
     }
 }
 
-fn speak(value: &Value<'_>, said: ReferenceForm, old: &str, new: &str, edits: &mut Vec<Edit>) {
-    match (value.get_ref(), said) {
+fn rename_in_value(value: &Value<'_>, form: ReferenceForm, old: &str, new: &str, edits: &mut Vec<Edit>) {
+    match (value.get_ref(), form) {
         (DeValue::String(text), ReferenceForm::Name) if text == old => {
             edits.push((value.span(), quoted(new)))
         }
         (DeValue::String(text), ReferenceForm::Dependency) => {
-            if let Some(line) = in_line(text, old, new) {
+            if let Some(line) = rename_in_line(text, old, new) {
                 edits.push((value.span(), quoted(&line)));
             }
         }
-        (DeValue::Array(list), _) => list.iter().for_each(|one| speak(one, said, old, new, edits)),
+        (DeValue::Array(list), _) => list.iter().for_each(|one| rename_in_value(one, form, old, new, edits)),
         (DeValue::Table(table), ReferenceForm::Key) => {
             let keys = table.keys().filter(|key| key.get_ref() == old);
             edits.extend(keys.map(|key| (key.span(), quoted_key(new))));
         }
         // `{ hard = "db", global = true }`
         (DeValue::Table(table), ReferenceForm::Dependency) => {
-            table.values().for_each(|one| speak(one, ReferenceForm::Name, old, new, edits));
+            table.values().for_each(|one| rename_in_value(one, ReferenceForm::Name, old, new, edits));
         }
         _ => {}
     }
 }
 
 /// Renames a resource in a dependency line; `None` if the line does not mention it or does not parse.
-fn in_line(line: &str, old: &str, new: &str) -> Option<String> {
+fn rename_in_line(line: &str, old: &str, new: &str) -> Option<String> {
     let end = |on: &DependencyTarget, end: usize| {
         matches!(on, DependencyTarget::Resource(name) if name.as_str() == old).then_some(end)
     };
@@ -183,13 +184,13 @@ monitors = ["m"]
 "#;
 
     /// The lines that change when a definition is renamed to `new`.
-    fn renamed(place: &str, new: &str) -> Vec<String> {
-        let place: SectionRef = place.parse().unwrap();
+    fn renamed(section_ref: &str, new: &str) -> Vec<String> {
+        let section_ref: SectionRef = section_ref.parse().unwrap();
         let before = FormDocument::read(TEXT).unwrap();
-        let old = before.name(place);
-        let field = before.fields(place).into_iter().find(|field| field.key == "name").unwrap();
-        let named = before.set(place, &field, new);
-        let after = FormDocument::read(&named).unwrap().followed(place, &old).unwrap();
+        let old = before.name(section_ref);
+        let field = before.fields(section_ref).into_iter().find(|field| field.key == "name").unwrap();
+        let named = before.set(section_ref, &field, new);
+        let after = FormDocument::read(&named).unwrap().followed(section_ref, &old).unwrap();
         assert!(FormDocument::read(&after).is_some(), "{after}");
         assert_eq!(after.lines().count(), TEXT.lines().count());
         let changed = TEXT.lines().zip(after.lines()).filter(|(was, is)| was != is);

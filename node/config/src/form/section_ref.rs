@@ -124,10 +124,10 @@ impl FromStr for SectionRef {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        let mut words = text.split('/');
-        let sign = words.next().unwrap_or_default();
+        let mut segments = text.split('/');
+        let sign = segments.next().unwrap_or_default();
         let part = SectionKind::ALL.into_iter().find(|part| part.path_keyword() == sign).ok_or(())?;
-        let mut number = || words.next().and_then(|word| word.parse().ok()).ok_or(());
+        let mut number = || segments.next().and_then(|segment| segment.parse().ok()).ok_or(());
         let group = if part == SectionKind::Member { number()? } else { 0 };
         Ok(Self { part, group, number: number()? })
     }
@@ -140,9 +140,9 @@ mod tests {
     #[test]
     fn a_place_is_read_as_it_is_written() {
         for part in SectionKind::ALL {
-            let place =
+            let section_ref =
                 SectionRef { part, group: if part == SectionKind::Member { 3 } else { 0 }, number: 12 };
-            assert_eq!(place.to_string().parse(), Ok(place));
+            assert_eq!(section_ref.to_string().parse(), Ok(section_ref));
         }
         for wrong in ["", "server", "server/x", "member/1", "rack/1"] {
             assert_eq!(wrong.parse::<SectionRef>(), Err(()), "{wrong}");

@@ -7,7 +7,7 @@ use toml::{Spanned, de::DeValue};
 use super::{Section, describe};
 use crate::{
     problem::Code,
-    spell::{did_you_mean, nearest, one_of, truth},
+    spell::{did_you_mean, nearest, one_of, parse_bool_like},
     units::{DurationError, SizeError, parse_duration, parse_size},
     write::text::quoted,
 };
@@ -32,12 +32,12 @@ impl Section<'_> {
 
     /// A whole number within bounds.
     pub(crate) fn integer(&self, key: &str, range: RangeInclusive<u32>) -> Option<Spanned<u32>> {
-        let number = self.whole(key, i64::from(*range.start())..=i64::from(*range.end()))?;
+        let number = self.signed_integer(key, i64::from(*range.start())..=i64::from(*range.end()))?;
         Some(Spanned::new(number.span(), u32::try_from(*number.get_ref()).ok()?))
     }
 
     /// A whole number within bounds, which may be negative.
-    pub(crate) fn whole(&self, key: &str, range: RangeInclusive<i64>) -> Option<Spanned<i64>> {
+    pub(crate) fn signed_integer(&self, key: &str, range: RangeInclusive<i64>) -> Option<Spanned<i64>> {
         let value = self.get(key)?;
         let expected = match (*range.start(), *range.end()) {
             (i64::MIN, i64::MAX) => "a whole number".to_owned(),
@@ -130,17 +130,19 @@ impl Section<'_> {
     }
 
     /// One word of a fixed set.
-    pub(crate) fn choice<T: Copy>(&self, key: &str, words: &[(&str, T)]) -> Option<Spanned<T>> {
-        let word = self.string(key)?;
-        self.pick(&word, &self.label(key), words)
+    pub(crate) fn choice<T: Copy>(&self, key: &str, keywords: &[(&str, T)]) -> Option<Spanned<T>> {
+        let keyword = self.string(key)?;
+        self.pick(&keyword, &self.label(key), keywords)
     }
 
     /// One word, or a list of words, of a fixed set.
-    pub(crate) fn choices<T: Copy>(&self, key: &str, words: &[(&str, T)]) -> Option<Vec<T>> {
-        let chosen = self
-            .string_list(key, &format!("one of {} or a list of them", one_of(words.iter().map(|w| w.0))))?;
+    pub(crate) fn choices<T: Copy>(&self, key: &str, keywords: &[(&str, T)]) -> Option<Vec<T>> {
+        let chosen = self.string_list(
+            key,
+            &format!("one of {} or a list of them", one_of(keywords.iter().map(|w| w.0))),
+        )?;
         let label = self.label(key);
-        chosen.iter().map(|word| Some(self.pick(word, &label, words)?.into_inner())).collect()
+        chosen.iter().map(|keyword| Some(self.pick(keyword, &label, keywords)?.into_inner())).collect()
     }
 
     /// A list of texts.
@@ -197,7 +199,7 @@ impl Section<'_> {
         label: &str,
         expected: &str,
     ) -> Option<T> {
-        let remedy = instead(value.get_ref(), expected).unwrap_or_else(|| format!("write {expected}"));
+        let remedy = quoting_hint(value.get_ref(), expected).unwrap_or_else(|| format!("write {expected}"));
         let problem = self
             .reading
             .problem(Code::WrongType, &value.span(), format!("{label} has the wrong type"))
@@ -208,24 +210,29 @@ impl Section<'_> {
         None
     }
 
-    fn pick<T: Copy>(&self, word: &Spanned<String>, label: &str, words: &[(&str, T)]) -> Option<Spanned<T>> {
-        if let Some((_, value)) = words.iter().find(|(known, _)| known == word.get_ref()) {
-            return Some(Spanned::new(word.span(), *value));
+    fn pick<T: Copy>(
+        &self,
+        keyword: &Spanned<String>,
+        label: &str,
+        keywords: &[(&str, T)],
+    ) -> Option<Spanned<T>> {
+        if let Some((_, value)) = keywords.iter().find(|(known, _)| known == keyword.get_ref()) {
+            return Some(Spanned::new(keyword.span(), *value));
         }
-        let known = || words.iter().map(|(known, _)| *known);
+        let known = || keywords.iter().map(|(known, _)| *known);
         let problem = self
             .reading
-            .problem(Code::BadValue, &word.span(), format!("{label} has an invalid value"))
-            .found(format!("`{}`", word.get_ref()))
+            .problem(Code::BadValue, &keyword.span(), format!("{label} has an invalid value"))
+            .found(format!("`{}`", keyword.get_ref()))
             .expected(one_of(known()))
-            .remedy(did_you_mean(nearest(word.get_ref(), known()), format!("use {}", one_of(known()))));
+            .remedy(did_you_mean(nearest(keyword.get_ref(), known()), format!("use {}", one_of(known()))));
         self.reading.add(problem);
         None
     }
 }
 
 /// A remedy with the corrected value, if only its quoting is wrong.
-fn instead(value: &DeValue<'_>, expected: &str) -> Option<String> {
+fn quoting_hint(value: &DeValue<'_>, expected: &str) -> Option<String> {
     let text = match value {
         DeValue::String(text) => text.trim().to_owned(),
         DeValue::Integer(number) => number.to_string(),
@@ -235,7 +242,7 @@ fn instead(value: &DeValue<'_>, expected: &str) -> Option<String> {
     };
     if expected.contains("`true`") {
         let quotes = if value.is_str() { " without quotes" } else { "" };
-        return truth(&text).map(|truth| format!("write {truth}{quotes}"));
+        return parse_bool_like(&text).map(|truth| format!("write {truth}{quotes}"));
     }
     if value.is_str() {
         let number = expected.contains("whole number") && text.parse::<i64>().is_ok();

@@ -24,18 +24,18 @@ use toml::Spanned;
 
 use super::{
     table::{self, Codec, Key, TEXT, TIME, key, plain},
-    user_space::{UserSpace, either},
+    user_space::{UserSpace, cluster_or_monitor},
 };
 use crate::{
     draft::ClusterDraft,
-    form::{Input, choices::one},
+    form::{Input, choices::one_of},
     problem::Code,
     reader::Section,
     source::Span,
     units::format_duration,
     write::{
         sheet::{Item, TomlSection},
-        text::{quoted, time, word},
+        text::{keyword_for, quoted, time},
     },
 };
 
@@ -45,7 +45,7 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ClusterSettings>>> = LazyLock::new(|| v
     Key::special("name", Input::Text, "The cluster's name."),
     key!(ClusterSettings.comment, TEXT, "Free text."),
     Key::special("detect", Input::Time, "The failure detection timeout, at most `10m`. `auto` chooses the shortest that the servers can sustain.")
-        .default("`auto`").written(detect),
+        .default("`auto`").with_writer(detect),
     key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `10s`. With a tie-break the bound is at least `1s`.")
         .default("`500ms`"),
     key!(ClusterSettings.startup_wait, TIME, "How long a group waits for its home server at a cold start before it starts elsewhere."),
@@ -73,12 +73,14 @@ pub(crate) static TIMING_KEYS: LazyLock<Vec<Key<Timing>>> = LazyLock::new(|| vec
 
 const POSITIVE_TIME: Codec<Duration> = Codec {
     input: Input::Time,
-    read: |section, key| section.positive_duration(key).map(Spanned::into_inner),
+    read: |section, toml_key| section.positive_duration(toml_key).map(Spanned::into_inner),
     write: TIME.write,
 };
 const PORT: Codec<u16> = Codec {
     input: Input::Number,
-    read: |section, key| section.integer(key, 1..=u32::from(u16::MAX))?.into_inner().try_into().ok(),
+    read: |section, toml_key| {
+        section.integer(toml_key, 1..=u32::from(u16::MAX))?.into_inner().try_into().ok()
+    },
     write: plain,
 };
 
@@ -86,9 +88,9 @@ pub(crate) const ON_HANG: [(&str, OnHang); 2] = [("stop", OnHang::Stop), ("reset
 
 fn hang_action() -> Codec<OnHang> {
     Codec {
-        input: one(&ON_HANG),
+        input: one_of(&ON_HANG),
         read: |section, key| section.choice(key, &ON_HANG).map(Spanned::into_inner),
-        write: |action| Item::Value(quoted(word(&ON_HANG, *action))),
+        write: |action| Item::Value(quoted(keyword_for(&ON_HANG, *action))),
     }
 }
 
@@ -105,20 +107,21 @@ fn detect(settings: &ClusterSettings) -> Option<Item> {
 
 pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDraft {
     section.what = "[cluster]".to_owned();
-    section.need("name", "name = \"…\"");
+    section.require("name", "name = \"…\"");
     let mut settings = ClusterSettings::new("");
     let given = table::read(&section, KEYS.iter(), &mut settings);
     let timing = read_timing(&section, user_space.watchdog);
     settings.least_detect =
-        settings.least_detect.filter(|least| least_fits(&section, *least, timing.as_ref()));
+        settings.least_detect.filter(|least| check_least_detect(&section, *least, timing.as_ref()));
     let own = given.contains(&"on_hang").then_some(settings.on_hang);
-    settings.on_hang = either(&section, own, "on_hang", user_space.action).unwrap_or(settings.on_hang);
+    settings.on_hang =
+        cluster_or_monitor(&section, own, "on_hang", user_space.action).unwrap_or(settings.on_hang);
     let draft = ClusterDraft {
         name: section.string("name"),
         timing,
         settings,
         witness: super::witness::short(&section),
-        voting_file: super::votes::short(&section),
+        voting_file: super::votes::read_shorthand(&section),
         fence: section.string("fence"),
     };
     section.finish();
@@ -155,7 +158,8 @@ fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Op
     }
     let overridden = |name: &str| overrides.iter().any(|(key, _)| *key == name);
     let own = overridden("watchdog").then_some(timing.watchdog);
-    timing.watchdog = either(section, own, "timing.watchdog", watchdog).unwrap_or(timing.watchdog);
+    timing.watchdog =
+        cluster_or_monitor(section, own, "timing.watchdog", watchdog).unwrap_or(timing.watchdog);
     // The margin follows the lease, the guard's budget and the watchdog, so that overriding one of them keeps R9.
     if !overridden("clock_margin") {
         timing.clock_margin = timing.least_clock_margin();
@@ -173,7 +177,7 @@ fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Op
         _ => {}
     }
     let span = section.value_span("detect");
-    let works = (detect.is_some() || written.is_none()) && detect_works(section, timing.detect, &span);
+    let works = (detect.is_some() || written.is_none()) && check_detect(section, timing.detect, &span);
     if works {
         report_relations(section, &timing, &overrides, &span);
     }
@@ -181,7 +185,7 @@ fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Op
 }
 
 /// Whether `least_detect` is one of the steps of an automatic `detect`; reports it if not.
-fn least_fits(section: &Section<'_>, least: Duration, timing: Option<&Timing>) -> bool {
+fn check_least_detect(section: &Section<'_>, least: Duration, timing: Option<&Timing>) -> bool {
     let span = section.value_span("least_detect");
     let problem = |message: &str| section.reading.problem(Code::ImpossibleTimes, &span, message);
     let problem = if timing.is_some_and(|timing| !timing.automatic) {
@@ -204,7 +208,7 @@ fn least_fits(section: &Section<'_>, least: Duration, timing: Option<&Timing>) -
 }
 
 /// Whether `detect` alone gives valid timeouts; reports one error if not.
-fn detect_works(section: &Section<'_>, detect: Duration, span: &Span) -> bool {
+fn check_detect(section: &Section<'_>, detect: Duration, span: &Span) -> bool {
     let relation = Timing::from_detect(detect).check().err().and_then(|broken| broken.into_iter().next());
     let (message, why) = match relation {
         _ if detect > LONGEST_DETECT => ("`detect` is too long", String::new()),

@@ -53,10 +53,10 @@ const MOST_INSTANCES: u32 = 1000;
 
 pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> DefinitionDraft {
     let example = "type = \"exec\", \"floating_ip\", \"local_resource\" or a type of your own";
-    let known = resource::begin(&mut section, types, example).filter(|known| {
-        let disk = known.of.facts.only_in_groups;
+    let known = resource::read_type(&mut section, types, example).filter(|known| {
+        let disk = known.built_in.facts.only_in_groups;
         if disk {
-            let why = match known.of.name {
+            let why = match known.built_in.name {
                 MIRROR_DISK => "is replicated between the servers of a group",
                 _ => "moves with its group",
             };
@@ -65,11 +65,11 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         }
         !disk
     });
-    let common = resource::common(&section, known.as_ref());
-    let unclear = known.as_ref().is_some_and(|known| known.unclear);
+    let common = resource::read_common(&section, known.as_ref());
+    let keys_unknown = known.as_ref().is_some_and(|known| known.keys_unknown);
     let local = known.as_ref().is_some_and(|known| known.local);
-    let is_address = known.as_ref().is_some_and(|known| known.of.is_address());
-    let at_home = known.as_ref().is_some_and(|known| known.of.name == VIP);
+    let is_address = known.as_ref().is_some_and(|known| known.built_in.is_address());
+    let at_home = known.as_ref().is_some_and(|known| known.built_in.name == VIP);
     let inside = "only the members of a group have `depends_on`";
     section.refuse(
         "depends_on",
@@ -95,7 +95,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
     if !local {
         let automatic = |key, default| section.choice(key, &AUTOMATIC).map_or(default, Spanned::into_inner);
         draft.failover = automatic("failover", Automatic::Auto);
-        draft.failback = automatic("failback", failback(at_home));
+        draft.failback = automatic("failback", default_failback(at_home));
         draft.cardinality = cardinality(&section, is_address);
     }
     if at_home {
@@ -111,20 +111,20 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         draft.hosting_members = section.names("hosting_members", servers).unwrap_or_default();
         draft.server_pools = section.names("server_pools", POOLS).unwrap_or_default();
         if section.get("placement").is_none() || placement.is_some() {
-            placement_and_members(&section, &draft);
+            check_placement(&section, &draft);
         }
     }
-    dependencies::bring(&mut draft.start, &mut draft.stop, [&draft.resource]);
+    dependencies::add_implicit(&mut draft.start, &mut draft.stop, [&draft.resource]);
     match known {
         None => section.finish_missing(),
-        Some(_) if unclear => section.finish_missing(),
+        Some(_) if keys_unknown => section.finish_missing(),
         Some(_) => section.finish(),
     }
     draft
 }
 
 /// The default of `failback`. `at_home`: the resource is a `vip`, which has a home server.
-pub(crate) fn failback(at_home: bool) -> Automatic {
+pub(crate) fn default_failback(at_home: bool) -> Automatic {
     if at_home { Automatic::Auto } else { Automatic::Manual }
 }
 
@@ -158,7 +158,7 @@ fn cardinality(section: &Section<'_>, is_address: bool) -> Cardinality {
 }
 
 /// `hosting_members` requires placement `favored` or `restricted`, and the reverse.
-fn placement_and_members(section: &Section<'_>, draft: &DefinitionDraft) {
+fn check_placement(section: &Section<'_>, draft: &DefinitionDraft) {
     let balanced = draft.placement == PlacementPolicy::Balanced;
     let (key, message, found, remedy) = match (balanced, draft.hosting_members.is_empty()) {
         (true, false) => (

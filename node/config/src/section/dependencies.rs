@@ -39,7 +39,7 @@ const EXPECTED: &str =
 
 pub(crate) fn start(section: &Section<'_>) -> Vec<WithSpan<StartDependency>> {
     let key = "start_dependencies";
-    let found = match one_line(section, key) {
+    let found = match line_form(section, key) {
         Some(text) => from_line(section, key, &text, parse_start(text.get_ref())),
         None => entries(section, key, &KINDS, |entry, kind, on| {
             let has = |modifier| entry.boolean(modifier).is_some_and(Spanned::into_inner);
@@ -61,12 +61,12 @@ pub(crate) fn start(section: &Section<'_>) -> Vec<WithSpan<StartDependency>> {
             StartDependency { on, kind }
         }),
     };
-    in_order(found, normalise_start)
+    normalised(found, normalise_start)
 }
 
 pub(crate) fn stop(section: &Section<'_>) -> Vec<WithSpan<StopDependency>> {
     let key = "stop_dependencies";
-    let found = match one_line(section, key) {
+    let found = match line_form(section, key) {
         Some(text) => from_line(section, key, &text, parse_stop(text.get_ref())),
         None => entries(section, key, &STOP_KINDS, |entry, _, on| {
             let has = |modifier| entry.boolean(modifier).is_some_and(Spanned::into_inner);
@@ -74,34 +74,34 @@ pub(crate) fn stop(section: &Section<'_>) -> Vec<WithSpan<StopDependency>> {
             StopDependency { on, intermediate, global, shutdown: has("shutdown") }
         }),
     };
-    in_order(found, normalise_stop)
+    normalised(found, normalise_stop)
 }
 
 /// Adds the implicit dependencies of resources, each with the span of the key that implies it.
-pub(crate) fn bring<'a>(
+pub(crate) fn add_implicit<'a>(
     start: &mut Vec<WithSpan<StartDependency>>,
     stop: &mut Vec<WithSpan<StopDependency>>,
     resources: impl IntoIterator<Item = &'a ResourceDraft>,
 ) {
     for resource in resources {
-        for ((starts, stops), span) in resource.brings() {
+        for ((starts, stops), span) in resource.implicit_dependencies() {
             start.extend(starts.into_iter().map(|one| (one, span.clone())));
             stop.extend(stops.into_iter().map(|one| (one, span.clone())));
         }
     }
-    *start = in_order(std::mem::take(start), normalise_start);
-    *stop = in_order(std::mem::take(stop), normalise_stop);
+    *start = normalised(std::mem::take(start), normalise_start);
+    *stop = normalised(std::mem::take(stop), normalise_stop);
 }
 
 /// Sorts dependencies into their normal order, and keeps their spans.
-fn in_order<T: Clone + PartialEq>(found: Vec<WithSpan<T>>, normalise: fn(&mut Vec<T>)) -> Vec<WithSpan<T>> {
+fn normalised<T: Clone + PartialEq>(found: Vec<WithSpan<T>>, normalise: fn(&mut Vec<T>)) -> Vec<WithSpan<T>> {
     let mut values: Vec<T> = found.iter().map(|(value, _)| value.clone()).collect();
     normalise(&mut values);
-    let place = |value: &T| found.iter().find(|(other, _)| other == value).map(|(_, span)| span.clone());
-    values.into_iter().filter_map(|value| place(&value).map(|span| (value, span))).collect()
+    let span_of = |value: &T| found.iter().find(|(other, _)| other == value).map(|(_, span)| span.clone());
+    values.into_iter().filter_map(|value| span_of(&value).map(|span| (value, span))).collect()
 }
 
-fn one_line(section: &Section<'_>, key: &str) -> Option<Spanned<String>> {
+fn line_form(section: &Section<'_>, key: &str) -> Option<Spanned<String>> {
     if section.get(key)?.get_ref().is_str() { section.string(key) } else { None }
 }
 
@@ -111,12 +111,12 @@ fn from_line<T>(
     text: &Spanned<String>,
     parsed: Result<Vec<SpannedDependency<T>>, SyntaxError>,
 ) -> Vec<WithSpan<T>> {
-    let within = |span: &Span| within(section, text, span);
+    let within = |span: &Span| subspan(section, text, span);
     match parsed {
         Ok(found) => found.into_iter().map(|one| (one.value, within(&one.span))).collect(),
         Err(error) => {
-            let word = text.get_ref().get(error.span.clone()).unwrap_or_default();
-            let found = if word.is_empty() { "nothing".to_owned() } else { format!("`{word}`") };
+            let token = text.get_ref().get(error.span.clone()).unwrap_or_default();
+            let found = if token.is_empty() { "nothing".to_owned() } else { format!("`{token}`") };
             let problem = section
                 .reading
                 .problem(
@@ -134,7 +134,7 @@ fn from_line<T>(
 }
 
 /// The span of a part of a string; of the whole string if it contains escapes.
-fn within(section: &Section<'_>, text: &Spanned<String>, part: &Span) -> Span {
+fn subspan(section: &Section<'_>, text: &Spanned<String>, part: &Span) -> Span {
     let whole = text.span();
     let start = whole.start + 1;
     let same = section.reading.source.slice(&(start..start + text.get_ref().len()));
@@ -162,9 +162,9 @@ fn entries<T>(
         };
         let what = format!("an entry of {}", section.label(key));
         let entry = Section::new(section.reading, what, entry.span(), table);
-        if let Some((kind, on)) = kind(&entry, kinds) {
+        if let Some((kind, on)) = kind_and_target(&entry, kinds) {
             let span = on.span();
-            let value = make(&entry, kind, named(on.get_ref()));
+            let value = make(&entry, kind, parse_target(on.get_ref()));
             entry.finish();
             found.push((value, span));
         }
@@ -173,15 +173,15 @@ fn entries<T>(
 }
 
 /// The kind of a dependency entry, and its target.
-fn kind(
+fn kind_and_target(
     entry: &Section<'_>,
     kinds: &'static [(&'static str, &'static [&'static str])],
 ) -> Option<(&'static str, Spanned<String>)> {
-    let words = || kinds.iter().map(|(kind, _)| *kind);
-    let given: Vec<_> = kinds.iter().filter(|(kind, _)| entry.writes(kind)).collect();
+    let keywords = || kinds.iter().map(|(kind, _)| *kind);
+    let given: Vec<_> = kinds.iter().filter(|(kind, _)| entry.has_key(kind)).collect();
     let [(kind, own)] = given[..] else {
         let found: Vec<String> = entry.entries().map(|(key, _)| key.into_inner()).collect();
-        let near = found.iter().find_map(|word| crate::spell::nearest(word, words()));
+        let near = found.iter().find_map(|given_key| crate::spell::nearest(given_key, keywords()));
         let problem = entry
             .reading
             .problem(
@@ -194,7 +194,7 @@ fn kind(
             } else {
                 one_of(found.iter().map(String::as_str)).replace(" or ", " and ")
             })
-            .expected(format!("exactly one of {}", one_of(words())))
+            .expected(format!("exactly one of {}", one_of(keywords())))
             .remedy(crate::spell::did_you_mean(
                 near.filter(|_| given.is_empty()),
                 "write an entry for each dependency: { hard = \"db\" }, { pullup = \"db\" }",
@@ -210,12 +210,12 @@ fn kind(
         }
     }
     let name = entry.string(kind)?;
-    let word = name.get_ref();
-    if word.is_empty() || word == "type:" || word.contains([' ', ',', '(', ')']) {
+    let given_key = name.get_ref();
+    if given_key.is_empty() || given_key == "type:" || given_key.contains([' ', ',', '(', ')']) {
         let problem = entry
             .reading
             .problem(Code::BadDependency, &name.span(), format!("{} is empty or invalid", entry.label(kind)))
-            .found(format!("{word:?}"))
+            .found(format!("{given_key:?}"))
             .expected("the name of one resource, or `type:` and the name of a type")
             .remedy("name one resource in each entry");
         entry.reading.add(problem);
@@ -224,9 +224,9 @@ fn kind(
     Some((kind, name))
 }
 
-fn named(word: &str) -> DependencyTarget {
-    match word.strip_prefix("type:") {
+fn parse_target(text: &str) -> DependencyTarget {
+    match text.strip_prefix("type:") {
         Some(name) => DependencyTarget::Type(name.into()),
-        None => DependencyTarget::Resource(word.into()),
+        None => DependencyTarget::Resource(text.into()),
     }
 }

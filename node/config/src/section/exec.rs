@@ -25,7 +25,7 @@ use crate::{
     units::format_size,
     write::{
         sheet::{Item, TomlSection},
-        text::{quoted, quoted_key, texts, value},
+        text::{quoted, quoted_key, string_list, value},
     },
 };
 
@@ -35,7 +35,7 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ExecConfig>>> = LazyLock::new(|| vec![
     key!(ExecConfig.start, COMMAND),
     key!(ExecConfig.stop, COMMAND),
     key!(ExecConfig.wait, FLAG),
-    key!(ExecConfig.watch, FLAG).written(|exec| (!exec.wait).then(|| plain(&exec.watch))),
+    key!(ExecConfig.watch, FLAG).with_writer(|exec| (!exec.wait).then(|| plain(&exec.watch))),
     key!(ExecConfig.user, USER),
     key!(ExecConfig.directory, DIRECTORY),
     key!(ExecConfig.environment, ENVIRONMENT),
@@ -43,9 +43,9 @@ pub(crate) static KEYS: LazyLock<Vec<Key<ExecConfig>>> = LazyLock::new(|| vec![
     key!(ExecConfig.start_timeout, TIMEOUT),
     key!(ExecConfig.stop_timeout, TIMEOUT),
     Key::special("script_timeout", Input::Time, ""),
-    Key::<ExecConfig>::special("check", Input::Command, "").written(|exec| Some((COMMAND.write)(&exec.check.as_ref()?.command))),
-    Key::<ExecConfig>::special("check_interval", Input::Time, "").written(|exec| Some((TIME.write)(&exec.check.as_ref()?.interval))),
-    Key::<ExecConfig>::special("check_timeout", Input::Time, "").written(|exec| Some((TIME.write)(&exec.check.as_ref()?.timeout))),
+    Key::<ExecConfig>::special("check", Input::Command, "").with_writer(|exec| Some((COMMAND.write)(&exec.check.as_ref()?.command))),
+    Key::<ExecConfig>::special("check_interval", Input::Time, "").with_writer(|exec| Some((TIME.write)(&exec.check.as_ref()?.interval))),
+    Key::<ExecConfig>::special("check_timeout", Input::Time, "").with_writer(|exec| Some((TIME.write)(&exec.check.as_ref()?.timeout))),
     key!(ExecConfig.limits, LIMITS),
     key!(ExecConfig.recover, COMMAND, "A command that runs, with `CLP_EVENT` = `RECOVER`, on a server that returns after a failure while another server runs the resource."),
     key!(ExecConfig.read_only, FLAG, "The resource only reads. In a group with `on_quorum_loss = \"read_only\"` it keeps running without a lease."),
@@ -63,21 +63,21 @@ pub(crate) static LIMIT_KEYS: LazyLock<Vec<Key<ProgramLimits>>> = LazyLock::new(
 const COMMAND: Codec<Vec<String>> = Codec {
     input: Input::Command,
     read: command,
-    write: |words| Item::Value(texts(words.iter().map(String::as_str))),
+    write: |words| Item::Value(string_list(words.iter().map(String::as_str))),
 };
 pub(super) const USER: Codec<String> = Codec {
     input: Input::Text,
-    read: |section, key| non_empty(section, key, "a local user name"),
+    read: |section, toml_key| non_empty(section, toml_key, "a local user name"),
     write: TEXT.write,
 };
 const PATH: Codec<PathBuf> = Codec {
     input: Input::Text,
-    read: |section, key| keys::path(section, key).map(Spanned::into_inner),
+    read: |section, toml_key| keys::path(section, toml_key).map(Spanned::into_inner),
     write: |path| Item::Value(quoted(&path.display().to_string())),
 };
 pub(super) const DIRECTORY: Codec<PathBuf> = Codec {
     input: Input::Text,
-    read: |section, key| non_empty(section, key, "a directory").map(PathBuf::from),
+    read: |section, toml_key| non_empty(section, toml_key, "a directory").map(PathBuf::from),
     write: PATH.write,
 };
 const TIMEOUT: Codec<Duration> = Codec { input: Input::Time, read: timeout, write: TIME.write };
@@ -92,7 +92,7 @@ const LIMITS: Codec<ProgramLimits> = Codec {
     input: Input::Any,
     read: limits,
     write: |limits| {
-        let entry = |key: &Key<_>| Some((key.name.to_owned(), (key.write)(limits)?.render()));
+        let entry = |toml_key: &Key<_>| Some((toml_key.name.to_owned(), (toml_key.write)(limits)?.render()));
         Item::Table(LIMIT_KEYS.iter().filter_map(entry).collect())
     },
 };
@@ -142,11 +142,11 @@ pub(crate) fn defaults() -> ExecConfig {
 
 /// A key for which `is_of_type` holds is skipped: a user type may have had an attribute of that name first.
 pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> Option<ExecDraft> {
-    section.need("start", "start = \"PROGRAM ARGUMENT…\"");
+    section.require("start", "start = \"PROGRAM ARGUMENT…\"");
     let mut config = defaults();
     let given = table::read(section, KEYS.iter().filter(|key| !is_of_type(key.name)), &mut config);
     config.check = check(section);
-    if config.wait && config.watch && given.contains(&"watch") && section.writes("watch") {
+    if config.wait && config.watch && given.contains(&"watch") && section.has_key("watch") {
         let message = format!("{} has no process to watch: its start command exits", section.what);
         let problem = section
             .reading
@@ -206,7 +206,7 @@ fn check(section: &Section<'_>) -> Option<CheckConfig> {
         keys::time(section, "check_interval").map_or(default_time("check_interval"), Spanned::into_inner);
     let timeout = timeout(section, "check_timeout").unwrap_or(default_time("check_timeout"));
     for key in ["check_interval", "check_timeout"] {
-        if section.writes(key) && section.get("check").is_none() {
+        if section.has_key(key) && section.get("check").is_none() {
             let problem = section
                 .reading
                 .problem(
@@ -232,7 +232,7 @@ fn timeout(section: &Section<'_>, key: &str) -> Option<Duration> {
 /// A command line: a string, split as a shell would, or a list of arguments.
 pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
     let expected = "a command line in quotes, or a list of arguments";
-    let words = section.string_list(key, expected)?;
+    let argv = section.string_list(key, expected)?;
     let is_text = section.get(key)?.get_ref().is_str();
     let bad = |found: String, remedy: &str| {
         let problem = section
@@ -248,9 +248,9 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
         section.reading.add(problem);
         None
     };
-    let words: Vec<String> = match words.first() {
+    let argv: Vec<String> = match argv.first() {
         Some(text) if is_text => match shell_words::split(text.get_ref()) {
-            Ok(words) => words,
+            Ok(argv) => argv,
             Err(_) => {
                 return bad(
                     format!("{:?}", text.get_ref()),
@@ -258,30 +258,30 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
                 );
             }
         },
-        _ => words.into_iter().map(Spanned::into_inner).collect(),
+        _ => argv.into_iter().map(Spanned::into_inner).collect(),
     };
-    if words.first().is_none_or(String::is_empty) {
+    if argv.first().is_none_or(String::is_empty) {
         return bad("nothing".to_owned(), "name the program to run");
     }
-    if words.iter().any(|word| word.contains('\0')) {
+    if argv.iter().any(|arg| arg.contains('\0')) {
         return bad("a NUL byte".to_owned(), "remove the NUL byte: an argument cannot contain one");
     }
-    if lacks_passwords(&words) {
+    if lacks_passwords(&argv) {
         let remedy = "enter the password, or get the file with `config show` as an administrator; better, keep the \
          password in an `environment_file`";
         return bad(format!("{HIDDEN:?}, the placeholder for a redacted password"), remedy);
     }
     let text = section.get(key).and_then(|value| value.get_ref().as_str());
-    let meant = text.map_or_else(|| shell::word_for_a_shell(&words), shell::only_for_a_shell);
+    let meant = text.map_or_else(|| shell::shell_syntax_in_args(&argv), shell::shell_syntax_in_line);
     if let Some(meant) = meant {
-        let line = text.map_or_else(|| words.join(" "), str::to_owned);
-        for_a_shell(section, key, &meant, &line);
+        let line = text.map_or_else(|| argv.join(" "), str::to_owned);
+        warn_shell_syntax(section, key, &meant, &line);
     }
-    Some(words)
+    Some(argv)
 }
 
 /// Warns of shell syntax, which the program would receive literally.
-fn for_a_shell(section: &Section<'_>, key: &str, meant: &str, line: &str) {
+fn warn_shell_syntax(section: &Section<'_>, key: &str, meant: &str, line: &str) {
     let relative =
         line.split(' ').next().is_some_and(|program| program.contains('/') && !program.starts_with('/'));
     let paths = if relative { ", with the script's absolute path" } else { "" };

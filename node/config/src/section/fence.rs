@@ -26,7 +26,7 @@ use crate::{
     draft::{FenceDraft, Name},
     problem::Code,
     reader::Section,
-    write::text::word,
+    write::text::keyword_for,
 };
 
 /// The timeout of one attempt. Logging in to a management controller is slow.
@@ -57,12 +57,12 @@ const OURS: [&str; 4] = ["action", "nodename", "plug", "port"];
 
 pub(crate) fn read(section: Section<'_>) -> FenceDraft {
     let name = section.string("name");
-    section.need("name", "name = \"…\"");
-    section.need("kind", "kind = \"agent\", \"script\", \"reservation\" or \"watchdog\"");
+    section.require("name", "name = \"…\"");
+    section.require("kind", "kind = \"agent\", \"script\", \"reservation\" or \"watchdog\"");
     let kind = section.choice("kind", &FENCE_KINDS).map(Spanned::into_inner);
-    let of = |key, kinds: &[FenceKeyword]| only(&section, key, kind, kinds);
+    let of = |key, kinds: &[FenceKeyword]| only_for_kinds(&section, key, kind, kinds);
     let program = of("program", &[FenceKeyword::Agent, FenceKeyword::Script]).and_then(|section| {
-        section.need(
+        section.require(
             "program",
             "program = \"…\": a name in PATH, such as \"fence_ipmilan\", or an absolute path",
         );
@@ -95,7 +95,7 @@ pub(crate) fn read(section: Section<'_>) -> FenceDraft {
 }
 
 /// The section, if its kind has this key; otherwise reports the key if it is set.
-fn only<'a, 's>(
+fn only_for_kinds<'a, 's>(
     section: &'s Section<'a>,
     key: &str,
     kind: Option<FenceKeyword>,
@@ -108,9 +108,10 @@ fn only<'a, 's>(
     if kinds.contains(&kind) {
         return Some(section);
     }
-    let words = kinds.iter().map(|kind| word(&FENCE_KINDS, *kind)).collect::<Vec<_>>().join(" or ");
+    let kind_names =
+        kinds.iter().map(|kind| keyword_for(&FENCE_KINDS, *kind)).collect::<Vec<_>>().join(" or ");
     let message = format!("{} has `{key}`, which does not apply to its kind", section.what);
-    let expected = format!("`{key}` only with the kind {words}");
+    let expected = format!("`{key}` only with the kind {kind_names}");
     section.refuse(key, message, &expected, "remove the key, or correct `kind`");
     None
 }
@@ -133,14 +134,14 @@ fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
                 continue;
             }
         };
-        let word = name.get_ref();
-        let (message, expected, remedy) = if OURS.contains(&word.as_str()) {
+        let parameter = name.get_ref();
+        let (message, expected, remedy) = if OURS.contains(&parameter.as_str()) {
             (
-                format!("`{word}` is a parameter that Tasuki itself passes to {}", section.what),
+                format!("`{parameter}` is a parameter that Tasuki itself passes to {}", section.what),
                 "the device's address, user and password, and other parameters of its agent",
                 "remove it; set a server's plug in `ports`",
             )
-        } else if is_secret(word) && text == HIDDEN {
+        } else if is_secret(parameter) && text == HIDDEN {
             (
                 format!(
                     "a secret of {} is missing: it was redacted when the file was exported",
@@ -149,18 +150,22 @@ fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
                 "the password itself",
                 "enter the password, or get the file with `config show` as an administrator",
             )
-        } else if word.is_empty() || word.contains(['=', '#']) || has_control(word) || has_control(&text) {
+        } else if parameter.is_empty()
+            || parameter.contains(['=', '#'])
+            || has_control(parameter)
+            || has_control(&text)
+        {
             (
                 format!("a parameter of {} would be misread by the agent", section.what),
                 "parameters that each fit on one `name=value` line",
                 "remove the line break, `=` or `#`",
             )
         } else {
-            parameters.insert(word.clone(), text);
+            parameters.insert(parameter.clone(), text);
             continue;
         };
         let problem = section.reading.problem(Code::BadFence, &name.span(), message);
-        section.reading.add(problem.found(format!("`{word}`")).expected(expected).remedy(remedy));
+        section.reading.add(problem.found(format!("`{parameter}`")).expected(expected).remedy(remedy));
     }
     parameters
 }
@@ -170,7 +175,7 @@ fn has_control(text: &str) -> bool {
 }
 
 fn devices(section: &Section<'_>) -> Option<Vec<PathBuf>> {
-    section.need("devices", "devices = [\"/dev/disk/by-id/…\"]: the disks that the servers share");
+    section.require("devices", "devices = [\"/dev/disk/by-id/…\"]: the disks that the servers share");
     let disks = section.string_list("devices", "a path in quotes, or a list of them")?;
     let relative = disks.iter().find(|disk| !disk.get_ref().starts_with('/'));
     if disks.is_empty() || relative.is_some() {

@@ -14,7 +14,7 @@ use toml::Spanned;
 
 use crate::{
     draft::{FloatingIpDraft, Name},
-    net::{bits, parse_address},
+    net::{max_prefix, parse_address},
     problem::Code,
     reader::Section,
     section::server::bad_address,
@@ -24,7 +24,7 @@ use crate::{
 const LONGEST_DEVICE: usize = 15;
 
 pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft {
-    section.need("address", "address = \"ADDRESS\" or address = \"ADDRESS%DEVICE\"");
+    section.require("address", "address = \"ADDRESS\" or address = \"ADDRESS%DEVICE\"");
     let (address, mut device) = match section.string("address") {
         Some(text) => split(section, &text, &section.label("address")),
         None => (None, None),
@@ -39,19 +39,19 @@ pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft 
                 .remedy("remove `device`, or the `%` suffix of the address");
             section.reading.add(problem);
         }
-        device = usable(section, other.get_ref(), &other, &section.label("device")).or(device);
+        device = validate_device(section, other.get_ref(), &other, &section.label("device")).or(device);
     }
     let prefix = prefix(section, address.as_ref());
     if let (Some(address), Some(prefix), None) = (&address, &prefix, &device) {
-        alone(section, address, prefix);
+        check_host_prefix(section, address, prefix);
     }
     if let (Some(device), Some(address)) = (&device, &address) {
-        labelled(section, device, address);
+        check_label(section, device, address);
     }
     // The additional keys of `vip` and `scan_vip`.
     let own = |key: &str| {
         let row = of.attributes.iter().find(|row| row.name == key && of.gives_way())?;
-        section.need(key, &format!("{key} = \"…\": {}", row.doc.trim_end_matches('.')));
+        section.require(key, &format!("{key} = \"…\": {}", row.doc.trim_end_matches('.')));
         section.string(key)
     };
     let (home, network) = (own("home"), own(NETWORK));
@@ -92,7 +92,7 @@ pub(crate) fn split(section: &Section<'_>, text: &Spanned<String>, label: &str) 
         Some((address, device)) => (address, Some(device)),
         None => (text.get_ref().as_str(), None),
     };
-    let device = device.and_then(|device| usable(section, device, text, label));
+    let device = device.and_then(|device| validate_device(section, device, text, label));
     match parse_address(address) {
         Ok(address) => (Some(Spanned::new(text.span(), address)), device),
         Err(mut remedy) => {
@@ -108,7 +108,12 @@ pub(crate) fn split(section: &Section<'_>, text: &Spanned<String>, label: &str) 
 }
 
 /// Validates an interface name with an optional address label.
-fn usable(section: &Section<'_>, device: &str, text: &Spanned<String>, label: &str) -> Option<String> {
+fn validate_device(
+    section: &Section<'_>,
+    device: &str,
+    text: &Spanned<String>,
+    label: &str,
+) -> Option<String> {
     let plain = |name: &str| {
         !name.is_empty() && !name.contains(|c: char| "/:".contains(c) || c.is_whitespace() || c.is_control())
     };
@@ -130,7 +135,7 @@ fn usable(section: &Section<'_>, device: &str, text: &Spanned<String>, label: &s
 }
 
 /// Only IPv4 addresses can have labels.
-fn labelled(section: &Section<'_>, device: &str, address: &Spanned<IpAddr>) {
+fn check_label(section: &Section<'_>, device: &str, address: &Spanned<IpAddr>) {
     let Some((name, _)) = device.split_once(':').filter(|_| address.get_ref().is_ipv6()) else { return };
     let problem = section
         .reading
@@ -142,9 +147,9 @@ fn labelled(section: &Section<'_>, device: &str, address: &Spanned<IpAddr>) {
 }
 
 /// The interface is found by its subnet, which fails for a subnet of one address.
-fn alone(section: &Section<'_>, address: &Spanned<IpAddr>, prefix: &Spanned<u8>) {
+fn check_host_prefix(section: &Section<'_>, address: &Spanned<IpAddr>, prefix: &Spanned<u8>) {
     let address = address.get_ref();
-    if *prefix.get_ref() < bits(*address) || address.is_loopback() || section.writes("device") {
+    if *prefix.get_ref() < max_prefix(*address) || address.is_loopback() || section.has_key("device") {
         return;
     }
     let message = format!("{} matches no interface", section.what);
@@ -158,7 +163,7 @@ fn alone(section: &Section<'_>, address: &Spanned<IpAddr>, prefix: &Spanned<u8>)
 }
 
 fn prefix(section: &Section<'_>, address: Option<&Spanned<IpAddr>>) -> Option<Spanned<u8>> {
-    let most = address.map_or(128, |address| bits(*address.get_ref()));
+    let most = address.map_or(128, |address| max_prefix(*address.get_ref()));
     let prefix = section.integer("prefix", 1..=u32::from(most))?;
     let number = u8::try_from(*prefix.get_ref()).ok()?;
     Some(Spanned::new(prefix.span(), number))

@@ -47,9 +47,9 @@ pub(crate) const MOST_LOAD: u32 = 1_000_000;
 pub(crate) const POOLS: &str = "a list of pool names, such as [\"online\"]";
 
 pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
-    section.need("name", "name = \"…\"");
-    section.need("servers", "servers = [\"…\", …]: the servers that may run it, its home server first");
-    section.need("resource", "a section [[group.resource]] after this [[group]]");
+    section.require("name", "name = \"…\"");
+    section.require("servers", "servers = [\"…\", …]: the servers that may run it, its home server first");
+    section.require("resource", "a section [[group.resource]] after this [[group]]");
     let automatic = |key, default| section.choice(key, &AUTOMATIC).map_or(default, Spanned::into_inner);
     let mut draft = GroupDraft {
         name: section.string("name"),
@@ -72,7 +72,7 @@ pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
             .map(|member| resource::read(member, types))
             .collect(),
     };
-    dependencies::bring(&mut draft.start, &mut draft.stop, &draft.resources);
+    dependencies::add_implicit(&mut draft.start, &mut draft.stop, &draft.resources);
     section.finish();
     draft
 }

@@ -24,24 +24,24 @@ pub(crate) const DEFAULT_LINE: &str = "/dev/ttyS0";
 
 pub(crate) fn read(section: Section<'_>) -> HeartbeatDraft {
     let span = section.span.clone();
-    section.need("kind", "kind = \"lan\", \"com\" or \"disk\"");
+    section.require("kind", "kind = \"lan\", \"com\" or \"disk\"");
     let kind = section.choice("kind", &KINDS).map(Spanned::into_inner);
     let mut draft = HeartbeatDraft { kind, network: None, device: None, span };
     match kind {
         Some(HeartbeatKind::Lan) => {
-            section.need("network", "network = \"…\": the name of a [[network]]");
+            section.require("network", "network = \"…\": the name of a [[network]]");
             draft.network = section.string("network");
             refuse(&section, "device", "network = \"…\"");
         }
         Some(HeartbeatKind::Com) => {
             draft.device = device(&section);
-            if !section.writes("device") {
+            if !section.has_key("device") {
                 draft.device = Some(Spanned::new(draft.span.clone(), PathBuf::from(DEFAULT_LINE)));
             }
             refuse(&section, "network", "device = \"/dev/ttyS0\"");
         }
         Some(HeartbeatKind::Disk) => {
-            section.need("device", "device = \"/dev/…\": a partition, or a file, that all servers share");
+            section.require("device", "device = \"/dev/…\": a partition, or a file, that all servers share");
             draft.device = device(&section);
             refuse(&section, "network", "device = \"/dev/sdb1\"");
         }

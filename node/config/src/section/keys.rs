@@ -43,19 +43,19 @@ pub(crate) fn path(section: &Section<'_>, key: &str) -> Option<Spanned<PathBuf>>
 
 /// A mount point that hides no system directory.
 pub(crate) fn mount(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
-    let place = path(section, "mount")?;
+    let mount_point = path(section, "mount")?;
     let system = ["/dev", "/proc", "/sys", "/run", "/usr", "/etc", "/boot", "/bin", "/sbin", "/lib"];
-    if !system.iter().any(|taken| place.get_ref().as_path() == Path::new(taken)) {
-        return Some(place);
+    if !system.iter().any(|taken| mount_point.get_ref().as_path() == Path::new(taken)) {
+        return Some(mount_point);
     }
     let problem = section
         .reading
         .problem(
             Code::BadValue,
-            &place.span(),
+            &mount_point.span(),
             format!("{} would hide a system directory", section.label("mount")),
         )
-        .found(format!("`{}`", place.get_ref().display()))
+        .found(format!("`{}`", mount_point.get_ref().display()))
         .expected("a dedicated mount point")
         .remedy("use a dedicated directory, such as \"/srv\"");
     section.reading.add(problem);

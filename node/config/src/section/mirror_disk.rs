@@ -75,8 +75,8 @@ pub(crate) fn defaults() -> MirrorDiskConfig {
 }
 
 pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
-    section.need("data", "data = \"/dev/…\": the partition or file that holds its data");
-    section.need("metadata", "metadata = \"/dev/…\": a separate partition or file of at least 10 MB");
+    section.require("data", "data = \"/dev/…\": the partition or file that holds its data");
+    section.require("metadata", "metadata = \"/dev/…\": a separate partition or file of at least 10 MB");
     let default = defaults();
     let time = |key, default| keys::time(section, key).map_or(default, Spanned::into_inner);
     let flag = |key, default| section.boolean(key).map_or(default, Spanned::into_inner);
@@ -85,7 +85,7 @@ pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
         filesystem: filesystem(section).unwrap_or_else(|| default.filesystem.clone()),
         mount_options: keys::mount_options(section),
         check: flag("fsck", default.check),
-        initial: initial(section),
+        initial: initial_copy(section),
         automatic: flag("automatic", default.automatic),
         on_disk_failure: section
             .choice("on_disk_failure", &ON_DISK_FAILURE)
@@ -120,19 +120,19 @@ pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
 }
 
 fn device(section: &Section<'_>) -> Option<PathBuf> {
-    let place = keys::path(section, "device")?;
-    let name = place.get_ref().strip_prefix("/dev").ok();
+    let device_path = keys::path(section, "device")?;
+    let name = device_path.get_ref().strip_prefix("/dev").ok();
     if name.is_some_and(|name| !name.starts_with("tasuki") && name.components().count() > 0) {
-        return Some(place.into_inner());
+        return Some(device_path.into_inner());
     }
     let problem = section
         .reading
         .problem(
             Code::BadValue,
-            &place.span(),
+            &device_path.span(),
             format!("{} is not a valid device name", section.label("device")),
         )
-        .found(format!("`{}`", place.get_ref().display()))
+        .found(format!("`{}`", device_path.get_ref().display()))
         .expected("a path under /dev, such as \"/dev/NMP1\"")
         .remedy("choose an unused name under /dev; /dev/tasuki is created automatically");
     section.reading.add(problem);
@@ -146,20 +146,20 @@ fn filesystem(section: &Section<'_>) -> Option<String> {
 }
 
 /// `initial_mkfs` and `known_equal` together.
-fn initial(section: &Section<'_>) -> InitialCopy {
+fn initial_copy(section: &Section<'_>) -> InitialCopy {
     let equal = section.boolean("known_equal").filter(|equal| *equal.get_ref());
     let mkfs = section.get("initial_mkfs").and_then(|value| match value.get_ref() {
         DeValue::Boolean(true) => Some(InitialCopy::Mkfs),
         DeValue::Boolean(false) => Some(InitialCopy::Copy),
         DeValue::String(_) => {
-            let words =
+            let keywords =
                 [("true", InitialCopy::Mkfs), ("false", InitialCopy::Copy), (FORCE, InitialCopy::MkfsAnyway)];
-            section.choice("initial_mkfs", &words).map(Spanned::into_inner)
+            section.choice("initial_mkfs", &keywords).map(Spanned::into_inner)
         }
         _ => section.wrong_type(value, &section.label("initial_mkfs"), "`true`, `false` or \"force\""),
     });
     let Some(equal) = equal else { return mkfs.unwrap_or_default() };
-    if section.writes("initial_mkfs") && !matches!(mkfs, None | Some(InitialCopy::Copy)) {
+    if section.has_key("initial_mkfs") && !matches!(mkfs, None | Some(InitialCopy::Copy)) {
         let message =
             format!("{} cannot both have identical replicas and get a new file system", section.what);
         let problem = section

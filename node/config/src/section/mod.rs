@@ -38,10 +38,10 @@ pub(crate) fn read(reading: &Reading, root: &Spanned<DeTable<'_>>) -> Draft {
     // A missing section is reported at the beginning of the file.
     let mut file = Section::new(reading, "the file".to_owned(), 0..0, root.get_ref());
     file.is_file = true;
-    file.need("cluster", "a section [cluster] with the cluster's name");
-    file.need("network", "a section [[network]] for each subnet that the servers share");
-    file.need("server", "a section [[server]] for each server");
-    file.need(
+    file.require("cluster", "a section [cluster] with the cluster's name");
+    file.require("network", "a section [[network]] for each subnet that the servers share");
+    file.require("server", "a section [[server]] for each server");
+    file.require(
         "heartbeat",
         "a section [[heartbeat]] with kind = \"lan\" for each network that carries heartbeats",
     );

@@ -56,7 +56,7 @@ pub(crate) const TIMINGS: [(&str, MonitorTiming); 2] =
 pub(crate) const ANSWERS: [(&str, bool); 2] = [("all", false), ("any", true)];
 
 /// The default of `timing`: a monitor of something that exists only while its target runs is `while_active`.
-pub(crate) fn usual_timing(type_name: &str, has_target: bool) -> MonitorTiming {
+pub(crate) fn default_timing(type_name: &str, has_target: bool) -> MonitorTiming {
     match type_name {
         "pid" => MonitorTiming::WhileActive,
         FLOATING_IP if has_target => MonitorTiming::WhileActive,
@@ -83,39 +83,43 @@ pub(crate) fn types() -> Vec<(&'static str, Type)> {
         ("mirror", Type::Mirror),
         ("mirror_link", Type::MirrorLink),
     ];
-    let tables =
-        PROBE_TYPES.iter().filter(|look| !look.keys.is_empty()).map(|look| (look.name, Type::Look(look)));
+    let tables = PROBE_TYPES
+        .iter()
+        .filter(|probe| !probe.keys.is_empty())
+        .map(|probe| (probe.name, Type::Look(probe)));
     own.into_iter().chain(tables).collect()
 }
 
 pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
-    section.need("name", "name = \"…\"");
-    section.need("type", "type = \"pid\", type = \"ip\" or type = \"exec\"");
+    section.require("name", "name = \"…\"");
+    section.require("type", "type = \"pid\", type = \"ip\" or type = \"exec\"");
     let kind = section.choice("type", &types()).map(Spanned::into_inner);
     let of_mirror = matches!(kind, Some(Type::Mirror | Type::MirrorLink));
     if of_mirror {
-        section.need("target", "target = \"…\": the mirrored disk to check");
+        section.require("target", "target = \"…\": the mirrored disk to check");
     } else {
-        section
-            .need("recovery", "recovery = { target = \"…\", restarts = 0, failovers = 1, final = \"none\" }");
+        section.require(
+            "recovery",
+            "recovery = { target = \"…\", restarts = 0, failovers = 1, final = \"none\" }",
+        );
     }
     let time = |key, default| section.positive_duration(key).map_or(default, Spanned::into_inner);
     match kind {
         Some(Type::Pid) => {
-            section.need("target", "target = \"…\": the exec resource whose process to watch");
+            section.require("target", "target = \"…\": the exec resource whose process to watch");
         }
-        Some(Type::Look(look)) if look.name == FLOATING_IP && section.get("address").is_none() => {
-            section.need("target", "target = \"…\": the floating address to check");
+        Some(Type::Look(probe)) if probe.name == FLOATING_IP && section.get("address").is_none() => {
+            section.require("target", "target = \"…\": the floating address to check");
         }
         _ => {}
     }
     let type_name = match kind {
         Some(Type::Pid) => "pid",
-        Some(Type::Look(look)) => look.name,
+        Some(Type::Look(probe)) => probe.name,
         _ => "",
     };
-    let timing = usual_timing(type_name, section.get("target").is_some());
-    let nice = section.whole("nice", -20..=19).and_then(|nice| i8::try_from(nice.into_inner()).ok());
+    let timing = default_timing(type_name, section.get("target").is_some());
+    let nice = section.signed_integer("nice", -20..=19).and_then(|nice| i8::try_from(nice.into_inner()).ok());
     let mut draft = MonitorDraft {
         name: section.string("name"),
         comment: section.comment(),
@@ -139,7 +143,8 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
         return draft;
     };
     if of_mirror && section.get("recovery").is_none() {
-        let nothing = |target| RecoveryDraft { target, restarts: 0, failovers: 0, last: FinalAction::None };
+        let nothing =
+            |target| RecoveryDraft { target, restarts: 0, failovers: 0, final_action: FinalAction::None };
         draft.recovery = draft.target.clone().map(nothing);
     }
     draft.kind = match kind {
@@ -147,7 +152,7 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
         Type::MirrorLink => Some(MonitorKindDraft::MirrorLink),
         Type::Pid => Some(MonitorKindDraft::Pid),
         Type::Ip => {
-            section.need("addresses", "addresses = [\"10.1.0.1\"]");
+            section.require("addresses", "addresses = [\"10.1.0.1\"]");
             let any = section.choice("answers", &ANSWERS).is_some_and(Spanned::into_inner);
             addresses(&section).map(|all| match any {
                 true => MonitorKindDraft::IpAny(all),
@@ -155,32 +160,32 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
             })
         }
         Type::Exec => {
-            section.need("command", "command = \"PROGRAM ARGUMENT…\"");
+            section.require("command", "command = \"PROGRAM ARGUMENT…\"");
             let command = exec::command(&section, "command");
             let user = (exec::USER.read)(&section, "user");
             let directory = (exec::DIRECTORY.read)(&section, "directory");
             let span = section.key_span("command");
             command.map(|command| MonitorKindDraft::Exec { command, user, directory, span })
         }
-        Type::Look(look) => by_table(&section, look),
+        Type::Look(probe) => read_probe_keys(&section, probe),
     };
     section.finish();
     draft
 }
 
 /// Reads the keys of a table-driven probe.
-fn by_table(section: &Section<'_>, look: &ProbeType) -> Option<MonitorKindDraft> {
-    let Rows { values, places, complete } = typed::rows(section, look.keys);
-    let what = TypedConfig { name: look.name.into(), values, per_server: BTreeMap::new() };
+fn read_probe_keys(section: &Section<'_>, probe: &ProbeType) -> Option<MonitorKindDraft> {
+    let Rows { values, spans: places, complete } = typed::rows(section, probe.keys);
+    let what = TypedConfig { name: probe.name.into(), values, per_server: BTreeMap::new() };
     if !complete {
         return None; // that has been reported
     }
-    let Err(fault) = (look.check)(&what) else { return Some(MonitorKindDraft::Look(what, places)) };
-    let place = places.get(fault.key).cloned().unwrap_or_else(|| section.span.clone());
-    let found = section.reading.source.slice(&place).unwrap_or_default();
+    let Err(fault) = (probe.check)(&what) else { return Some(MonitorKindDraft::Look(what, places)) };
+    let span = places.get(fault.key).cloned().unwrap_or_else(|| section.span.clone());
+    let found = section.reading.source.slice(&span).unwrap_or_default();
     let problem = section
         .reading
-        .problem(Code::BadValue, &place, format!("{} {}", section.label(fault.key), fault.why))
+        .problem(Code::BadValue, &span, format!("{} {}", section.label(fault.key), fault.why))
         .found(format!("`{found}`"))
         .expected(fault.expected)
         .remedy(format!("use {}", fault.expected));
@@ -191,14 +196,14 @@ fn by_table(section: &Section<'_>, look: &ProbeType) -> Option<MonitorKindDraft>
 fn recovery(section: &Section<'_>) -> Option<RecoveryDraft> {
     let example = "a table { target = \"…\", restarts = 0, failovers = 1, final = \"none\" }";
     let table = section.table("recovery", example)?;
-    table.need("target", "target = \"…\": a resource, a group, or \"cluster\"");
+    table.require("target", "target = \"…\": a resource, a group, or \"cluster\"");
     let count =
         |key, default| table.integer(key, 0..=policies::MOST_RETRIES).map_or(default, Spanned::into_inner);
     let (target, restarts) = (table.string("target"), count("restarts", 0));
     let failovers = count("failovers", 1);
-    let last = policies::last(&table, FinalAction::None);
+    let last = policies::final_action(&table, FinalAction::None);
     table.finish();
-    Some(RecoveryDraft { target: target?, restarts, failovers, last })
+    Some(RecoveryDraft { target: target?, restarts, failovers, final_action: last })
 }
 
 fn addresses(section: &Section<'_>) -> Option<Vec<std::net::IpAddr>> {

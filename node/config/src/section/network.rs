@@ -24,16 +24,16 @@ pub(crate) const USES: [(&str, NetworkUse); 3] = [
 ];
 
 pub(crate) fn read(section: Section<'_>) -> NetworkDraft {
-    section.need("name", "name = \"public\"");
-    section.need("subnet", "subnet = \"10.1.0.0/24\"");
-    section.need("use", "use = \"public\" or use = \"interconnect\"");
+    section.require("name", "name = \"public\"");
+    section.require("subnet", "subnet = \"10.1.0.0/24\"");
+    section.require("use", "use = \"public\" or use = \"interconnect\"");
     let draft = NetworkDraft {
         name: section.string("name"),
         span: section.span.clone(),
         subnet: section.string("subnet").and_then(|text| {
             let error = match parse_subnet(text.get_ref()) {
                 Ok(subnet) => {
-                    link_local(&section, subnet, &text);
+                    reject_link_local(&section, subnet, &text);
                     return Some(subnet);
                 }
                 Err(error) => error,
@@ -55,7 +55,7 @@ pub(crate) fn read(section: Section<'_>) -> NetworkDraft {
 }
 
 /// A link-local address needs an interface, which no key here can name.
-fn link_local(section: &Section<'_>, subnet: Subnet, text: &Name) {
+fn reject_link_local(section: &Section<'_>, subnet: Subnet, text: &Name) {
     let IpAddr::V6(address) = subnet.address else { return };
     if !address.is_unicast_link_local() {
         return;

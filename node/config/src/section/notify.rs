@@ -64,7 +64,7 @@ pub(crate) fn read(mut section: Section<'_>) -> Notify {
     notify
 }
 
-fn wanted(section: &Section<'_>) -> NotifyFilter {
+fn read_filter(section: &Section<'_>) -> NotifyFilter {
     let levels = Severity::ALL.map(|level| (level.word(), level));
     let kinds: Vec<(&str, &str)> = KINDS.iter().map(|kind| (kind.word, kind.word)).collect();
     NotifyFilter {
@@ -74,34 +74,35 @@ fn wanted(section: &Section<'_>) -> NotifyFilter {
 }
 
 fn mail(section: Section<'_>) -> Option<MailNotice> {
-    section.need("server", "server = \"mail.example.com\"");
-    section.need("from", "from = \"tasuki@example.com\"");
-    section.need("to", "to = \"operators@example.com\"");
+    section.require("server", "server = \"mail.example.com\"");
+    section.require("from", "from = \"tasuki@example.com\"");
+    section.require("to", "to = \"operators@example.com\"");
     let host = |text: &str| {
         let letter = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
         text.parse::<IpAddr>().is_ok() || (!text.is_empty() && text.chars().all(letter))
     };
-    let server = right(&section, "server", section.string("server"), "a host name or an IP address", host);
+    let server =
+        validated(&section, "server", section.string("server"), "a host name or an IP address", host);
     let address = "an address such as \"operators@example.com\"";
-    let from = right(&section, "from", section.string("from"), address, is_mailbox);
+    let from = validated(&section, "from", section.string("from"), address, is_mailbox);
     let to: Option<Vec<String>> =
         section.string_list("to", "an address in quotes, or a list of them").and_then(|all| {
-            all.into_iter().map(|one| right(&section, "to", Some(one), address, is_mailbox)).collect()
+            all.into_iter().map(|one| validated(&section, "to", Some(one), address, is_mailbox)).collect()
         });
     if to.as_ref().is_some_and(Vec::is_empty) {
         refuse(&section, "to", "is empty", address, "add a recipient");
     }
-    let (user, password_file) = (section.string("user"), place(&section, "password_file"));
+    let (user, password_file) = (section.string("user"), absolute_path(&section, "password_file"));
     let tls = section.choice("tls", &TLS).map(Spanned::into_inner).unwrap_or_default();
-    if section.writes("user") != section.writes("password_file") {
-        let (has, lacks) =
-            if section.writes("user") { ("user", "password_file") } else { ("password_file", "user") };
+    if section.has_key("user") != section.has_key("password_file") {
+        let (has, missing) =
+            if section.has_key("user") { ("user", "password_file") } else { ("password_file", "user") };
         refuse(
             &section,
             has,
             "cannot be used alone",
-            &format!("`{lacks}` as well"),
-            &format!("add `{lacks}`"),
+            &format!("`{missing}` as well"),
+            &format!("add `{missing}`"),
         );
     } else if user.is_some() && tls == MailTls::Never {
         let remedy = "remove `tls`, or remove `user` and `password_file`";
@@ -109,7 +110,7 @@ fn mail(section: Section<'_>) -> Option<MailNotice> {
     }
     let port = section.integer("port", 1..=u32::from(u16::MAX));
     let port = port.and_then(|port| u16::try_from(port.into_inner()).ok());
-    let (ca, wanted) = (place(&section, "ca"), wanted(&section));
+    let (ca, wanted) = (absolute_path(&section, "ca"), read_filter(&section));
     section.finish();
     Some(MailNotice {
         server: server?,
@@ -133,31 +134,32 @@ fn webhook(section: Section<'_>) -> Option<WebhookNotice> {
             && url.chars().all(|char| char.is_ascii_graphic())
     };
     let expected = "a URL such as \"https://example.com/alerts\"";
-    let url = right(&section, "url", section.string("url"), expected, is_url);
-    let url_file = place(&section, "url_file");
-    match (section.writes("url"), section.writes("url_file")) {
-        (false, false) => section.need("url", "url = \"https://example.com/alerts\""),
+    let url = validated(&section, "url", section.string("url"), expected, is_url);
+    let url_file = absolute_path(&section, "url_file");
+    match (section.has_key("url"), section.has_key("url_file")) {
+        (false, false) => section.require("url", "url = \"https://example.com/alerts\""),
         (true, true) => {
             refuse(&section, "url_file", "conflicts with `url`", "one of them", "remove one of them");
         }
         _ => {}
     }
-    if section.writes("ca") && url.as_ref().is_some_and(|url| url.starts_with("http://")) {
+    if section.has_key("ca") && url.as_ref().is_some_and(|url| url.starts_with("http://")) {
         refuse(&section, "ca", "is never used: `url` begins with `http://`", "`https://`", "remove `ca`");
     }
-    let notice = WebhookNotice { url, url_file, ca: place(&section, "ca"), wanted: wanted(&section) };
+    let notice =
+        WebhookNotice { url, url_file, ca: absolute_path(&section, "ca"), wanted: read_filter(&section) };
     section.finish();
     (notice.url.is_some() != notice.url_file.is_some()).then_some(notice)
 }
 
 fn programs(section: Section<'_>) -> Option<ProgramNotice> {
-    section.need("run", "run = \"/etc/tasuki/alert\"");
+    section.require("run", "run = \"/etc/tasuki/alert\"");
     let run = section.string_list("run", "a path in quotes, or a list of them").unwrap_or_default();
     let run: Option<Vec<PathBuf>> = run
         .into_iter()
-        .map(|path| right(&section, "run", Some(path), WHOLE_PATH, is_whole).map(Into::into))
+        .map(|path| validated(&section, "run", Some(path), WHOLE_PATH, is_absolute_path).map(Into::into))
         .collect();
-    if section.writes("run") && run.as_ref().is_some_and(Vec::is_empty) {
+    if section.has_key("run") && run.as_ref().is_some_and(Vec::is_empty) {
         refuse(&section, "run", "names no program", WHOLE_PATH, "add the program");
     }
     let recipients =
@@ -166,7 +168,7 @@ fn programs(section: Section<'_>) -> Option<ProgramNotice> {
         run: run.unwrap_or_default(),
         recipients: recipients.into_iter().map(Spanned::into_inner).collect(),
         user: section.string("user").map(Spanned::into_inner),
-        wanted: wanted(&section),
+        wanted: read_filter(&section),
     };
     section.finish();
     (!notice.run.is_empty()).then_some(notice)
@@ -174,7 +176,7 @@ fn programs(section: Section<'_>) -> Option<ProgramNotice> {
 
 const WHOLE_PATH: &str = "an absolute path, the same on every server";
 
-fn is_whole(path: &str) -> bool {
+fn is_absolute_path(path: &str) -> bool {
     Path::new(path).is_absolute() && !path.chars().any(char::is_control)
 }
 
@@ -185,12 +187,12 @@ fn is_mailbox(text: &str) -> bool {
         && text.chars().all(plain)
 }
 
-fn place(section: &Section<'_>, key: &str) -> Option<PathBuf> {
-    right(section, key, section.string(key), WHOLE_PATH, is_whole).map(PathBuf::from)
+fn absolute_path(section: &Section<'_>, key: &str) -> Option<PathBuf> {
+    validated(section, key, section.string(key), WHOLE_PATH, is_absolute_path).map(PathBuf::from)
 }
 
 /// The text, if `is_right` accepts it; reports it otherwise.
-fn right(
+fn validated(
     section: &Section<'_>,
     key: &str,
     text: Option<Spanned<String>>,

@@ -48,7 +48,7 @@ pub(crate) fn default_start_failure(is_address: bool) -> StartFailurePolicy {
 }
 
 /// The default policies.
-pub(crate) fn usual(is_address: bool) -> PoliciesDraft {
+pub(crate) fn default_policies(is_address: bool) -> PoliciesDraft {
     PoliciesDraft {
         on_start_failure: default_start_failure(is_address),
         on_stop_failure: DEFAULT_STOP_FAILURE,
@@ -59,7 +59,7 @@ pub(crate) fn usual(is_address: bool) -> PoliciesDraft {
 }
 
 pub(crate) fn read(section: &Section<'_>, is_address: bool) -> PoliciesDraft {
-    let usual = usual(is_address);
+    let usual = default_policies(is_address);
     let time = |key, default| keys::time(section, key).map_or(default, Spanned::into_inner);
     PoliciesDraft {
         on_start_failure: start_failure(section, is_address),
@@ -73,7 +73,7 @@ pub(crate) fn read(section: &Section<'_>, is_address: bool) -> PoliciesDraft {
 }
 
 /// `final` of a table.
-pub(crate) fn last(table: &Section<'_>, default: FinalAction) -> FinalAction {
+pub(crate) fn final_action(table: &Section<'_>, default: FinalAction) -> FinalAction {
     table.choice("final", &FINAL_ACTIONS).map_or(default, Spanned::into_inner)
 }
 
@@ -87,7 +87,7 @@ fn start_failure(section: &Section<'_>, is_address: bool) -> StartFailurePolicy 
     if let Some(table) = section.table("on_start_failure", example) {
         let retries = table.integer("retries", 0..=MOST_RETRIES);
         if let (Some(attempts), Some(retries)) = (&attempts, &retries)
-            && section.writes("restart_attempts")
+            && section.has_key("restart_attempts")
         {
             let message = format!("{} sets the number of start retries twice", section.what);
             let problem = section
@@ -101,7 +101,7 @@ fn start_failure(section: &Section<'_>, is_address: bool) -> StartFailurePolicy 
         policy.retries = retries.map_or(policy.retries, Spanned::into_inner);
         let failovers = table.integer("failovers", 0..=MOST_RETRIES);
         policy.failovers = failovers.map_or(policy.failovers, Spanned::into_inner);
-        policy.last = last(&table, policy.last);
+        policy.last = final_action(&table, policy.last);
         table.finish();
     }
     policy
@@ -112,7 +112,7 @@ fn stop_failure(section: &Section<'_>) -> StopFailurePolicy {
     if let Some(table) = section.table("on_stop_failure", "a table { retries = 0, final = \"stop\" }") {
         let retries = table.integer("retries", 0..=MOST_RETRIES);
         policy.retries = retries.map_or(policy.retries, Spanned::into_inner);
-        policy.last = last(&table, policy.last);
+        policy.last = final_action(&table, policy.last);
         table.finish();
     }
     policy

@@ -21,7 +21,7 @@ pub(crate) const MOST_IMPORTANCE: u32 = 1000;
 const MOST: u32 = 1000;
 
 pub(crate) fn read(section: Section<'_>) -> PoolDraft {
-    section.need("name", "name = \"…\"");
+    section.require("name", "name = \"…\"");
     let draft = PoolDraft {
         name: section.string("name"),
         comment: section.comment(),

@@ -43,14 +43,14 @@ pub(crate) const OF_THE_GROUP: [&str; 11] = [
 ];
 
 pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceDraft {
-    let known = begin(&mut section, types, "type = \"exec\", \"floating_ip\" or \"mirror_disk\"");
+    let known = read_type(&mut section, types, "type = \"exec\", \"floating_ip\" or \"mirror_disk\"");
     let known = known.filter(|known| {
         let local = known.local;
         if local {
             let message = format!("{} would run on every server, but its group runs on one", section.what);
             refuse_type(&section, &known.name, message, "define it as a standalone [[resource]]");
         }
-        let at_home = known.of.name == VIP;
+        let at_home = known.built_in.name == VIP;
         if at_home {
             let message = format!("{} has its own home server, so it cannot be in a group", section.what);
             let remedy =
@@ -59,7 +59,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
         }
         !local && !at_home
     });
-    let mut draft = common(&section, known.as_ref());
+    let mut draft = read_common(&section, known.as_ref());
     draft.depends_on = section.list("depends_on", "a list of resource names, such as [\"database\"]");
     for key in OF_THE_GROUP {
         let message = format!("`{key}` cannot be set on {}, which is a member of a group", section.what);
@@ -67,20 +67,20 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
     }
     match known {
         None => section.finish_missing(),
-        Some(known) if known.unclear => section.finish_missing(),
+        Some(known) if known.keys_unknown => section.finish_missing(),
         Some(_) => section.finish(),
     }
     draft
 }
 
 /// Reads the type first, because it supplies the defaults of the other keys.
-pub(crate) fn begin<'a>(
+pub(crate) fn read_type<'a>(
     section: &mut Section<'a>,
     types: &Types<'a>,
     example: &str,
 ) -> Option<ResolvedType<'a>> {
-    section.need("name", "name = \"…\"");
-    section.need("type", example);
+    section.require("name", "name = \"…\"");
+    section.require("type", example);
     let name = section.string("type")?;
     if name.get_ref() == ROOT {
         let message =
@@ -97,11 +97,11 @@ pub(crate) fn begin<'a>(
             return None;
         }
     } else {
-        let words: Vec<(&str, ())> = types.names().iter().map(|name| (name.as_str(), ())).collect();
-        section.choice("type", &words)?;
+        let type_names: Vec<(&str, ())> = types.names().iter().map(|name| (name.as_str(), ())).collect();
+        section.choice("type", &type_names)?;
     }
     let known = types.find(&name)?;
-    if known.of.name == OCF && OcfAgent::of(name.get_ref()).is_none() {
+    if known.built_in.name == OCF && OcfAgent::of(name.get_ref()).is_none() {
         let message = format!("{} does not name its OCF agent", section.what);
         refuse_type(section, &name, message, "write ocf:PROVIDER:AGENT, such as `ocf:heartbeat:IPaddr2`");
         return None;
@@ -126,12 +126,12 @@ pub(crate) fn refuse_type(section: &Section<'_>, name: &Name, message: String, r
 
 /// Reads the keys that members and standalone resources share. Without a valid type, only the common keys are
 /// checked.
-pub(crate) fn common(section: &Section<'_>, known: Option<&ResolvedType<'_>>) -> ResourceDraft {
-    let is_address = known.is_some_and(|known| known.of.is_address());
-    let kind = known.and_then(|known| match known.of.name {
-        _ if is_address => Some(KindDraft::FloatingIp(floating_ip::read(section, known.of))),
+pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>>) -> ResourceDraft {
+    let is_address = known.is_some_and(|known| known.built_in.is_address());
+    let kind = known.and_then(|known| match known.built_in.name {
+        _ if is_address => Some(KindDraft::FloatingIp(floating_ip::read(section, known.built_in))),
         MIRROR_DISK => Some(KindDraft::MirrorDisk(Box::new(mirror_disk::read(section)))),
-        _ if known.of.facts.by_table => Some(KindDraft::Typed(typed::read(section, known))),
+        _ if known.built_in.facts.by_table => Some(KindDraft::Typed(typed::read(section, known))),
         _ => {
             let is_of_type = |key: &str| known.attributes.iter().any(|added| added.name == key);
             exec::read(section, is_of_type).map(|exec| KindDraft::Exec(Box::new(exec)))
@@ -143,7 +143,7 @@ pub(crate) fn common(section: &Section<'_>, known: Option<&ResolvedType<'_>>) ->
         depends_on: None,
         policies: policies::read(section, is_address),
         type_name: known.map(|known| known.name.clone()),
-        of: known.map(|known| known.of),
+        root_type: known.map(|known| known.built_in),
         attributes: known.map(|known| attributes(section, known)).unwrap_or_default(),
         kind,
     }
@@ -155,7 +155,7 @@ fn attributes(section: &Section<'_>, known: &ResolvedType<'_>) -> BTreeMap<Strin
     for AddedAttribute { name, kind, range, required, doc } in &known.attributes {
         if *required {
             let about = if doc.is_empty() { String::new() } else { format!(": {doc}") };
-            section.need(name, &format!("{name} = …{about}"));
+            section.require(name, &format!("{name} = …{about}"));
         }
         let value = value(section, name, *kind, *range);
         attributes.extend(value.map(|value| (name.clone(), value)));

@@ -55,8 +55,8 @@ pub(crate) fn read_all<'a>(sections: Vec<Section<'a>>) -> (Vec<TypeDraft>, Defau
 }
 
 fn read<'a>(section: Section<'a>, defaults: &mut Defaults<'a>) -> TypeDraft {
-    section.need("name", "name = \"…\"");
-    section.need("base", "base = \"cluster_resource\", or another type");
+    section.require("name", "name = \"…\"");
+    section.require("base", "base = \"cluster_resource\", or another type");
     let name = section.string("name");
     let mut attributes = Vec::new();
     let mut given = 0;
@@ -86,15 +86,20 @@ fn read<'a>(section: Section<'a>, defaults: &mut Defaults<'a>) -> TypeDraft {
             attributes.extend(read_attribute(own, attribute));
         }
     }
-    let unclear = attributes.len() < given;
-    let draft =
-        TypeDraft { name, comment: section.comment(), base: section.string("base"), attributes, unclear };
+    let has_invalid_attributes = attributes.len() < given;
+    let draft = TypeDraft {
+        name,
+        comment: section.comment(),
+        base: section.string("base"),
+        attributes,
+        has_invalid_attributes,
+    };
     section.finish();
     draft
 }
 
 fn read_attribute(section: Section<'_>, name: Name) -> Option<AttributeDraft> {
-    section.need("kind", "kind = \"string\", \"integer\", \"boolean\" or \"duration\"");
+    section.require("kind", "kind = \"string\", \"integer\", \"boolean\" or \"duration\"");
     let kind = section.choice("kind", &KINDS).map(Spanned::into_inner);
     let required = section.boolean("required").is_some_and(Spanned::into_inner);
     let comment = section.comment();
@@ -129,7 +134,7 @@ fn read_attribute(section: Section<'_>, name: Name) -> Option<AttributeDraft> {
 fn range(section: &Section<'_>, kind: ValueKind) -> Option<(i64, i64)> {
     let bound = |key| {
         if kind != ValueKind::Duration {
-            return section.whole(key, i64::MIN..=i64::MAX).map(Spanned::into_inner);
+            return section.signed_integer(key, i64::MIN..=i64::MAX).map(Spanned::into_inner);
         }
         i64::try_from(section.duration(key)?.get_ref().as_millis()).ok()
     };
@@ -145,11 +150,11 @@ pub(crate) fn value(
     range: Option<(i64, i64)>,
 ) -> Option<Spanned<Value>> {
     let (low, high) = range.unwrap_or((i64::MIN, i64::MAX));
-    let place = section.get(key)?.span();
+    let value_span = section.get(key)?.span();
     let value = match kind {
         ValueKind::String => Value::String(section.string(key)?.into_inner()),
         ValueKind::Boolean => Value::Boolean(section.boolean(key)?.into_inner()),
-        ValueKind::Integer => Value::Integer(section.whole(key, low..=high)?.into_inner()),
+        ValueKind::Integer => Value::Integer(section.signed_integer(key, low..=high)?.into_inner()),
         ValueKind::Duration => {
             let span = section.duration(key)?;
             if !within_bounds(section, key, &span, range) {
@@ -158,7 +163,7 @@ pub(crate) fn value(
             Value::Duration(u64::try_from(span.get_ref().as_millis()).ok()?)
         }
     };
-    Some(Spanned::new(place, value))
+    Some(Spanned::new(value_span, value))
 }
 
 /// Whether a duration is within bounds, in milliseconds; reports it if not.

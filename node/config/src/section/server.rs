@@ -24,8 +24,8 @@ use crate::{
 const HIGHEST_NUMBER: u32 = 999;
 
 pub(crate) fn read(section: Section<'_>) -> ServerDraft {
-    section.need("name", "name = \"…\": the machine's host name, without its domain");
-    section.need("addresses", "addresses = { NETWORK = \"ADDRESS\", … }");
+    section.require("name", "name = \"…\": the machine's host name, without its domain");
+    section.require("addresses", "addresses = { NETWORK = \"ADDRESS\", … }");
     let draft = ServerDraft {
         name: section.string("name"),
         span: section.span.clone(),

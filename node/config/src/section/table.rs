@@ -24,17 +24,17 @@ pub(crate) struct Codec<V> {
 
 pub(crate) const TEXT: Codec<String> = Codec {
     input: Input::Text,
-    read: |section, key| section.string(key).map(Spanned::into_inner),
+    read: |section, toml_key| section.string(toml_key).map(Spanned::into_inner),
     write: |text| Item::Value(quoted(text)),
 };
 pub(crate) const FLAG: Codec<bool> = Codec {
     input: Input::Flag,
-    read: |section, key| section.boolean(key).map(Spanned::into_inner),
+    read: |section, toml_key| section.boolean(toml_key).map(Spanned::into_inner),
     write: plain,
 };
 pub(crate) const TIME: Codec<Duration> = Codec {
     input: Input::Time,
-    read: |section, key| section.duration(key).map(Spanned::into_inner),
+    read: |section, toml_key| section.duration(toml_key).map(Spanned::into_inner),
     write: |span| Item::Value(time(*span)),
 };
 
@@ -82,7 +82,7 @@ impl<T> Key<T> {
         Self { default, ..self }
     }
 
-    pub(crate) fn written(self, write: fn(&T) -> Option<Item>) -> Self {
+    pub(crate) fn with_writer(self, write: fn(&T) -> Option<Item>) -> Self {
         Self { write, ..self }
     }
 
@@ -94,7 +94,7 @@ impl<T> Key<T> {
     /// Adds the key to a sheet, unless its value is `default` or an empty table.
     pub(crate) fn add(&self, sheet: &mut TomlSection, from: &T, default: &str) {
         match (self.write)(from) {
-            Some(Item::Value(value)) => sheet.unless(default, self.name, value),
+            Some(Item::Value(value)) => sheet.pair_unless_default(default, self.name, value),
             Some(Item::Table(entries)) if !entries.is_empty() => sheet.table(self.name, entries),
             _ => {}
         }

@@ -19,8 +19,8 @@ use crate::{
 };
 
 pub(crate) fn read(section: &Section<'_>, known: &ResolvedType<'_>) -> TypedDraft {
-    let of = known.of;
-    let Rows { values, places, complete } = rows(section, of.attributes);
+    let of = known.built_in;
+    let Rows { values, spans: places, complete } = rows(section, of.attributes);
     // An OCF resource keeps the name of its agent as its type.
     let name = if of.name == OCF { known.name.get_ref().as_str() } else { of.name };
     let mut config = TypedConfig { name: name.into(), values, per_server: BTreeMap::new() };
@@ -30,7 +30,7 @@ pub(crate) fn read(section: &Section<'_>, known: &ResolvedType<'_>) -> TypedDraf
     };
     config.per_server = own.iter().map(named).collect();
     let servers = own.into_iter().map(|(server, _)| server).collect();
-    TypedDraft { config, servers, places, complete }
+    TypedDraft { config, servers, spans: places, complete }
 }
 
 /// A section's values for the keys of a table.
@@ -38,7 +38,7 @@ pub(crate) struct Rows {
     /// Including the defaults of absent keys.
     pub(crate) values: BTreeMap<String, Value>,
     /// The span of each value.
-    pub(crate) places: BTreeMap<&'static str, Span>,
+    pub(crate) spans: BTreeMap<&'static str, Span>,
     /// Every required key has a valid value.
     pub(crate) complete: bool,
 }
@@ -46,23 +46,23 @@ pub(crate) struct Rows {
 /// Reads the keys of a table.
 pub(crate) fn rows(section: &Section<'_>, table: &'static [BuiltIn]) -> Rows {
     let mut values = BTreeMap::new();
-    let mut places = BTreeMap::new();
+    let mut spans = BTreeMap::new();
     for row in table {
         if row.required {
-            section.need(row.name, &format!("{} = …: {}", row.name, row.doc.trim_end_matches('.')));
+            section.require(row.name, &format!("{} = …: {}", row.name, row.doc.trim_end_matches('.')));
         }
         if row.kind == AttributeKind::Parameters {
-            places.insert(row.name, section.key_span(row.name));
+            spans.insert(row.name, section.key_span(row.name));
             values.extend(parameters(section, row.name));
             continue;
         }
         let given = value(section, row);
-        places.insert(row.name, given.as_ref().map_or_else(|| section.span.clone(), Spanned::span));
+        spans.insert(row.name, given.as_ref().map_or_else(|| section.span.clone(), Spanned::span));
         let value = given.map(Spanned::into_inner).or_else(|| row.default.value());
         values.extend(value.map(|value| (row.name.to_owned(), value)));
     }
     let complete = table.iter().all(|row| !row.required || values.contains_key(row.name));
-    Rows { values, places, complete }
+    Rows { values, spans, complete }
 }
 
 /// The per-server overrides.
@@ -105,27 +105,27 @@ fn parameters(section: &Section<'_>, key: &str) -> Vec<(String, Value)> {
     let Some(table) = section.table(key, "a table { NAME = VALUE, … }") else { return Vec::new() };
     let mut found = Vec::new();
     for (name, given) in table.entries() {
-        let word = name.get_ref().as_str();
-        let label = format!("`{word}` in {}", table.what);
+        let parameter = name.get_ref().as_str();
+        let label = format!("`{parameter}` in {}", table.what);
         let Some(value) = scalar(given.get_ref()) else {
             let _: Option<()> = table.wrong_type(given, &label, "text in quotes, a whole number, or `true`");
             continue;
         };
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-        let wanted = if word.is_empty() || !word.chars().all(plain) {
+        let wanted = if parameter.is_empty() || !parameter.chars().all(plain) {
             "a name of letters, digits and `_`"
-        } else if word.starts_with("CRM_meta") {
+        } else if parameter.starts_with("CRM_meta") {
             "a name that does not begin with `CRM_meta`"
         } else if matches!(&value, Value::String(text) if text.contains('\0')) {
             "a string without a NUL byte"
         } else {
-            found.push((format!("{PARAMETER}{word}"), value));
+            found.push((format!("{PARAMETER}{parameter}"), value));
             continue;
         };
         let problem = section
             .reading
             .problem(Code::BadValue, &name.span(), format!("{label} cannot be passed to an agent"))
-            .found(format!("`{word}`"))
+            .found(format!("`{parameter}`"))
             .expected(wanted)
             .remedy("remove or correct it: `tasuki type show` with the resource's type lists the parameters");
         section.reading.add(problem);
@@ -148,19 +148,19 @@ fn scalar(given: &DeValue<'_>) -> Option<Value> {
 /// Reads one value according to its kind.
 fn value(section: &Section<'_>, row: &BuiltIn) -> Option<Spanned<Value>> {
     let key = row.name;
-    let place = section.get(key)?.span();
-    let text = |text: String| Some(Spanned::new(place.clone(), Value::String(text)));
+    let span = section.get(key)?.span();
+    let text = |text: String| Some(Spanned::new(span.clone(), Value::String(text)));
     match row.kind {
         AttributeKind::Value(kind) => resource_type::value(section, key, kind, row.range),
-        AttributeKind::Word(words) => {
-            let words: Vec<(&str, &str)> = words.iter().map(|word| (*word, *word)).collect();
-            text(section.choice(key, &words)?.into_inner().to_owned())
+        AttributeKind::Word(keywords) => {
+            let keywords: Vec<(&str, &str)> = keywords.iter().map(|keyword| (*keyword, *keyword)).collect();
+            text(section.choice(key, &keywords)?.into_inner().to_owned())
         }
-        AttributeKind::Path if key == "mount" => text(shown(keys::mount(section)?)),
-        AttributeKind::Path => text(shown(keys::path(section, key)?)),
+        AttributeKind::Path if key == "mount" => text(path_to_string(keys::mount(section)?)),
+        AttributeKind::Path => text(path_to_string(keys::path(section, key)?)),
         AttributeKind::Size => {
             let bytes = i64::try_from(section.size(key)?.into_inner()).unwrap_or(i64::MAX);
-            Some(Spanned::new(place, Value::Integer(bytes)))
+            Some(Spanned::new(span, Value::Integer(bytes)))
         }
         AttributeKind::Names("mount options") => text(keys::mount_options(section).join(" ")),
         AttributeKind::Names(of) => {
@@ -187,6 +187,6 @@ fn value(section: &Section<'_>, row: &BuiltIn) -> Option<Spanned<Value>> {
     }
 }
 
-fn shown(path: Spanned<std::path::PathBuf>) -> String {
+fn path_to_string(path: Spanned<std::path::PathBuf>) -> String {
     path.into_inner().display().to_string()
 }

@@ -25,7 +25,7 @@ pub(crate) struct Types<'a> {
     tree: TypeTree,
     /// All type names, including those of invalid types.
     names: Vec<String>,
-    unclear: Vec<TypeName>,
+    invalid_types: Vec<TypeName>,
     defaults: &'a Defaults<'a>,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Types<'a> {
 pub(crate) struct ResolvedType<'a> {
     pub(crate) name: Name,
     /// The nearest built-in type in its chain of bases.
-    pub(crate) of: &'static ResourceType,
+    pub(crate) built_in: &'static ResourceType,
     /// It has one instance on every server.
     pub(crate) local: bool,
     /// The additions of user types to the built-in type.
@@ -43,7 +43,7 @@ pub(crate) struct ResolvedType<'a> {
     /// Keys that other types have.
     pub(crate) foreign: Vec<(&'static str, AttributeFault)>,
     /// The set of valid keys is unknown, because a type failed to parse.
-    pub(crate) unclear: bool,
+    pub(crate) keys_unknown: bool,
 }
 
 /// An attribute that a user type adds.
@@ -80,9 +80,10 @@ impl<'a> Types<'a> {
             }
             TypeTree::built_in()
         });
-        let unclear = drafts.iter().filter(|draft| draft.unclear);
-        let unclear = unclear.filter_map(|draft| Some(draft.name.as_ref()?.get_ref().as_str().into()));
-        Self { tree, names, unclear: unclear.collect(), defaults }
+        let invalid_types = drafts.iter().filter(|draft| draft.has_invalid_attributes);
+        let invalid_types =
+            invalid_types.filter_map(|draft| Some(draft.name.as_ref()?.get_ref().as_str().into()));
+        Self { tree, names, invalid_types: invalid_types.collect(), defaults }
     }
 
     pub(crate) fn names(&self) -> &[String] {
@@ -97,7 +98,7 @@ impl<'a> Types<'a> {
         let has = self.tree.attributes(&of);
         let added = |attribute: &Attribute| {
             let AttributeKind::Value(kind) = attribute.kind else { return None };
-            added_by(&self.tree, attribute).then(|| AddedAttribute {
+            is_passed_by_name(&self.tree, attribute).then(|| AddedAttribute {
                 name: attribute.name.clone(),
                 kind,
                 range: attribute.range,
@@ -106,9 +107,9 @@ impl<'a> Types<'a> {
             })
         };
         let mut defaults = BTreeMap::new();
-        let mut unclear = false;
+        let mut keys_unknown = false;
         for ancestor in std::iter::once(of.clone()).chain(self.tree.ancestors(&of)) {
-            unclear |= self.unclear.contains(&ancestor);
+            keys_unknown |= self.invalid_types.contains(&ancestor);
             let own = self.defaults.iter().filter(|((type_name, _), _)| type_name == ancestor.as_str());
             for ((_, key), default) in own {
                 defaults.entry(key.clone()).or_insert(*default);
@@ -124,12 +125,20 @@ impl<'a> Types<'a> {
             .map(|name| (name, self.tree.missing(&of, name)))
             .collect();
         let attributes = has.iter().filter_map(added).collect();
-        Some(ResolvedType { name: name.clone(), of: root, local, attributes, defaults, foreign, unclear })
+        Some(ResolvedType {
+            name: name.clone(),
+            built_in: root,
+            local,
+            attributes,
+            defaults,
+            foreign,
+            keys_unknown,
+        })
     }
 }
 
 /// Whether an attribute is passed to programs by name: those of user types, and a few built-in ones.
-pub(crate) fn added_by(tree: &TypeTree, attribute: &Attribute) -> bool {
+pub(crate) fn is_passed_by_name(tree: &TypeTree, attribute: &Attribute) -> bool {
     let of = types::find(attribute.defined_by.as_str());
     !tree.is_built_in(&attribute.defined_by) || of.is_some_and(ResourceType::tells_programs)
 }
@@ -157,7 +166,7 @@ fn report(
     let name = label(draft.name.as_ref());
     let own = draft.attributes.iter().find(|one| Some(one.name.get_ref().as_str()) == attribute);
     let names = one_of(names.iter().map(String::as_str));
-    let (place, expected) = match fault {
+    let (span, expected) = match fault {
         // Duplicate names are reported by `check::names`.
         TypeFault::Case(other) if types::find(other.as_str()).is_none() => return,
         TypeFault::BuiltIn | TypeFault::Case(_) => {
@@ -173,14 +182,14 @@ fn report(
             (own.map(|own| own.name.span()), "an attribute compatible with those of its base type".to_owned())
         }
     };
-    let Some(place) = place else { return };
+    let Some(span) = span else { return };
     let subject = match attribute {
         Some(attribute) => format!("attribute `{attribute}` of [[type]] {name}"),
         None => format!("[[type]] {name}"),
     };
-    let found = reading.source.slice(&place).unwrap_or_default().trim_matches('"');
+    let found = reading.source.slice(&span).unwrap_or_default().trim_matches('"');
     let problem = reading
-        .problem(Code::BadType, &place, format!("{subject}: {fault}"))
+        .problem(Code::BadType, &span, format!("{subject}: {fault}"))
         .found(format!("`{found}`"))
         .expected(expected)
         .remedy(fault.remedy());

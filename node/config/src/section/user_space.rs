@@ -37,11 +37,11 @@ pub(crate) fn take<'a>(monitors: Vec<Section<'a>>) -> (UserSpace, Vec<Section<'a
     let (own, others): (Vec<_>, Vec<_>) = monitors.into_iter().partition(is_one);
     let mut found = None;
     for section in own {
-        let (place, reading) = (section.span.clone(), section.reading);
+        let (span, reading) = (section.span.clone(), section.reading);
         let read = read(section);
         if found.is_some() {
             let problem = reading
-                .problem(Code::DuplicateName, &place, "there are two monitors of type `user_space`")
+                .problem(Code::DuplicateName, &span, "there are two monitors of type `user_space`")
                 .found("a second one")
                 .expected("one, for all servers")
                 .remedy("remove one of the two");
@@ -53,7 +53,7 @@ pub(crate) fn take<'a>(monitors: Vec<Section<'a>>) -> (UserSpace, Vec<Section<'a
 }
 
 fn read(section: Section<'_>) -> UserSpace {
-    section.need("name", "name = \"userw\"");
+    section.require("name", "name = \"userw\"");
     if let Some(name) = section.string("name").filter(|name| name.get_ref() != NAME) {
         let problem = section
             .reading
@@ -70,18 +70,18 @@ fn read(section: Section<'_>) -> UserSpace {
 }
 
 /// The value from `[cluster]` or from the monitor; setting both is an error.
-pub(super) fn either<T>(
+pub(super) fn cluster_or_monitor<T>(
     cluster: &Section<'_>,
     own: Option<T>,
     key: &str,
     theirs: Option<Spanned<T>>,
 ) -> Option<T> {
-    let place: Option<Span> = own.as_ref().and(theirs.as_ref()).map(Spanned::span);
-    if let Some(place) = place {
+    let span: Option<Span> = own.as_ref().and(theirs.as_ref()).map(Spanned::span);
+    if let Some(span) = span {
         let message = format!("the monitor `{NAME}` and `{key}` of {} set the same value", cluster.what);
         let problem = cluster
             .reading
-            .problem(Code::DuplicateName, &place, message)
+            .problem(Code::DuplicateName, &span, message)
             .found("both")
             .expected("one of the two")
             .remedy("remove one of the two");

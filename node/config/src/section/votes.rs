@@ -38,9 +38,9 @@ pub(crate) fn read(mut section: Section<'_>) -> VotesDraft {
     let files = section.string_list("files", "a path in quotes, or a list of them").unwrap_or_default();
     let tie_break = section.choice("tie_break", &TIE_BREAKS);
     let mut addresses = Vec::new();
-    let pings = tie_break.as_ref().is_some_and(|word| *word.get_ref() == TieBreakKeyword::UnsafePing);
+    let pings = tie_break.as_ref().is_some_and(|keyword| *keyword.get_ref() == TieBreakKeyword::UnsafePing);
     if pings {
-        section.need(
+        section.require(
             "addresses",
             "addresses = [\"10.1.0.1\"]: the addresses that a server must reach to continue alone",
         );
@@ -51,7 +51,7 @@ pub(crate) fn read(mut section: Section<'_>) -> VotesDraft {
         section.refuse("addresses", message, "tie_break = \"unsafe_ping\"", "remove `addresses`");
     }
     let draft = VotesDraft {
-        files: files.into_iter().filter_map(|file| place(&section, "files", file)).collect(),
+        files: files.into_iter().filter_map(|file| absolute_path(&section, "files", file)).collect(),
         tie_break,
         addresses,
         disk_timeout: section
@@ -63,12 +63,12 @@ pub(crate) fn read(mut section: Section<'_>) -> VotesDraft {
 }
 
 /// `voting_file = "/shared/vote"` in `[cluster]`.
-pub(crate) fn short(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
+pub(crate) fn read_shorthand(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
     let file = section.string("voting_file")?;
-    place(section, "voting_file", file)
+    absolute_path(section, "voting_file", file)
 }
 
-fn place(section: &Section<'_>, key: &str, file: Spanned<String>) -> Option<Spanned<PathBuf>> {
+fn absolute_path(section: &Section<'_>, key: &str, file: Spanned<String>) -> Option<Spanned<PathBuf>> {
     if Path::new(file.get_ref()).is_absolute() {
         return Some(Spanned::new(file.span(), PathBuf::from(file.into_inner())));
     }

@@ -34,7 +34,7 @@ pub(crate) struct WebDraft {
 
 pub(crate) fn read(mut section: Section<'_>) -> Option<WebDraft> {
     section.what = "[web]".to_owned();
-    section.need("floating_ip", "floating_ip = \"ADDRESS\": an unused address in a public network");
+    section.require("floating_ip", "floating_ip = \"ADDRESS\": an unused address in a public network");
     let address = section.string("floating_ip");
     let (address, device) =
         address.map_or((None, None), |text| split(&section, &text, &section.label("floating_ip")));
@@ -51,8 +51,8 @@ pub(crate) fn read(mut section: Section<'_>) -> Option<WebDraft> {
 impl WebDraft {
     /// Its group, on these servers.
     pub(crate) fn group(self, servers: Vec<Name>) -> GroupDraft {
-        let place = self.address.span();
-        let named = |text: &str| Spanned::new(place.clone(), text.to_owned());
+        let span = self.address.span();
+        let named = |text: &str| Spanned::new(span.clone(), text.to_owned());
         let address = FloatingIpDraft {
             home: None,
             network: None,
@@ -69,10 +69,10 @@ impl WebDraft {
             policies: PoliciesDraft {
                 // No server is stopped for the sake of this address.
                 on_stop_failure: StopFailurePolicy { retries: 2, last: FinalAction::None },
-                ..policies::usual(true)
+                ..policies::default_policies(true)
             },
             type_name: Some(named(FLOATING_IP)),
-            of: types::find(FLOATING_IP),
+            root_type: types::find(FLOATING_IP),
             attributes: Default::default(),
             kind: Some(KindDraft::FloatingIp(address)),
         };

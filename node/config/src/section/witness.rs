@@ -28,7 +28,7 @@ pub(crate) const WITNESS_KINDS: [(&str, WitnessKind); 2] =
     [("voter", WitnessKind::Voter), ("register", WitnessKind::Register)];
 
 pub(crate) fn read(section: Section<'_>) -> WitnessDraft {
-    section.need("name", "name = \"…\"");
+    section.require("name", "name = \"…\"");
     let port = section.integer("port", 1..=u32::from(u16::MAX));
     let (addresses, complete) = addresses(&section);
     let draft = WitnessDraft {
@@ -47,11 +47,11 @@ pub(crate) fn read(section: Section<'_>) -> WitnessDraft {
 
 /// Reads `address` or `addresses`; the flag tells whether all were valid.
 fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
-    let key = if section.writes("addresses") { "addresses" } else { "address" };
+    let key = if section.has_key("addresses") { "addresses" } else { "address" };
     let other = section.get(if key == "address" { "addresses" } else { "address" });
     let Some(texts) = section.string_list(key, "an address in quotes, or a list of them") else {
-        if !section.writes(key) {
-            no_address(section, &section.span, "no `address`");
+        if !section.has_key(key) {
+            report_no_address(section, &section.span, "no `address`");
         }
         return (Vec::new(), false);
     };
@@ -69,7 +69,7 @@ fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
         section.reading.add(problem);
     }
     if texts.is_empty() {
-        no_address(section, &section.key_span(key), "an empty list");
+        report_no_address(section, &section.key_span(key), "an empty list");
     }
     let mut found = Vec::new();
     for text in &texts {
@@ -82,7 +82,7 @@ fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
     (found, complete)
 }
 
-fn no_address(section: &Section<'_>, span: &crate::source::Span, found: &str) {
+fn report_no_address(section: &Section<'_>, span: &crate::source::Span, found: &str) {
     let problem = section
         .reading
         .problem(Code::Missing, span, format!("{} has no address", section.what))
@@ -101,13 +101,16 @@ pub(crate) fn short(section: &Section<'_>) -> Option<WitnessDraft> {
         &section.label("witness"),
         "its address with its port, such as \"10.1.0.10:29004\"",
     )?;
-    let place = text.get_ref();
-    let (address, port) = match place.parse::<SocketAddr>() {
-        Ok(place) if place.port() > 0 => (Some(Spanned::new(text.span(), place.ip())), place.port()),
+    let endpoint = text.get_ref();
+    let (address, port) = match endpoint.parse::<SocketAddr>() {
+        Ok(endpoint) if endpoint.port() > 0 => {
+            (Some(Spanned::new(text.span(), endpoint.ip())), endpoint.port())
+        }
         _ => {
             // Without a port, any error is in the address.
-            let bare = place.rsplit_once(':').filter(|(host, _)| !host.contains(':')).map(|(host, _)| host);
-            let remedy = match (bare, parse_address(place)) {
+            let bare =
+                endpoint.rsplit_once(':').filter(|(host, _)| !host.contains(':')).map(|(host, _)| host);
+            let remedy = match (bare, parse_address(endpoint)) {
                 (_, Ok(address)) => return Some(draft(Some(Spanned::new(text.span(), address)), span)),
                 (Some(host), Err(_)) if parse_address(host).is_ok() => {
                     "append a port from 1 to 65535 to the address, such as \":29004\"".to_owned()

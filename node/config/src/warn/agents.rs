@@ -41,7 +41,7 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let slow: Vec<(&Name, &Name)> = slow
         .filter_map(|(_, resource)| Some((resource.name.as_ref()?, resource.type_name.as_ref()?)))
         .collect();
-    let (_, place) = slow.first()?;
+    let (_, span) = slow.first()?;
     let names: Vec<&str> = slow.iter().map(|(name, _)| name.get_ref().as_str()).collect();
     let budget = format_duration(budget);
     let message = format!(
@@ -51,7 +51,7 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
     );
     Some(
         reading
-            .problem(Code::SlowAgent, &place.span(), message)
+            .problem(Code::SlowAgent, &span.span(), message)
             .found(format!("guard_budget = \"{budget}\""))
             .expected("enough time for the agents' `stop`: a second or more")
             .remedy(

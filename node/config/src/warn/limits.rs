@@ -4,15 +4,15 @@ use tasuki_core::config::ClusterConfig;
 
 use crate::{
     problem::{Code, Problem},
-    scripts::programs,
+    scripts::exec_resources,
 };
 
-/// Warns of programs whose limits need the cgroup controllers in `lacks`.
+/// Warns of programs whose limits need the cgroup controllers in `missing`.
 #[must_use]
-pub fn limits_warning(config: &ClusterConfig, lacks: &[&str]) -> Option<Problem> {
-    let limited = programs(config).filter(|(_, exec)| {
+pub fn limits_warning(config: &ClusterConfig, missing: &[&str]) -> Option<Problem> {
+    let limited = exec_resources(config).filter(|(_, exec)| {
         let needs = [("memory", exec.limits.memory.is_some()), ("cpu", exec.limits.cpu_percent.is_some())];
-        needs.into_iter().any(|(controller, needed)| needed && lacks.contains(&controller))
+        needs.into_iter().any(|(controller, needed)| needed && missing.contains(&controller))
     });
     let names: Vec<String> = limited.map(|(owner, _)| owner.to_string()).collect();
     if names.is_empty() {
@@ -23,8 +23,8 @@ pub fn limits_warning(config: &ClusterConfig, lacks: &[&str]) -> Option<Problem>
         names.join(", ")
     );
     Some(
-        Problem::nowhere(Code::CannotLimit, "", message)
-            .found(format!("cgroup v2 without the controller {}", lacks.join(" and ")))
+        Problem::without_location(Code::CannotLimit, "", message)
+            .found(format!("cgroup v2 without the controller {}", missing.join(" and ")))
             .expected("the unified hierarchy, with the controllers `memory` and `cpu`")
             .remedy("boot with systemd.unified_cgroup_hierarchy=1, or remove `limits`"),
     )

@@ -55,7 +55,7 @@ pub fn freezer_warning(config: &ClusterConfig, can_freeze: bool) -> Option<Probl
     }
     let message = format!("this machine cannot freeze {}, which would be stopped instead", names.join(", "));
     Some(
-        Problem::nowhere(Code::CannotFreeze, "", message)
+        Problem::without_location(Code::CannotFreeze, "", message)
             .found("no cgroup v2 freezer")
             .expected("Linux 5.2 or newer with the unified hierarchy mounted")
             .remedy("mount cgroup2 (systemd.unified_cgroup_hierarchy=1), or set on_quorum_loss = \"stop\""),

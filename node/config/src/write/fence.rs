@@ -7,11 +7,11 @@ use tasuki_core::{
 
 use super::{
     sheet::TomlSection,
-    text::{list, quoted, quoted_key, texts},
+    text::{list, quoted, quoted_key, string_list},
 };
 use crate::section::fence::{DEFAULT_DELAY, DEFAULT_RETRIES, DEFAULT_TIMEOUT};
 
-pub(super) fn sheet(name: &FenceName, fence: &FenceConfig) -> TomlSection {
+pub(super) fn to_section(name: &FenceName, fence: &FenceConfig) -> TomlSection {
     let mut sheet = TomlSection::named("[[fence]]", name.as_str());
     sheet.optional_text("comment", &fence.comment);
     match &fence.kind {
@@ -31,7 +31,7 @@ pub(super) fn sheet(name: &FenceName, fence: &FenceConfig) -> TomlSection {
         FenceKind::Reservation { devices } => {
             sheet.text("kind", "reservation");
             let devices: Vec<String> = devices.iter().map(|device| device.display().to_string()).collect();
-            sheet.pair("devices", texts(devices.iter().map(String::as_str)));
+            sheet.pair("devices", string_list(devices.iter().map(String::as_str)));
         }
         FenceKind::Watchdog => sheet.text("kind", "watchdog"),
     }
@@ -39,9 +39,9 @@ pub(super) fn sheet(name: &FenceName, fence: &FenceConfig) -> TomlSection {
         let ports = fence.ports.iter();
         sheet.table("ports", ports.map(|(server, port)| (quoted_key(server.as_str()), quoted(port))));
     }
-    sheet.time_unless(DEFAULT_TIMEOUT, "timeout", fence.timeout);
-    sheet.unless(&DEFAULT_RETRIES.to_string(), "retries", fence.retries.to_string());
-    sheet.time_unless(DEFAULT_DELAY, "delay", fence.delay);
+    sheet.time_unless_default(DEFAULT_TIMEOUT, "timeout", fence.timeout);
+    sheet.pair_unless_default(&DEFAULT_RETRIES.to_string(), "retries", fence.retries.to_string());
+    sheet.time_unless_default(DEFAULT_DELAY, "delay", fence.delay);
     sheet
 }
 
@@ -51,7 +51,7 @@ pub(super) fn levels(sheet: &mut TomlSection, server: &ServerConfig) {
         [] => {}
         [level] if level.len() == 1 => sheet.text("fence", level[0].as_str()),
         levels => {
-            let level = |level: &Vec<FenceName>| texts(level.iter().map(FenceName::as_str));
+            let level = |level: &Vec<FenceName>| string_list(level.iter().map(FenceName::as_str));
             sheet.pair("fence", list(levels.iter().map(level)));
         }
     }

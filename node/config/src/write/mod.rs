@@ -24,12 +24,12 @@ use tasuki_core::{
 pub(crate) use sheet::{Item, TomlSection};
 
 use crate::section::group::{AUTOMATIC, EXCLUSIVE, PLACEMENT, QUORUM_LOSS, STARTUP};
-use text::{quoted, texts, word};
+use text::{keyword_for, quoted, string_list};
 
 /// The configuration as a file.
 #[must_use]
 pub fn to_toml(config: &ClusterConfig) -> String {
-    render(&sheets(config))
+    render(&to_sections(config))
 }
 
 /// The keys and values of a resource's section, without its name, type and default values. `None` if there is
@@ -37,11 +37,11 @@ pub fn to_toml(config: &ClusterConfig) -> String {
 #[must_use]
 pub fn resource_keys(config: &ClusterConfig, name: &ResourceName) -> Option<Vec<(String, String)>> {
     let tree = TypeTree::new(&config.types).unwrap_or_else(|_| TypeTree::built_in());
-    let words = resource::type_words(&tree);
+    let type_defaults = resource::defaults_by_type(&tree);
     let member = config.groups.values().find_map(|group| group.resources.get(name));
     let sheet = match (member, config.resources.get(name)) {
-        (Some(member), _) => resource::member(name, member, &config.settings, &words),
-        (None, Some(alone)) => resource::alone(name, alone, &config.settings, &words),
+        (Some(member), _) => resource::member(name, member, &config.settings, &type_defaults),
+        (None, Some(alone)) => resource::standalone(name, alone, &config.settings, &type_defaults),
         (None, None) => return None,
     };
     let others = sheet.lines.into_iter().filter(|(key, _)| !["name", "type"].contains(&key.as_str()));
@@ -54,23 +54,27 @@ pub(crate) fn render(sheets: &[TomlSection]) -> String {
 }
 
 /// The sections of the file, in its order.
-pub(crate) fn sheets(config: &ClusterConfig) -> Vec<TomlSection> {
+pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     let tree = TypeTree::new(&config.types).unwrap_or_else(|_| TypeTree::built_in());
-    let words = resource::type_words(&tree);
-    let mut sheets = settings::sheets(config);
-    sheets.extend(notify::sheets(&config.settings.notify));
+    let type_defaults = resource::defaults_by_type(&tree);
+    let mut sheets = settings::to_sections(config);
+    sheets.extend(notify::to_sections(&config.settings.notify));
     sheets.extend(config.types.iter().map(|(name, config)| types::sheet(name, config)));
     sheets.extend(config.pools.iter().map(|(name, pool)| settings::pool(name, pool)));
     for (name, group) in &config.groups {
-        sheets.push(group_sheet(name.as_str(), group));
+        sheets.push(group_section(name.as_str(), group));
         let members = group.resources.iter();
-        sheets.extend(members.map(|(name, member)| resource::member(name, member, &config.settings, &words)));
+        sheets.extend(
+            members.map(|(name, member)| resource::member(name, member, &config.settings, &type_defaults)),
+        );
     }
     let alone = config.resources.iter();
-    sheets.extend(alone.map(|(name, resource)| resource::alone(name, resource, &config.settings, &words)));
+    sheets.extend(
+        alone.map(|(name, resource)| resource::standalone(name, resource, &config.settings, &type_defaults)),
+    );
     let automatic = automatic_monitors(config);
     let monitors = config.monitors.iter().filter(|(name, _)| !automatic.contains(name));
-    sheets.extend(monitors.map(|(name, monitor)| monitor::sheet(name, monitor)));
+    sheets.extend(monitors.map(|(name, monitor)| monitor::to_section(name, monitor)));
     sheets
 }
 
@@ -83,19 +87,27 @@ fn automatic_monitors(config: &ClusterConfig) -> Vec<&MonitorName> {
     same.map(|(name, _)| name).collect()
 }
 
-fn group_sheet(name: &str, group: &GroupConfig) -> TomlSection {
+fn group_section(name: &str, group: &GroupConfig) -> TomlSection {
     let mut sheet = TomlSection::named("[[group]]", name);
     sheet.optional_text("comment", &group.comment);
-    sheet.pair("servers", texts(group.servers.iter().map(|server| server.as_str())));
-    sheet.text("startup", word(&STARTUP, group.startup));
-    sheet.text("failover", word(&AUTOMATIC, group.failover));
-    sheet.text("failback", word(&AUTOMATIC, group.failback));
-    sheet.unless("\"no\"", "exclusive", quoted(word(&EXCLUSIVE, group.exclusive)));
-    sheet.unless("\"ordered\"", "placement", quoted(word(&PLACEMENT, group.placement)));
-    sheet.unless("[]", "server_pools", texts(group.pools.iter().map(|pool| pool.as_str())));
-    sheet.unless("1", "load", group.load.to_string());
-    sheet.unless("true", "enabled", group.enabled.to_string());
-    sheet.unless("\"stop\"", "on_quorum_loss", quoted(word(&QUORUM_LOSS, group.on_quorum_loss)));
+    sheet.pair("servers", string_list(group.servers.iter().map(|server| server.as_str())));
+    sheet.text("startup", keyword_for(&STARTUP, group.startup));
+    sheet.text("failover", keyword_for(&AUTOMATIC, group.failover));
+    sheet.text("failback", keyword_for(&AUTOMATIC, group.failback));
+    sheet.pair_unless_default("\"no\"", "exclusive", quoted(keyword_for(&EXCLUSIVE, group.exclusive)));
+    sheet.pair_unless_default("\"ordered\"", "placement", quoted(keyword_for(&PLACEMENT, group.placement)));
+    sheet.pair_unless_default(
+        "[]",
+        "server_pools",
+        string_list(group.pools.iter().map(|pool| pool.as_str())),
+    );
+    sheet.pair_unless_default("1", "load", group.load.to_string());
+    sheet.pair_unless_default("true", "enabled", group.enabled.to_string());
+    sheet.pair_unless_default(
+        "\"stop\"",
+        "on_quorum_loss",
+        quoted(keyword_for(&QUORUM_LOSS, group.on_quorum_loss)),
+    );
     let brought = group.resources.values().filter_map(|resource| resource.kind.brings());
     dependencies(&mut sheet, &group.start, &group.stop, brought);
     sheet

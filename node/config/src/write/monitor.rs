@@ -9,20 +9,20 @@ use tasuki_core::{
 
 use super::{
     sheet::TomlSection,
-    text::{quoted, texts, word},
+    text::{keyword_for, quoted, string_list},
     typed,
 };
 use crate::{
     assemble::CLUSTER,
     section::{
-        monitor::{ANSWERS, DEFAULT_INTERVAL, DEFAULT_TIMEOUT, MIRROR_INTERVAL, TIMINGS, usual_timing},
+        monitor::{ANSWERS, DEFAULT_INTERVAL, DEFAULT_TIMEOUT, MIRROR_INTERVAL, TIMINGS, default_timing},
         policies::FINAL_ACTIONS,
     },
 };
 
-pub(super) fn sheet(name: &MonitorName, monitor: &MonitorConfig) -> TomlSection {
+pub(super) fn to_section(name: &MonitorName, monitor: &MonitorConfig) -> TomlSection {
     let mut sheet = TomlSection::named("[[monitor]]", name.as_str());
-    let timing = usual_timing(monitor.kind.type_name(), monitor.target.is_some());
+    let timing = default_timing(monitor.kind.type_name(), monitor.target.is_some());
     sheet.text("type", monitor.kind.type_name());
     sheet.optional_text("comment", &monitor.comment);
     if let Some(target) = &monitor.target {
@@ -32,12 +32,16 @@ pub(super) fn sheet(name: &MonitorName, monitor: &MonitorConfig) -> TomlSection 
         MonitorKind::Pid | MonitorKind::Mirror | MonitorKind::MirrorLink => {}
         MonitorKind::Ip { addresses } | MonitorKind::IpAny { addresses } => {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-            sheet.pair("addresses", texts(addresses.iter().map(String::as_str)));
+            sheet.pair("addresses", string_list(addresses.iter().map(String::as_str)));
             let any = matches!(monitor.kind, MonitorKind::IpAny { .. });
-            sheet.unless(&quoted(word(&ANSWERS, false)), "answers", quoted(word(&ANSWERS, any)));
+            sheet.pair_unless_default(
+                &quoted(keyword_for(&ANSWERS, false)),
+                "answers",
+                quoted(keyword_for(&ANSWERS, any)),
+            );
         }
         MonitorKind::Exec { command, user, directory } => {
-            sheet.pair("command", texts(command.iter().map(String::as_str)));
+            sheet.pair("command", string_list(command.iter().map(String::as_str)));
             if let Some(user) = user {
                 sheet.text("user", user);
             }
@@ -46,18 +50,26 @@ pub(super) fn sheet(name: &MonitorName, monitor: &MonitorConfig) -> TomlSection 
             }
         }
         MonitorKind::Look(what) => {
-            let look = tasuki_probes::probe_type(what.name.as_str());
-            typed::write(&mut sheet, look.map(|look| look.keys).unwrap_or_default(), what);
+            let probe = tasuki_probes::probe_type(what.name.as_str());
+            typed::write(&mut sheet, probe.map(|probe| probe.keys).unwrap_or_default(), what);
         }
     }
     let usual = if monitor.kind.is_of_mirror() { MIRROR_INTERVAL } else { DEFAULT_INTERVAL };
-    sheet.time_unless(usual, "interval", monitor.interval);
-    sheet.time_unless(DEFAULT_TIMEOUT, "timeout", monitor.timeout);
-    sheet.unless("0", "retries", monitor.retries.to_string());
-    sheet.time_unless(Duration::ZERO, "start_delay", monitor.start_delay);
-    sheet.unless(&quoted(word(&TIMINGS, timing)), "timing", quoted(word(&TIMINGS, monitor.timing)));
-    sheet.unless("0", "nice", monitor.nice.to_string());
-    sheet.unless("[]", "servers", texts(monitor.servers.iter().map(|server| server.as_str())));
+    sheet.time_unless_default(usual, "interval", monitor.interval);
+    sheet.time_unless_default(DEFAULT_TIMEOUT, "timeout", monitor.timeout);
+    sheet.pair_unless_default("0", "retries", monitor.retries.to_string());
+    sheet.time_unless_default(Duration::ZERO, "start_delay", monitor.start_delay);
+    sheet.pair_unless_default(
+        &quoted(keyword_for(&TIMINGS, timing)),
+        "timing",
+        quoted(keyword_for(&TIMINGS, monitor.timing)),
+    );
+    sheet.pair_unless_default("0", "nice", monitor.nice.to_string());
+    sheet.pair_unless_default(
+        "[]",
+        "servers",
+        string_list(monitor.servers.iter().map(|server| server.as_str())),
+    );
     let recovery = &monitor.recovery;
     let target = match &recovery.target {
         RecoveryTarget::Resource(resource) => resource.as_str(),
@@ -68,7 +80,7 @@ pub(super) fn sheet(name: &MonitorName, monitor: &MonitorConfig) -> TomlSection 
         ("target", quoted(target)),
         ("restarts", recovery.restarts.to_string()),
         ("failovers", recovery.failovers.to_string()),
-        ("final", quoted(word(&FINAL_ACTIONS, recovery.last))),
+        ("final", quoted(keyword_for(&FINAL_ACTIONS, recovery.last))),
     ];
     sheet.table("recovery", entries);
     sheet

@@ -14,17 +14,17 @@ use tasuki_core::{
 use super::{
     dependencies, mirror_disk,
     sheet::TomlSection,
-    text::{quoted, quoted_key, texts, value, word},
+    text::{keyword_for, quoted, quoted_key, string_list, value},
     typed,
 };
 use crate::{
     assemble::network_prefix,
     section::{
-        definition::{AUTO_START, PLACEMENT, UNIFORM, failback},
+        definition::{AUTO_START, PLACEMENT, UNIFORM, default_failback},
         exec,
         group::AUTOMATIC,
         policies::{DEFAULT_STOP_FAILURE, DEFAULT_UPTIME, FINAL_ACTIONS, default_start_failure},
-        types::added_by,
+        types::is_passed_by_name,
     },
 };
 
@@ -38,10 +38,10 @@ pub(super) fn member(
     types: &Types,
 ) -> TomlSection {
     let type_name = resource.type_name.clone().unwrap_or_else(|| resource.kind.type_name().into());
-    let mut sheet = begin("[[group.resource]]", name, &type_name, resource, types);
+    let mut sheet = new_section("[[group.resource]]", name, &type_name, resource, types);
     kind(&mut sheet, resource, settings);
     if let Some(depends_on) = &resource.depends_on {
-        sheet.pair("depends_on", texts(depends_on.iter().map(|name| name.as_str())));
+        sheet.pair("depends_on", string_list(depends_on.iter().map(|name| name.as_str())));
     }
     policies(&mut sheet, resource, false);
     attributes(&mut sheet, &type_name, resource, types);
@@ -49,38 +49,46 @@ pub(super) fn member(
 }
 
 /// A standalone resource.
-pub(super) fn alone(
+pub(super) fn standalone(
     name: &ResourceName,
     definition: &ResourceDefinition,
     settings: &ClusterSettings,
     types: &Types,
 ) -> TomlSection {
     let resource = &definition.resource;
-    let mut sheet = begin("[[resource]]", name, &definition.type_name, resource, types);
+    let mut sheet = new_section("[[resource]]", name, &definition.type_name, resource, types);
     if definition.cardinality != Cardinality::Local {
         let cardinality = match definition.cardinality {
             Cardinality::Number(number) => number.to_string(),
             Cardinality::Uniform | Cardinality::Local => quoted(UNIFORM),
         };
-        sheet.unless("1", "cardinality", cardinality);
+        sheet.pair_unless_default("1", "cardinality", cardinality);
         let at_home = resource.kind.extras().is_some_and(|extras| extras.home.is_some());
         if !at_home {
-            let placement = |policy| quoted(word(&PLACEMENT, policy));
-            sheet.unless(&placement(PlacementPolicy::Balanced), "placement", placement(definition.placement));
+            let placement = |policy| quoted(keyword_for(&PLACEMENT, policy));
+            sheet.pair_unless_default(
+                &placement(PlacementPolicy::Balanced),
+                "placement",
+                placement(definition.placement),
+            );
             let members = definition.hosting_members.iter().map(|server| server.as_str());
-            sheet.unless("[]", "hosting_members", texts(members));
+            sheet.pair_unless_default("[]", "hosting_members", string_list(members));
         }
         let pools = definition.server_pools.iter().map(|pool| pool.as_str());
-        sheet.unless("[]", "server_pools", texts(pools));
-        let automatic = |automatic| quoted(word(&AUTOMATIC, automatic));
-        sheet.unless(&automatic(Automatic::Auto), "failover", automatic(definition.failover));
-        sheet.unless(&automatic(failback(at_home)), "failback", automatic(definition.failback));
+        sheet.pair_unless_default("[]", "server_pools", string_list(pools));
+        let automatic = |automatic| quoted(keyword_for(&AUTOMATIC, automatic));
+        sheet.pair_unless_default(&automatic(Automatic::Auto), "failover", automatic(definition.failover));
+        sheet.pair_unless_default(
+            &automatic(default_failback(at_home)),
+            "failback",
+            automatic(definition.failback),
+        );
     }
-    sheet.unless("1", "load", definition.load.to_string());
-    let auto_start = |startup| quoted(word(&AUTO_START, startup));
-    sheet.unless(&auto_start(Startup::Always), "auto_start", auto_start(definition.auto_start));
-    sheet.unless("true", "enabled", definition.enabled.to_string());
-    let of = types.get(&definition.type_name).and_then(|words| words.of);
+    sheet.pair_unless_default("1", "load", definition.load.to_string());
+    let auto_start = |startup| quoted(keyword_for(&AUTO_START, startup));
+    sheet.pair_unless_default(&auto_start(Startup::Always), "auto_start", auto_start(definition.auto_start));
+    sheet.pair_unless_default("true", "enabled", definition.enabled.to_string());
+    let of = types.get(&definition.type_name).and_then(|defaults| defaults.built_in);
     let brought = of.map(ResourceType::brings).into_iter().chain(resource.kind.brings());
     dependencies(&mut sheet, &definition.start, &definition.stop, brought);
     kind(&mut sheet, resource, settings);
@@ -89,7 +97,7 @@ pub(super) fn alone(
     sheet
 }
 
-fn begin(
+fn new_section(
     header: &'static str,
     name: &ResourceName,
     type_name: &TypeName,
@@ -98,7 +106,7 @@ fn begin(
 ) -> TomlSection {
     let mut sheet = TomlSection::named(header, name.as_str());
     sheet.text("type", type_name.as_str());
-    sheet.presets = types.get(type_name).map(|words| words.presets.clone()).unwrap_or_default();
+    sheet.presets = types.get(type_name).map(|defaults| defaults.presets.clone()).unwrap_or_default();
     sheet.optional_text("comment", &resource.comment);
     sheet
 }
@@ -107,7 +115,7 @@ fn begin(
 #[derive(Default)]
 pub(super) struct TypeDefaults {
     /// The nearest built-in type in its chain of bases.
-    of: Option<&'static ResourceType>,
+    built_in: Option<&'static ResourceType>,
     /// The defaults that user types give, as TOML.
     presets: BTreeMap<String, String>,
     /// The attributes that user types add.
@@ -115,20 +123,22 @@ pub(super) struct TypeDefaults {
 }
 
 /// Computed once for all types, because there are few types and many resources.
-pub(super) fn type_words(tree: &TypeTree) -> BTreeMap<TypeName, TypeDefaults> {
-    let words = |name: &TypeName| {
-        let added = tree.attributes(name).into_iter().filter(|one| added_by(tree, one));
-        let mut words = TypeDefaults { of: tree.root_of(name), ..TypeDefaults::default() };
+pub(super) fn defaults_by_type(tree: &TypeTree) -> BTreeMap<TypeName, TypeDefaults> {
+    let defaults = |name: &TypeName| {
+        let added = tree.attributes(name).into_iter().filter(|one| is_passed_by_name(tree, one));
+        let mut defaults = TypeDefaults { built_in: tree.root_of(name), ..TypeDefaults::default() };
         for attribute in added {
             if let AttributeKind::Value(kind) = attribute.kind {
-                words.added.push((attribute.name.clone(), kind));
+                defaults.added.push((attribute.name.clone(), kind));
             }
-            words.presets.extend(attribute.default.map(|default| (attribute.name, value(&default))));
+            defaults.presets.extend(attribute.default.map(|default| (attribute.name, value(&default))));
         }
-        words.presets.extend(tree.presets(name).into_iter().map(|(name, default)| (name, value(&default))));
-        words
+        defaults
+            .presets
+            .extend(tree.presets(name).into_iter().map(|(name, default)| (name, value(&default))));
+        defaults
     };
-    tree.list().into_iter().map(|(name, _)| (name.clone(), words(&name))).collect()
+    tree.list().into_iter().map(|(name, _)| (name.clone(), defaults(&name))).collect()
 }
 
 fn kind(sheet: &mut TomlSection, resource: &ResourceConfig, settings: &ClusterSettings) {
@@ -152,17 +162,17 @@ fn write_floating_ip(sheet: &mut TomlSection, floating: &FloatingIpConfig, setti
     };
     sheet.text("address", &address);
     if let Some(home) = home {
-        sheet.unless("", "home", quoted(home.as_str()));
+        sheet.pair_unless_default("", "home", quoted(home.as_str()));
     }
     if let Some(network) = network {
-        sheet.unless("", NETWORK, quoted(network.as_str()));
+        sheet.pair_unless_default("", NETWORK, quoted(network.as_str()));
     }
     if let Some(device) = floating.device.as_ref().filter(|_| sheet.presets.contains_key("device")) {
-        sheet.unless("", "device", quoted(device));
+        sheet.pair_unless_default("", "device", quoted(device));
     }
     let own = network_prefix(floating.address, &settings.networks);
     let own = own.map(|prefix| prefix.to_string()).unwrap_or_default();
-    sheet.unless(&own, "prefix", floating.prefix.to_string());
+    sheet.pair_unless_default(&own, "prefix", floating.prefix.to_string());
     if !floating.per_server.is_empty() {
         let entries = floating.per_server.iter().map(|(server, address)| {
             let device = devices.get(server).map(|device| format!("%{device}")).unwrap_or_default();
@@ -176,11 +186,15 @@ fn write_floating_ip(sheet: &mut TomlSection, floating: &FloatingIpConfig, setti
 fn policies(sheet: &mut TomlSection, resource: &ResourceConfig, alone: bool) {
     let default = default_start_failure(matches!(resource.kind, ResourceKind::FloatingIp(_)));
     let start = resource.on_start_failure;
-    let last = |action| quoted(word(&FINAL_ACTIONS, action));
+    let last = |action| quoted(keyword_for(&FINAL_ACTIONS, action));
     let mut entries = vec![("failovers", start.failovers.to_string()), ("final", last(start.last))];
     let others_differ = (start.failovers, start.last) != (default.failovers, default.last);
     if alone || sheet.presets.contains_key("restart_attempts") {
-        sheet.unless(&default.retries.to_string(), "restart_attempts", start.retries.to_string());
+        sheet.pair_unless_default(
+            &default.retries.to_string(),
+            "restart_attempts",
+            start.retries.to_string(),
+        );
         if others_differ {
             sheet.table("on_start_failure", entries);
         }
@@ -193,23 +207,23 @@ fn policies(sheet: &mut TomlSection, resource: &ResourceConfig, alone: bool) {
         let entries = [("retries", stop.retries.to_string()), ("final", last(stop.last))];
         sheet.table("on_stop_failure", entries);
     }
-    sheet.time_unless(DEFAULT_UPTIME, "uptime_threshold", resource.uptime_threshold);
-    sheet.unless("0", "failure_threshold", resource.failure_threshold.to_string());
-    sheet.time_unless(Duration::ZERO, "failure_interval", resource.failure_interval);
+    sheet.time_unless_default(DEFAULT_UPTIME, "uptime_threshold", resource.uptime_threshold);
+    sheet.pair_unless_default("0", "failure_threshold", resource.failure_threshold.to_string());
+    sheet.time_unless_default(Duration::ZERO, "failure_interval", resource.failure_interval);
 }
 
 /// Writes the attributes that user types add, from their environment values.
 fn attributes(sheet: &mut TomlSection, type_name: &TypeName, resource: &ResourceConfig, types: &Types) {
-    for (name, kind) in types.get(type_name).into_iter().flat_map(|words| &words.added) {
+    for (name, kind) in types.get(type_name).into_iter().flat_map(|defaults| &defaults.added) {
         let Some(text) = resource.attributes.get(&name.to_uppercase()) else { continue };
-        if let Some(found) = read_back(*kind, text) {
-            sheet.unless("", name, value(&found));
+        if let Some(found) = parse_env_value(*kind, text) {
+            sheet.pair_unless_default("", name, value(&found));
         }
     }
 }
 
 /// Parses the environment value of an attribute.
-fn read_back(kind: ValueKind, text: &str) -> Option<Value> {
+fn parse_env_value(kind: ValueKind, text: &str) -> Option<Value> {
     match kind {
         ValueKind::String => Some(Value::String(text.to_owned())),
         ValueKind::Integer => text.parse().ok().map(Value::Integer),

@@ -8,9 +8,9 @@ use tasuki_core::{
 use super::{
     fence,
     sheet::TomlSection,
-    text::{list, quoted, quoted_key, texts, word},
+    text::{keyword_for, list, quoted, quoted_key, string_list},
 };
-use crate::assemble::usual_tie_break;
+use crate::assemble::default_tie_break;
 use crate::draft::{TieBreakKeyword, WitnessKind};
 use crate::section::{
     cluster,
@@ -19,12 +19,12 @@ use crate::section::{
     witness::{DEFAULT_WITNESS_PORT, WITNESS_KINDS},
 };
 
-pub(super) fn sheets(config: &ClusterConfig) -> Vec<TomlSection> {
+pub(super) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     let mut sheets = cluster::write(&config.settings);
     for (name, network) in &config.settings.networks {
         let mut sheet = TomlSection::named("[[network]]", name.as_str());
         sheet.text("subnet", &format!("{}/{}", network.subnet, network.prefix));
-        let uses: Vec<String> = network.uses.iter().map(|u| quoted(word(&USES, *u))).collect();
+        let uses: Vec<String> = network.uses.iter().map(|u| quoted(keyword_for(&USES, *u))).collect();
         sheet.pair("use", if let [only] = &uses[..] { only.clone() } else { list(uses) });
         sheets.push(sheet);
     }
@@ -62,7 +62,7 @@ pub(super) fn sheets(config: &ClusterConfig) -> Vec<TomlSection> {
         sheet.text(key, &value);
         sheets.push(sheet);
     }
-    sheets.extend(config.settings.fences.iter().map(|(name, device)| fence::sheet(name, device)));
+    sheets.extend(config.settings.fences.iter().map(|(name, device)| fence::to_section(name, device)));
     sheets.extend(votes(config));
     sheets
 }
@@ -72,9 +72,9 @@ fn votes(config: &ClusterConfig) -> Option<TomlSection> {
     let votes = &config.settings.votes;
     let mut sheet = TomlSection::new("[votes]");
     let files: Vec<String> = votes.files.iter().map(|file| file.display().to_string()).collect();
-    sheet.unless("[]", "files", texts(files.iter().map(String::as_str)));
-    sheet.time_unless(DEFAULT_DISK_TIMEOUT, "disk_timeout", votes.disk_timeout);
-    if votes.tie_break != usual_tie_break(&config.servers, &votes.files) {
+    sheet.pair_unless_default("[]", "files", string_list(files.iter().map(String::as_str)));
+    sheet.time_unless_default(DEFAULT_DISK_TIMEOUT, "disk_timeout", votes.disk_timeout);
+    if votes.tie_break != default_tie_break(&config.servers, &votes.files) {
         let (kind, addresses) = match &votes.tie_break {
             TieBreak::None => (TieBreakKeyword::None, None),
             TieBreak::Witness { .. } => (TieBreakKeyword::Witness, None),
@@ -82,10 +82,10 @@ fn votes(config: &ClusterConfig) -> Option<TomlSection> {
             TieBreak::Fence => (TieBreakKeyword::Fence, None),
             TieBreak::UnsafePing { addresses } => (TieBreakKeyword::UnsafePing, Some(addresses)),
         };
-        sheet.text("tie_break", word(&TIE_BREAKS, kind));
+        sheet.text("tie_break", keyword_for(&TIE_BREAKS, kind));
         if let Some(addresses) = addresses {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-            sheet.pair("addresses", texts(addresses.iter().map(String::as_str)));
+            sheet.pair("addresses", string_list(addresses.iter().map(String::as_str)));
         }
     }
     (!sheet.lines.is_empty()).then_some(sheet)
@@ -102,10 +102,10 @@ fn witness(name: &ServerName, server: &ServerConfig) -> Option<TomlSection> {
     let addresses: Vec<String> = server.addresses.values().map(ToString::to_string).collect();
     match &addresses[..] {
         [only] => sheet.text("address", only),
-        several => sheet.pair("addresses", texts(several.iter().map(String::as_str))),
+        several => sheet.pair("addresses", string_list(several.iter().map(String::as_str))),
     }
-    sheet.unless(&DEFAULT_WITNESS_PORT.to_string(), "port", port.to_string());
-    sheet.text("kind", word(&WITNESS_KINDS, kind));
+    sheet.pair_unless_default(&DEFAULT_WITNESS_PORT.to_string(), "port", port.to_string());
+    sheet.text("kind", keyword_for(&WITNESS_KINDS, kind));
     if let Some(domain) = &server.domain {
         sheet.text("domain", domain);
     }
@@ -115,11 +115,15 @@ fn witness(name: &ServerName, server: &ServerConfig) -> Option<TomlSection> {
 pub(super) fn pool(name: &PoolName, pool: &PoolConfig) -> TomlSection {
     let mut sheet = TomlSection::named("[[pool]]", name.as_str());
     sheet.optional_text("comment", &pool.comment);
-    sheet.unless("0", "min", pool.min.to_string());
+    sheet.pair_unless_default("0", "min", pool.min.to_string());
     if let Some(max) = pool.max {
         sheet.pair("max", max.to_string());
     }
-    sheet.unless("0", "importance", pool.importance.to_string());
-    sheet.unless("[]", "servers", texts(pool.servers.iter().map(|server| server.as_str())));
+    sheet.pair_unless_default("0", "importance", pool.importance.to_string());
+    sheet.pair_unless_default(
+        "[]",
+        "servers",
+        string_list(pool.servers.iter().map(|server| server.as_str())),
+    );
     sheet
 }

@@ -52,7 +52,7 @@ impl TomlSection {
     }
 
     /// Adds a key, unless its value equals the type's default or, without one, `default`.
-    pub(crate) fn unless(&mut self, default: &str, key: &str, value: impl Into<String>) {
+    pub(crate) fn pair_unless_default(&mut self, default: &str, key: &str, value: impl Into<String>) {
         let value = value.into();
         if self.presets.get(key).map_or(default, String::as_str) != value {
             self.pair(key, value);
@@ -60,8 +60,8 @@ impl TomlSection {
     }
 
     /// A duration, unless it is the default.
-    pub(crate) fn time_unless(&mut self, default: Duration, key: &str, value: Duration) {
-        self.unless(&time(default), key, time(value));
+    pub(crate) fn time_unless_default(&mut self, default: Duration, key: &str, value: Duration) {
+        self.pair_unless_default(&time(default), key, time(value));
     }
 
     pub(crate) fn table<K: Into<String>>(
@@ -78,7 +78,7 @@ impl TomlSection {
     }
 
     pub(crate) fn optional_text(&mut self, key: &str, value: &str) {
-        self.unless("\"\"", key, quoted(value));
+        self.pair_unless_default("\"\"", key, quoted(value));
     }
 
     pub(crate) fn render(&self) -> String {

@@ -7,8 +7,8 @@ use tasuki_core::config::Value;
 use crate::units::format_duration;
 
 /// The keyword for an enumerated value.
-pub(crate) fn word<T: PartialEq + Copy>(words: &[(&'static str, T)], value: T) -> &'static str {
-    words.iter().find(|(_, known)| *known == value).map_or("", |(word, _)| word)
+pub(crate) fn keyword_for<T: PartialEq + Copy>(keywords: &[(&'static str, T)], value: T) -> &'static str {
+    keywords.iter().find(|(_, known)| *known == value).map_or("", |(keyword, _)| keyword)
 }
 
 pub(crate) fn value(value: &Value) -> String {
@@ -25,7 +25,7 @@ pub(crate) fn time(span: Duration) -> String {
 }
 
 /// A list of texts.
-pub(crate) fn texts<'a>(items: impl IntoIterator<Item = &'a str>) -> String {
+pub(crate) fn string_list<'a>(items: impl IntoIterator<Item = &'a str>) -> String {
     list(items.into_iter().map(quoted))
 }
 

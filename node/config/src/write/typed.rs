@@ -9,7 +9,7 @@ use tasuki_core::{
 
 use super::{
     sheet::TomlSection,
-    text::{inline, quoted, quoted_key, texts, value},
+    text::{inline, quoted, quoted_key, string_list, value},
 };
 use crate::units::format_size;
 
@@ -24,21 +24,30 @@ pub(super) fn write(sheet: &mut TomlSection, rows: &[BuiltIn], typed: &TypedConf
             continue;
         }
         let Some(given) = typed.values.get(row.name) else { continue };
-        let default = row.default.value().map(|default| written(Some(row.kind), &default));
-        sheet.unless(&default.unwrap_or_default(), row.name, written(Some(row.kind), given));
+        let default = row.default.value().map(|default| format_value(Some(row.kind), &default));
+        sheet.pair_unless_default(
+            &default.unwrap_or_default(),
+            row.name,
+            format_value(Some(row.kind), given),
+        );
     }
     // Keys from a later version are kept unchanged.
-    let told = rows.iter().any(|row| row.kind == AttributeKind::Parameters);
-    let unknown = |name: &str| kind(name).is_none() && !(told && name.starts_with(PARAMETER));
+    let has_parameters = rows.iter().any(|row| row.kind == AttributeKind::Parameters);
+    let unknown = |name: &str| kind(name).is_none() && !(has_parameters && name.starts_with(PARAMETER));
     for (name, given) in typed.values.iter().filter(|(name, _)| unknown(name)) {
-        sheet.pair(name, written(None, given));
+        sheet.pair(name, format_value(None, given));
     }
     if !typed.per_server.is_empty() {
         let own = |values: &BTreeMap<String, Value>| {
-            let told = Some(parameters(values)).filter(|own| told && !own.is_empty());
-            let told = told.map(|own| (PARAMETER.trim_end_matches('.').to_owned(), inline(own)));
+            let has_parameters = Some(parameters(values)).filter(|own| has_parameters && !own.is_empty());
+            let has_parameters =
+                has_parameters.map(|own| (PARAMETER.trim_end_matches('.').to_owned(), inline(own)));
             let others = values.iter().filter(|(name, _)| kind(name).is_some() || unknown(name));
-            inline(others.map(|(name, value)| (name.clone(), written(kind(name), value))).chain(told))
+            inline(
+                others
+                    .map(|(name, value)| (name.clone(), format_value(kind(name), value)))
+                    .chain(has_parameters),
+            )
         };
         let entries = typed.per_server.iter();
         sheet.table("per_server", entries.map(|(server, values)| (quoted_key(server.as_str()), own(values))));
@@ -52,14 +61,14 @@ fn parameters(values: &BTreeMap<String, Value>) -> Vec<(String, String)> {
 }
 
 /// A value as its kind is written.
-fn written(kind: Option<AttributeKind>, given: &Value) -> String {
+fn format_value(kind: Option<AttributeKind>, given: &Value) -> String {
     match (kind, given) {
         (Some(AttributeKind::Names(_)), Value::String(names)) => {
-            texts(names.split(' ').filter(|name| !name.is_empty()))
+            string_list(names.split(' ').filter(|name| !name.is_empty()))
         }
         (Some(AttributeKind::Command), Value::String(line)) => {
-            let words = shell_words::split(line).unwrap_or_default();
-            texts(words.iter().map(String::as_str))
+            let argv = shell_words::split(line).unwrap_or_default();
+            string_list(argv.iter().map(String::as_str))
         }
         (Some(AttributeKind::Size), Value::Integer(bytes)) => quoted(&format_size(bytes.unsigned_abs())),
         _ => value(given),

@@ -17,7 +17,7 @@ use tasuki_core::{
     ids::{PoolName, ResourceName, ServerName, TypeName},
 };
 
-use super::{automatic, duration, exec, final_action, startup, words};
+use super::{any_text, automatic, duration, exec, final_action, startup};
 
 /// The values of one resource's attributes.
 type Values = (Option<String>, Option<i64>, Option<bool>, Option<u32>);
@@ -53,7 +53,7 @@ pub(super) struct Engine {
 type Watch = (u8, Times, (u32, i8, bool), String, (u8, u32, u32, tasuki_core::config::FinalAction));
 
 fn values() -> impl Strategy<Value = Values> {
-    (option::of(words()), option::of(-50i64..50), option::of(any::<bool>()), option::of(0u32..600_000))
+    (option::of(any_text()), option::of(-50i64..50), option::of(any::<bool>()), option::of(0u32..600_000))
 }
 
 fn links() -> impl Strategy<Value = Links> {
@@ -68,7 +68,7 @@ fn one() -> impl Strategy<Value = One> {
     let policies = ((0u32..9, 0u32..9, final_action()), (0u32..9, final_action()));
     let modes = (startup(), any::<bool>(), automatic(), automatic());
     (
-        (0u8..5, exec(), words(), values()),
+        (0u8..5, exec(), any_text(), values()),
         (policies, times(), 0u8..5, 0u8..3),
         (0u32..9, modes, links(), any::<bool>()),
     )
@@ -92,12 +92,12 @@ fn one() -> impl Strategy<Value = One> {
 }
 
 pub(super) fn engine() -> impl Strategy<Value = Engine> {
-    let pool = (0u32..2, option::of(2u32..9), 0u32..9, any::<bool>(), words());
+    let pool = (0u32..2, option::of(2u32..9), 0u32..9, any::<bool>(), any_text());
     let group = (0u8..3, any::<bool>(), 0u32..9, any::<bool>(), links(), any::<bool>());
     let recovery = (0u8..3, 0u32..9, 0u32..9, final_action());
-    let monitor = (0u8..5, times(), (0u32..9, -20i8..20, any::<bool>()), words(), recovery);
+    let monitor = (0u8..5, times(), (0u32..9, -20i8..20, any::<bool>()), any_text(), recovery);
     (
-        (values(), words(), any::<bool>()),
+        (values(), any_text(), any::<bool>()),
         collection::vec(pool, 0..3),
         collection::vec(group, 4),
         collection::vec(one(), 0..5),
@@ -339,8 +339,8 @@ fn monitor(config: &ClusterConfig, servers: &[ServerName], watch: Watch) -> Moni
     let members = config.groups.values().flat_map(|group| group.resources.iter());
     let alone = config.resources.iter().map(|(name, definition)| (name, &definition.resource));
     let all: Vec<(&ResourceName, &ResourceConfig)> = members.chain(alone).collect();
-    let goes_on = |(_, resource): &&(&ResourceName, &ResourceConfig)| matches!(&resource.kind, ResourceKind::Exec(exec) if !exec.wait);
-    let process = all.iter().find(goes_on).map(|(name, _)| (*name).clone());
+    let is_long_running = |(_, resource): &&(&ResourceName, &ResourceConfig)| matches!(&resource.kind, ResourceKind::Exec(exec) if !exec.wait);
+    let process = all.iter().find(is_long_running).map(|(name, _)| (*name).clone());
     let any = all.last().map(|(name, _)| (*name).clone());
     let command = || MonitorKind::Exec {
         command: vec!["/bin/look".to_owned(), comment.clone()],

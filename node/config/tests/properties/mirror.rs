@@ -17,8 +17,8 @@ type Rates = (u64, u64, bool, bool);
 /// The settings that do not depend on the rest of the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
-    places: Places,
-    words: Words,
+    storage: Places,
+    modes: Words,
     rates: Rates,
     times: (Duration, Duration, Duration),
     last: tasuki_core::config::FinalAction,
@@ -26,14 +26,14 @@ pub(super) struct Disk {
 
 pub(super) fn disks() -> impl Strategy<Value = Vec<Disk>> {
     let flag = any::<bool>;
-    let places = (
+    let storage = (
         option::of(1u64..5000),
         flag(),
         flag(),
         flag(),
         collection::vec("[a-z]{1,6}(=[0-9a-z]{1,4})?", 0..3),
     );
-    let words = (
+    let modes = (
         prop_oneof![
             Just(InitialCopy::Mkfs),
             Just(InitialCopy::MkfsAnyway),
@@ -49,9 +49,9 @@ pub(super) fn disks() -> impl Strategy<Value = Vec<Disk>> {
         ]),
     );
     let rates = (0u64..1 << 30, 1u64 << 30..1 << 40, flag(), flag());
-    let disk = (places, words, rates, (duration(), duration(), duration()), final_action());
+    let disk = (storage, modes, rates, (duration(), duration(), duration()), final_action());
     let disk =
-        disk.prop_map(|(places, words, rates, times, last)| Disk { places, words, rates, times, last });
+        disk.prop_map(|(storage, modes, rates, times, last)| Disk { storage, modes, rates, times, last });
     collection::vec(disk, 0..4)
 }
 
@@ -65,10 +65,10 @@ pub(super) fn put_on(mut config: ClusterConfig, disks: Vec<Disk>) -> ClusterConf
             continue;
         }
         group.servers.truncate(2);
-        let (size, named, mounted, single, mount_options) = disk.places;
-        let (initial, on_disk_failure, compression, backend) = disk.words;
+        let (size, named, mounted, single, mount_options) = disk.storage;
+        let (initial, on_disk_failure, compression, backend) = disk.modes;
         let (floor, ceiling, limited, tcp) = disk.rates;
-        let path = |word: &str| PathBuf::from(format!("/{word}/{number} \"disk\""));
+        let path = |prefix: &str| PathBuf::from(format!("/{prefix}/{number} \"disk\""));
         let areas = MirrorAreas { data: path("other"), metadata: path("elsewhere") };
         let value = MirrorDiskConfig {
             size: size.map(|mebibytes| mebibytes << 20),

@@ -70,7 +70,7 @@ fn a_member_gets_the_keys_of_its_role() {
         let joined = request.store(welcome.for_role(role).unwrap(), &founder.new_token().unwrap()).unwrap();
         assert_eq!(founder.judges(&joined).unwrap(), Caller::Server(name));
         let sealed = joined.link_keys().sign(b"beat");
-        let lets_in = joined.new_token().is_ok() && !joined.used().ca_key.is_empty();
+        let lets_in = joined.new_token().is_ok() && !joined.active_pki().ca_key.is_empty();
         (lets_in, founder.link_keys().have_signed(b"beat", sealed.as_ref()))
     };
     assert_eq!(gets(Role::Server), (true, true));
@@ -85,10 +85,10 @@ fn a_server_joining_during_rotation_has_both_keys() {
     let [(kiki, founder), _] = renewed(&data);
     for (stage, name) in [(Stage::Taken, "mimi"), (Stage::Shown, "momo")] {
         founder.go_on_with_keys(&kiki, stage).unwrap();
-        let folder = data.path().join(name);
-        let joined = join(&founder, &folder, name);
+        let dir = data.path().join(name);
+        let joined = join(&founder, &dir, name);
         assert_eq!(joined.known_keys(), founder.known_keys());
-        assert_eq!(Identity::load(&folder).unwrap().known_keys(), founder.known_keys());
+        assert_eq!(Identity::load(&dir).unwrap().known_keys(), founder.known_keys());
     }
 }
 
@@ -97,26 +97,26 @@ fn a_crash_while_the_old_keys_are_replaced_leaves_the_new_ones() {
     use tasuki_core::registry::keys::Stage;
     let data = TempDir::new().unwrap();
     let [(kiki, founder), _] = renewed(&data);
-    let folder = identity_folder(&kiki);
-    let old = fs::read(folder.join("ca.pem")).unwrap();
+    let dir = identity_folder(&kiki);
+    let old = fs::read(dir.join("ca.pem")).unwrap();
     founder.go_on_with_keys(&kiki, Stage::Shown).unwrap();
-    let second = fs::read_to_string(folder.join("second.json")).unwrap();
+    let second = fs::read_to_string(dir.join("second.json")).unwrap();
     founder.go_on_with_keys(&kiki, Stage::Alone).unwrap();
-    assert!(!folder.join("second.json").exists());
+    assert!(!dir.join("second.json").exists());
     // Only some of the files had been written.
-    fs::write(folder.join("ca.pem"), old).unwrap();
+    fs::write(dir.join("ca.pem"), old).unwrap();
     let second = second.replace("\"shown\"", "\"alone\"");
-    fs::write(folder.join("second.json"), second).unwrap();
-    fs::set_permissions(folder.join("second.json"), fs::Permissions::from_mode(0o600)).unwrap();
+    fs::write(dir.join("second.json"), second).unwrap();
+    fs::set_permissions(dir.join("second.json"), fs::Permissions::from_mode(0o600)).unwrap();
     assert_eq!(Identity::load(&kiki).unwrap().known_keys(), founder.known_keys());
-    assert!(!folder.join("second.json").exists());
+    assert!(!dir.join("second.json").exists());
 }
 
 /// The same member with a certificate that expires at `end`.
 fn until(authority: &Identity, member: &Identity, end: Option<WallTime>) -> Identity {
     let (name, key) = (member.server(), member.public_key().unwrap());
     let (cluster, lineage) = (authority.cluster(), authority.lineage());
-    let server_pem = authority.used().issue_server(cluster, lineage, name, &[], &key, end).unwrap();
+    let server_pem = authority.active_pki().issue_server(cluster, lineage, name, &[], &key, end).unwrap();
     with(member, |pki| pki.server_pem = server_pem)
 }
 
@@ -124,15 +124,15 @@ fn until(authority: &Identity, member: &Identity, end: Option<WallTime>) -> Iden
 fn a_certificate_reports_its_expiry() {
     let data = TempDir::new().unwrap();
     let founder = found(data.path());
-    let year = pki::from_now(Duration::from_secs(365 * 86_400));
+    let year = pki::expiry_after(Duration::from_secs(365 * 86_400));
     assert!(founder.ends().unwrap().0.abs_diff(year.0) < 60_000, "{}", founder.ends().unwrap());
-    let spoken = |date: WallTime| until(&founder, &founder, Some(date)).ends().unwrap().to_string();
+    let expiry_text = |date: WallTime| until(&founder, &founder, Some(date)).ends().unwrap().to_string();
     for (year, month, day) in [(1999, 12, 31), (2027, 2, 28), (2049, 12, 31), (2050, 1, 1)] {
         let date = WallTime::of_date(year, month, day);
         // Years before 2000 also have two digits, and are read as 20xx: no member's certificate expires
         // earlier.
         let expected = if year < 2000 { WallTime::of_date(year + 100, month, day) } else { date };
-        assert_eq!(spoken(date), expected.to_string());
+        assert_eq!(expiry_text(date), expected.to_string());
     }
     assert_eq!(until(&founder, &founder, None).ends().unwrap().date(), "9999-12-31");
 }
@@ -152,10 +152,10 @@ async fn expiry_is_ignored_between_members_and_enforced_for_others() {
         let request = tonic_health::pb::HealthCheckRequest::default();
         health.check(request).await.map(drop).map_err(|error| error.to_string())
     };
-    ask(caller.way_to(&"kiki".into(), address, PATIENCE).unwrap()).await.unwrap();
+    ask(caller.way_to(&"kiki".into(), address, TIMEOUT).unwrap()).await.unwrap();
     // A joining server has neither a reliable clock nor a registry.
     let token = kiki.new_token().unwrap();
-    let authority = verify_authority(address, &token, PATIENCE).await.unwrap();
+    let authority = verify_authority(address, &token, TIMEOUT).await.unwrap();
     let endpoint = tonic::transport::Endpoint::from_shared(format!("https://{address}")).unwrap();
     ask(authority.way(endpoint.clone()).unwrap()).await.unwrap();
     let by_the_calendar = endpoint.tls_config(caller.client_tls(&"kiki".into())).unwrap();
@@ -181,20 +181,20 @@ async fn a_key_that_was_given_up_answers_no_member() {
     let value = Access { revoked: [(kiki.key().unwrap(), revoked)].into(), ..Access::default() };
     let (created, modified, at) = (Revision(1), Revision(1), WallTime(1));
     let state = State { access: Some(Item { value, created, modified, at }), ..State::default() };
-    lala.way_to(&"kiki".into(), address, PATIENCE).unwrap().connect().await.unwrap();
+    lala.way_to(&"kiki".into(), address, TIMEOUT).unwrap().connect().await.unwrap();
     lala.follow(watch::channel(Arc::new(state)).1);
-    let error = lala.way_to(&"kiki".into(), address, PATIENCE).unwrap().connect().await.unwrap_err();
+    let error = lala.way_to(&"kiki".into(), address, TIMEOUT).unwrap().connect().await.unwrap_err();
     let why = explain_tls(&error).unwrap();
     assert!(why.contains("its key was revoked"), "{why}");
 }
 
 /// Whether a client that tries to resume its first TLS session succeeds.
-async fn goes_on(server: Arc<tokio_rustls::rustls::ServerConfig>, lala: &Identity) -> bool {
+async fn resumption_succeeds(server: Arc<tokio_rustls::rustls::ServerConfig>, lala: &Identity) -> bool {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
     let mut authorities = rustls::RootCertStore::empty();
     authorities.add(pki::certificates(&lala.ca_pem()).unwrap().remove(0)).unwrap();
-    let used = lala.used();
+    let used = lala.active_pki();
     let key = rustls::pki_types::pem::PemObject::from_pem_slice(used.server_key.as_bytes()).unwrap();
     let client = rustls::ClientConfig::builder()
         .with_root_certificates(authorities)
@@ -229,10 +229,10 @@ async fn no_session_goes_on_where_certificates_are_shown() {
     let data = TempDir::new().unwrap();
     let kiki = found(&data.path().join("kiki"));
     let lala = join(&kiki, &data.path().join("lala"), "lala");
-    assert!(!goes_on(kiki.server_tls(), &lala).await, "calls");
-    assert!(!goes_on(kiki.export_tls(RevocationCheck::default()), &lala).await, "exports");
+    assert!(!resumption_succeeds(kiki.server_tls(), &lala).await, "calls");
+    assert!(!resumption_succeeds(kiki.export_tls(RevocationCheck::default()), &lala).await, "exports");
     // Browsers present no certificate, so they may resume: each request is authenticated separately.
-    assert!(goes_on(kiki.web_tls(), &lala).await, "this client does not even try");
+    assert!(resumption_succeeds(kiki.web_tls(), &lala).await, "this client does not even try");
 }
 
 #[test]
@@ -270,20 +270,20 @@ fn a_member_goes_on_with_its_next_key() {
 fn a_crash_while_a_member_changes_its_key_leaves_the_next_one() {
     let data = TempDir::new().unwrap();
     let founder = found(data.path());
-    let folder = identity_folder(data.path());
-    let old = ["server.pem", "server.key"].map(|name| (name, fs::read(folder.join(name)).unwrap()));
+    let dir = identity_folder(data.path());
+    let old = ["server.pem", "server.key"].map(|name| (name, fs::read(dir.join(name)).unwrap()));
     let next = NextKey::new().unwrap();
     let certificates = founder.certify(&"kiki".into(), &[], &next.public_key()).unwrap();
     founder.take_certificates(data.path(), &next, certificates.clone()).unwrap();
     let kept = serde_json::json!({
-        "server_key": fs::read_to_string(folder.join("server.key")).unwrap(), "certificates": certificates,
+        "server_key": fs::read_to_string(dir.join("server.key")).unwrap(), "certificates": certificates,
     });
     for (name, content) in old {
         // One of them had been written, or none.
-        fs::write(folder.join(name), content).unwrap();
-        fs::write(folder.join("renewed.json"), kept.to_string()).unwrap();
-        fs::set_permissions(folder.join("renewed.json"), fs::Permissions::from_mode(0o600)).unwrap();
+        fs::write(dir.join(name), content).unwrap();
+        fs::write(dir.join("renewed.json"), kept.to_string()).unwrap();
+        fs::set_permissions(dir.join("renewed.json"), fs::Permissions::from_mode(0o600)).unwrap();
         assert_eq!(Identity::load(data.path()).unwrap().key(), founder.key());
-        assert!(!folder.join("renewed.json").exists());
+        assert!(!dir.join("renewed.json").exists());
     }
 }

@@ -19,15 +19,20 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// The state shared by all connections.
 #[derive(Clone)]
 pub(super) struct ConnectionAcceptor {
-    places: ConnectionSlots,
+    slots: ConnectionSlots,
     tls: TlsAcceptor,
     routes: Routes,
-    faces: Handle,
+    frontend_runtime: Handle,
 }
 
 impl ConnectionAcceptor {
-    pub fn new(places: ConnectionSlots, tls: Arc<ServerConfig>, routes: Routes, faces: Handle) -> Self {
-        Self { places, tls: tls.into(), routes: routes.prepare(), faces }
+    pub fn new(
+        slots: ConnectionSlots,
+        tls: Arc<ServerConfig>,
+        routes: Routes,
+        frontend_runtime: Handle,
+    ) -> Self {
+        Self { slots, tls: tls.into(), routes: routes.prepare(), frontend_runtime }
     }
 
     /// Uses another TLS configuration for new connections.
@@ -37,14 +42,14 @@ impl ConnectionAcceptor {
 
     /// Serves a connection until it closes, reaches its maximum age, or `until` is cancelled. Running calls
     /// then finish, and the client reconnects for the next.
-    pub async fn serve(self, guest: LimitedConnection, until: CancellationToken) {
-        let (gone, stays) = (guest.gone(), self.places.stays());
-        let shaking = timeout(HANDSHAKE_WITHIN, self.tls.accept(guest));
+    pub async fn serve(self, connection: LimitedConnection, until: CancellationToken) {
+        let (gone, stays) = (connection.gone(), self.slots.stays());
+        let shaking = timeout(HANDSHAKE_WITHIN, self.tls.accept(connection));
         // A refused client learns the reason from the TLS alert.
         let Some(Ok(Ok(stream))) = until.run_until_cancelled(shaking).await else { return };
-        let places = self.places;
+        let slots = self.slots;
         let called = MapRequestLayer::new(move |request: Request<Body>| {
-            places.called(request.extensions());
+            slots.called(request.extensions());
             request
         });
         let over = async {
@@ -56,7 +61,7 @@ impl ConnectionAcceptor {
         let served = server()
             .max_connection_age(stays)
             .layer(called)
-            .layer(OffloadLayer::new(self.faces))
+            .layer(OffloadLayer::new(self.frontend_runtime))
             .serve_with_incoming_shutdown(
                 self.routes,
                 once(Ok::<_, io::Error>(stream)).chain(pending()),

@@ -20,12 +20,12 @@ use tower::{Layer, Service};
 /// Moves every call but those of servers to another runtime.
 #[derive(Clone, Debug)]
 pub(super) struct OffloadLayer {
-    faces: Handle,
+    frontend_runtime: Handle,
 }
 
 impl OffloadLayer {
-    pub(super) fn new(faces: Handle) -> Self {
-        Self { faces }
+    pub(super) fn new(frontend_runtime: Handle) -> Self {
+        Self { frontend_runtime }
     }
 }
 
@@ -33,7 +33,7 @@ impl<S> Layer<S> for OffloadLayer {
     type Service = OffloadService<S>;
 
     fn layer(&self, inner: S) -> OffloadService<S> {
-        OffloadService { inner, faces: self.faces.clone() }
+        OffloadService { inner, frontend_runtime: self.frontend_runtime.clone() }
     }
 }
 
@@ -41,11 +41,11 @@ impl<S> Layer<S> for OffloadLayer {
 #[derive(Clone, Debug)]
 pub(super) struct OffloadService<S> {
     inner: S,
-    faces: Handle,
+    frontend_runtime: Handle,
 }
 
 /// Whether a path belongs to the `Peer` service, such as `/tasuki.v1.Peer/Append`.
-fn is_of_a_server(path: &str) -> bool {
+fn is_peer_call(path: &str) -> bool {
     let service = path.strip_prefix('/').and_then(|path| path.split_once('/'));
     service.is_some_and(|(service, _)| service == SERVICE_NAME)
 }
@@ -68,11 +68,12 @@ where
         // Uses the service that was polled ready; the clone may not be.
         let next = self.inner.clone();
         let mut ready = mem::replace(&mut self.inner, next);
-        if is_of_a_server(request.uri().path()) {
+        if is_peer_call(request.uri().path()) {
             return Box::pin(ready.call(request));
         }
         // The task is aborted if the caller disconnects.
-        let answering = AbortOnDropHandle::new(self.faces.spawn(async move { ready.call(request).await }));
+        let answering =
+            AbortOnDropHandle::new(self.frontend_runtime.spawn(async move { ready.call(request).await }));
         Box::pin(async move {
             answering.await.unwrap_or_else(|error| {
                 tracing::error!(%error, "a call's handler failed");
@@ -89,9 +90,9 @@ mod tests {
 
     #[test]
     fn only_calls_between_servers_stay_on_their_threads() {
-        assert!(is_of_a_server("/tasuki.v1.Peer/Append"));
+        assert!(is_peer_call("/tasuki.v1.Peer/Append"));
         for other in ["/tasuki.v1.Plan/Forecast", "/tasuki.v1.PeerAdmin/Append", "/tasuki.v1.Peer", "", "/"] {
-            assert!(!is_of_a_server(other), "{other}");
+            assert!(!is_peer_call(other), "{other}");
         }
     }
 }

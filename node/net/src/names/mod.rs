@@ -46,7 +46,11 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Starts the DNS server if it is enabled on this server, and runs it until `shutdown`.
-pub fn begin(registry: &watch::Receiver<Arc<State>>, faces: &Handle, shutdown: &CancellationToken) {
+pub fn begin(
+    registry: &watch::Receiver<Arc<State>>,
+    frontend_runtime: &Handle,
+    shutdown: &CancellationToken,
+) {
     let settings = match NameSettings::of_this_server() {
         Ok(Some(settings)) => settings,
         Ok(None) => return,
@@ -57,16 +61,16 @@ pub fn begin(registry: &watch::Receiver<Arc<State>>, faces: &Handle, shutdown: &
         }
     };
     let (serving, shutdown) = (serve(settings, registry.clone()), shutdown.clone());
-    drop(faces.spawn(async move { shutdown.run_until_cancelled(serving).await }));
+    drop(frontend_runtime.spawn(async move { shutdown.run_until_cancelled(serving).await }));
 }
 
 /// Serves on all configured addresses until dropped.
 pub async fn serve(settings: NameSettings, registry: watch::Receiver<Arc<State>>) {
     let names =
-        Names { zone: Arc::new(settings.zone.clone()), registry: registry.clone(), turn: Arc::default() };
-    let both = settings.sockets().flat_map(|socket| [(socket, true), (socket, false)]);
+        Names { zone: Arc::new(settings.zone.clone()), registry: registry.clone(), rotation: Arc::default() };
+    let both = settings.listen_addresses().flat_map(|socket| [(socket, true), (socket, false)]);
     let on_the_link = async {
-        if settings.on_the_link {
+        if settings.mdns {
             mdns::publish(&settings, registry).await;
         }
     };
@@ -76,12 +80,12 @@ pub async fn serve(settings: NameSettings, registry: watch::Receiver<Arc<State>>
 
 /// Serves on one address, which this server need not have yet. A failure is logged once and retried.
 async fn serve_at(at: SocketAddr, over_udp: bool, names: Names) {
-    let mut said = false;
+    let mut logged = false;
     loop {
-        let ended = if over_udp { datagrams(at, &names).await } else { streams(at, &names).await };
-        if let (Err(error), false) = (ended, said) {
+        let ended = if over_udp { serve_udp(at, &names).await } else { serve_tcp(at, &names).await };
+        if let (Err(error), false) = (ended, logged) {
             tracing::error!("cannot serve DNS on {at}: {error}");
-            said = true;
+            logged = true;
         }
         sleep(RETRY_DELAY).await;
     }
@@ -92,7 +96,7 @@ async fn serve_at(at: SocketAddr, over_udp: bool, names: Names) {
 struct Names {
     zone: Arc<Zone>,
     registry: watch::Receiver<Arc<State>>,
-    turn: Arc<AtomicUsize>,
+    rotation: Arc<AtomicUsize>,
 }
 
 impl Names {
@@ -103,7 +107,7 @@ impl Names {
             ParsedQuery::Wrong(answer) => Some(answer),
             ParsedQuery::Question(question) => {
                 let registry = self.registry.borrow().clone();
-                let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+                let turn = self.rotation.fetch_add(1, Ordering::Relaxed);
                 let answer = self.zone.answer(&registry, &question, turn);
                 Some(question.answered(&answer, TTL_SECONDS, over_udp))
             }
@@ -125,7 +129,7 @@ fn bind_udp(at: SocketAddr) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket.into())
 }
 
-async fn datagrams(at: SocketAddr, names: &Names) -> io::Result<()> {
+async fn serve_udp(at: SocketAddr, names: &Names) -> io::Result<()> {
     let socket = bind_udp(at)?;
     let mut message = [0; 1500];
     loop {
@@ -137,20 +141,20 @@ async fn datagrams(at: SocketAddr, names: &Names) -> io::Result<()> {
     }
 }
 
-async fn streams(at: SocketAddr, names: &Names) -> io::Result<()> {
+async fn serve_tcp(at: SocketAddr, names: &Names) -> io::Result<()> {
     let listeners = bind_tcp(&[at]).map_err(|error| match error {
         ServeError::InUse(_) => io::ErrorKind::AddrInUse.into(),
         error => io::Error::other(error),
     })?;
-    let places = Arc::new(Semaphore::new(MAX_TCP_CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_TCP_CONNECTIONS));
     for listener in &listeners {
-        accept(listener, names, &places).await;
+        accept(listener, names, &permits).await;
     }
     Ok(())
 }
 
-async fn accept(listener: &TcpListener, names: &Names, places: &Arc<Semaphore>) {
-    while let Ok(place) = places.clone().acquire_owned().await {
+async fn accept(listener: &TcpListener, names: &Names, permits: &Arc<Semaphore>) {
+    while let Ok(permit) = permits.clone().acquire_owned().await {
         let Ok((stream, _)) = listener.accept().await else {
             sleep(Duration::from_millis(100)).await; // no descriptor is free, for example
             continue;
@@ -158,7 +162,7 @@ async fn accept(listener: &TcpListener, names: &Names, places: &Arc<Semaphore>) 
         let names = names.clone();
         tokio::spawn(async move {
             let _it_has_ended_or_says_nothing = serve_connection(stream, &names).await;
-            drop(place);
+            drop(permit);
         });
     }
 }

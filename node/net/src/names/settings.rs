@@ -20,7 +20,7 @@ pub struct NameSettings {
     /// The port on the zone's addresses.
     pub(super) port: u16,
     /// Also publish the names with multicast DNS, in `.local`.
-    pub(super) on_the_link: bool,
+    pub(super) mdns: bool,
 }
 
 impl NameSettings {
@@ -37,7 +37,7 @@ impl NameSettings {
     }
 
     /// Where to listen.
-    pub(super) fn sockets(&self) -> impl Iterator<Item = SocketAddr> {
+    pub(super) fn listen_addresses(&self) -> impl Iterator<Item = SocketAddr> {
         self.zone.at.iter().map(|address| SocketAddr::new(*address, self.port))
     }
 
@@ -51,32 +51,32 @@ impl NameSettings {
             return Ok(None);
         }
         let mut settings =
-            Self { zone: Zone { labels: Vec::new(), at: Vec::new() }, port: PORT, on_the_link: false };
+            Self { zone: Zone { labels: Vec::new(), at: Vec::new() }, port: PORT, mdns: false };
         for part in parts {
             if let Ok(address) = part.parse::<IpAddr>() {
                 if address.is_unspecified() {
-                    return Err(wrong(&format!(
+                    return Err(invalid_setting(&format!(
                         "{part} is the wildcard address, where other name servers listen too"
                     )));
                 }
                 settings.zone.at.push(address);
             } else if part.bytes().all(|byte| byte.is_ascii_digit()) {
                 let port = part.parse().ok().filter(|port| *port > 0);
-                settings.port = port.ok_or_else(|| wrong(&format!("{part} is not a port")))?;
+                settings.port = port.ok_or_else(|| invalid_setting(&format!("{part} is not a port")))?;
             } else if part == MULTICAST {
-                settings.on_the_link = true;
+                settings.mdns = true;
             } else if !settings.zone.labels.is_empty() {
-                return Err(wrong(&format!("{part:?} is one name too many")));
+                return Err(invalid_setting(&format!("{part:?} is one name too many")));
             } else {
                 settings.zone.labels =
-                    labels(part).ok_or_else(|| wrong(&format!("{part:?} is not a DNS name")))?;
+                    labels(part).ok_or_else(|| invalid_setting(&format!("{part:?} is not a DNS name")))?;
             }
         }
         if settings.zone.labels.is_empty() {
-            return Err(wrong("the name is missing for the cluster's zone"));
+            return Err(invalid_setting("the name is missing for the cluster's zone"));
         }
         if settings.zone.at.is_empty() {
-            return Err(wrong("the address is missing for the DNS server"));
+            return Err(invalid_setting("the address is missing for the DNS server"));
         }
         Ok(Some(settings))
     }
@@ -91,7 +91,7 @@ fn labels(name: &str) -> Option<Vec<String>> {
     (name.len() < 190 && name.split('.').all(fits)).then(|| name.split('.').map(str::to_owned).collect())
 }
 
-fn wrong(why: &str) -> String {
+fn invalid_setting(why: &str) -> String {
     format!(
         "{VARIABLE}: {why}; write a subdomain and the address that answers for it, which may be a floating IP address: \
          `ha.example.com 192.0.2.53`"
@@ -110,8 +110,8 @@ mod tests {
         }
         let settings = NameSettings::parse("HA.example.com. 192.0.2.53 2001:db8::53 5353").unwrap().unwrap();
         assert_eq!(settings.zone.labels, ["ha", "example", "com"]);
-        assert_eq!((settings.zone.at.len(), settings.port, settings.on_the_link), (2, 5353, false));
-        assert!(NameSettings::parse("ha.example.com 192.0.2.53 mdns").unwrap().unwrap().on_the_link);
+        assert_eq!((settings.zone.at.len(), settings.port, settings.mdns), (2, 5353, false));
+        assert!(NameSettings::parse("ha.example.com 192.0.2.53 mdns").unwrap().unwrap().mdns);
         for (wrong, part) in [
             ("on", "the address is missing"),
             ("192.0.2.53", "the name is missing"),

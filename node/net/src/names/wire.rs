@@ -44,9 +44,9 @@ pub struct Question {
     /// The query type.
     pub kind: u16,
     /// The UDP response limit.
-    room: usize,
+    udp_limit: usize,
     /// The query uses EDNS (RFC 6891), so the response does too.
-    extended: bool,
+    edns: bool,
 }
 
 /// A parsed message.
@@ -101,7 +101,7 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
-    fn number(&mut self) -> Option<u16> {
+    fn read_u16(&mut self) -> Option<u16> {
         self.take(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
@@ -127,19 +127,19 @@ impl<'a> Reader<'a> {
 #[must_use]
 pub fn read(message: &[u8]) -> ParsedQuery {
     let Some((head, rest)) = message.split_at_checked(HEAD) else { return ParsedQuery::Nothing };
-    let word = |at: usize| u16::from_be_bytes([head[2 * at], head[2 * at + 1]]);
-    let (id, flags) = ([head[0], head[1]], word(1));
+    let u16_at = |at: usize| u16::from_be_bytes([head[2 * at], head[2 * at + 1]]);
+    let (id, flags) = ([head[0], head[1]], u16_at(1));
     if flags & 0x8000 != 0 {
         return ParsedQuery::Nothing;
     }
-    let wrong = |code| ParsedQuery::Wrong(self::head(id, flags, code, false, [0; 4]));
+    let wrong = |code| ParsedQuery::Wrong(self::encode_header(id, flags, code, false, [0; 4]));
     if flags >> 11 & 15 != 0 {
         return wrong(Code::NotKnown);
     }
     let mut reader = Reader(rest);
-    let asked = (word(2) == 1 && word(3) == 0 && word(4) == 0).then(|| {
+    let asked = (u16_at(2) == 1 && u16_at(3) == 0 && u16_at(4) == 0).then(|| {
         let labels = reader.labels()?;
-        let (kind, class) = (reader.number()?, reader.number()?);
+        let (kind, class) = (reader.read_u16()?, reader.read_u16()?);
         Some((labels, kind, class))
     });
     let Some(Some((labels, kind, class))) = asked else { return wrong(Code::Malformed) };
@@ -147,19 +147,19 @@ pub fn read(message: &[u8]) -> ParsedQuery {
     if class != INTERNET {
         return wrong(Code::Refused);
     }
-    let mut question = Question { id, flags, raw, labels, kind, room: PLAIN, extended: false };
-    for _ in 0..word(5) {
+    let mut question = Question { id, flags, raw, labels, kind, udp_limit: PLAIN, edns: false };
+    for _ in 0..u16_at(5) {
         let mut record = || {
             reader.labels()?;
-            let (kind, size) = (reader.number()?, reader.number()?);
+            let (kind, size) = (reader.read_u16()?, reader.read_u16()?);
             reader.take(4)?;
-            let length = reader.number()?;
+            let length = reader.read_u16()?;
             reader.take(length.into())?;
             Some((kind, size))
         };
         match record() {
             Some((OPT, size)) => {
-                (question.extended, question.room) = (true, usize::from(size).clamp(PLAIN, LONGEST));
+                (question.edns, question.udp_limit) = (true, usize::from(size).clamp(PLAIN, LONGEST));
             }
             Some(_) => {}
             None => return wrong(Code::Malformed),
@@ -169,7 +169,7 @@ pub fn read(message: &[u8]) -> ParsedQuery {
 }
 
 /// A response header. `counts` are those of the question, answer, authority and additional sections.
-fn head(id: [u8; 2], asked: u16, code: Code, cut: bool, counts: [u16; 4]) -> Vec<u8> {
+fn encode_header(id: [u8; 2], asked: u16, code: Code, cut: bool, counts: [u16; 4]) -> Vec<u8> {
     let ours = !matches!(code, Code::Refused | Code::Malformed | Code::NotKnown);
     // Set QR, and copy the opcode and RD from the query.
     let flags = 0x8000 | asked & 0x7900 | u16::from(ours) << 10 | u16::from(cut) << 9 | code as u16;
@@ -183,48 +183,52 @@ impl Question {
     /// Encodes the response. One that is too long for UDP is truncated, so that the client retries over TCP.
     #[must_use]
     pub fn answered(&self, answer: &Answer, lives: u32, over_udp: bool) -> Vec<u8> {
-        let whole = self.written(answer, lives, false);
-        if over_udp && whole.len() > self.room { self.written(answer, lives, true) } else { whole }
+        let whole = self.encode_response(answer, lives, false);
+        if over_udp && whole.len() > self.udp_limit {
+            self.encode_response(answer, lives, true)
+        } else {
+            whole
+        }
     }
 
-    fn written(&self, answer: &Answer, lives: u32, cut: bool) -> Vec<u8> {
+    fn encode_response(&self, answer: &Answer, lives: u32, cut: bool) -> Vec<u8> {
         let mut records = Vec::new();
-        let mut counts = [1, 0, 0, u16::from(self.extended)];
+        let mut counts = [1, 0, 0, u16::from(self.edns)];
         if !cut {
             for address in &answer.addresses {
                 let (kind, data) = match address {
                     IpAddr::V4(address) => (A, address.octets().to_vec()),
                     IpAddr::V6(address) => (AAAA, address.octets().to_vec()),
                 };
-                record(&mut records, pointer(HEAD), kind, lives, &data);
+                push_record(&mut records, pointer(HEAD), kind, lives, &data);
                 counts[1] += 1;
             }
             match &answer.authority {
                 Authority::Nobody | Authority::Unsaid => {}
                 Authority::Server => {
-                    record(&mut records, pointer(HEAD), NS, lives, &below("ns", HEAD));
+                    push_record(&mut records, pointer(HEAD), NS, lives, &prefixed_name("ns", HEAD));
                     counts[1] += 1;
                 }
                 Authority::Start(start) | Authority::Beside(start) => {
                     let zone =
                         HEAD + self.labels[..start.before].iter().map(|label| label.len() + 1).sum::<usize>();
-                    let mut data = [below("ns", zone), below("hostmaster", zone)].concat();
+                    let mut data = [prefixed_name("ns", zone), prefixed_name("hostmaster", zone)].concat();
                     // Serial, refresh, retry and expire, although there are no secondaries; then the negative
                     // TTL.
                     let numbers = [start.serial, 3600, 600, 86_400, lives];
                     data.extend(numbers.into_iter().flat_map(u32::to_be_bytes));
-                    record(&mut records, pointer(zone), SOA, lives, &data);
+                    push_record(&mut records, pointer(zone), SOA, lives, &data);
                     counts[if matches!(answer.authority, Authority::Start(_)) { 1 } else { 2 }] += 1;
                 }
             }
         }
-        if self.extended {
+        if self.edns {
             records.push(0);
             records.extend(OPT.to_be_bytes());
             records.extend((LONGEST as u16).to_be_bytes());
             records.extend([0; 6]);
         }
-        [head(self.id, self.flags, answer.code, cut, counts), self.raw.clone(), records].concat()
+        [encode_header(self.id, self.flags, answer.code, cut, counts), self.raw.clone(), records].concat()
     }
 }
 
@@ -234,11 +238,11 @@ fn pointer(at: usize) -> [u8; 2] {
 }
 
 /// `label`, followed by a pointer to the name at this offset.
-fn below(label: &str, at: usize) -> Vec<u8> {
+fn prefixed_name(label: &str, at: usize) -> Vec<u8> {
     [&[label.len() as u8], label.as_bytes(), &pointer(at)[..]].concat()
 }
 
-fn record(records: &mut Vec<u8>, name: [u8; 2], kind: u16, lives: u32, data: &[u8]) {
+fn push_record(records: &mut Vec<u8>, name: [u8; 2], kind: u16, lives: u32, data: &[u8]) {
     records.extend(name);
     records.extend([kind, INTERNET].into_iter().flat_map(u16::to_be_bytes));
     records.extend(lives.to_be_bytes());
@@ -282,12 +286,12 @@ mod tests {
         assert_eq!(question.labels, [b"WeB".to_vec(), b"ha".to_vec(), b"example".to_vec()]);
         let addresses = vec!["10.1.0.9".parse().unwrap(), "10.1.0.8".parse().unwrap()];
         let answer = Answer { code: Code::Done, addresses, authority: Authority::Unsaid };
-        let said = question.answered(&answer, 10, true);
-        assert_eq!(said[..4], [7, 9, 0x85, 0], "an answer of ours, and recursion was wished");
-        assert_eq!(said[4..12], [0, 1, 0, 2, 0, 0, 0, 0]);
-        assert_eq!(said[12..message.len()], message[12..]);
+        let response = question.answered(&answer, 10, true);
+        assert_eq!(response[..4], [7, 9, 0x85, 0], "an answer of ours, and recursion was wished");
+        assert_eq!(response[4..12], [0, 1, 0, 2, 0, 0, 0, 0]);
+        assert_eq!(response[12..message.len()], message[12..]);
         let first = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 10, 0, 4, 10, 1, 0, 9];
-        assert_eq!(said[message.len()..message.len() + 16], first);
+        assert_eq!(response[message.len()..message.len() + 16], first);
     }
 
     #[test]

@@ -32,11 +32,11 @@ pub struct Cuts {
 
 #[derive(Debug, Default)]
 struct State {
-    looked: Option<Instant>,
+    last_checked: Option<Instant>,
     /// Inode, size and mtime in seconds and nanoseconds. The inode reveals a replacement within one clock
     /// tick.
     version: Option<(u64, u64, i64, i64)>,
-    lines: Vec<(String, String)>,
+    rules: Vec<(String, String)>,
     /// The network of each heartbeat address.
     networks: BTreeMap<IpAddr, NetworkName>,
     /// The same from the configuration, for networks without heartbeats.
@@ -91,7 +91,7 @@ impl Cuts {
     /// Whether the path to `peer` on `network` is cut.
     #[must_use]
     pub fn is_cut(&self, peer: &ServerName, network: &NetworkName) -> bool {
-        self.file.is_some() && self.refreshed_state().cuts(peer, Some(network))
+        self.file.is_some() && self.refreshed_state().blocks(peer, Some(network))
     }
 
     /// Whether the path to `peer` is cut on the network that `address` belongs to.
@@ -101,29 +101,29 @@ impl Cuts {
             return false;
         }
         let state = self.refreshed_state();
-        state.cuts(peer, state.networks.get(&address).or_else(|| state.configured.get(&address)))
+        state.blocks(peer, state.networks.get(&address).or_else(|| state.configured.get(&address)))
     }
 
     fn refreshed_state(&self) -> std::sync::MutexGuard<'_, State> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.looked.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+        if state.last_checked.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return state;
         }
-        state.looked = Some(Instant::now());
+        state.last_checked = Some(Instant::now());
         let Some(file) = &self.file else { return state };
         let version = fs::metadata(file).ok().map(|m| (m.ino(), m.size(), m.mtime(), m.mtime_nsec()));
         if version != state.version {
             state.version = version;
-            state.lines = parse(&fs::read_to_string(file).unwrap_or_default());
-            tracing::warn!(file = %file.display(), paths = state.lines.len(), "simulated link cuts are in effect");
+            state.rules = parse(&fs::read_to_string(file).unwrap_or_default());
+            tracing::warn!(file = %file.display(), paths = state.rules.len(), "simulated link cuts are in effect");
         }
         state
     }
 }
 
 impl State {
-    fn cuts(&self, peer: &ServerName, network: Option<&NetworkName>) -> bool {
-        self.lines.iter().any(|(p, n)| {
+    fn blocks(&self, peer: &ServerName, network: Option<&NetworkName>) -> bool {
+        self.rules.iter().any(|(p, n)| {
             (p == "*" || p == peer.as_str()) && (n == "*" || network.is_some_and(|name| n == name.as_str()))
         })
     }
@@ -132,8 +132,8 @@ impl State {
 fn parse(text: &str) -> Vec<(String, String)> {
     text.lines()
         .filter_map(|line| {
-            let mut words = line.split('#').next()?.split_whitespace();
-            Some((words.next()?.to_owned(), words.next()?.to_owned()))
+            let mut fields = line.split('#').next()?.split_whitespace();
+            Some((fields.next()?.to_owned(), fields.next()?.to_owned()))
         })
         .collect()
 }
@@ -146,17 +146,17 @@ mod tests {
     #[test]
     fn only_what_the_file_names_is_cut() {
         let lines = parse("# cables\nkiki public\nlala *  # all of them\nbroken\n\n* mirror\n");
-        let state = State { lines, ..State::default() };
-        let cut = |peer: &str, network: &str| state.cuts(&peer.into(), Some(&network.into()));
+        let state = State { rules: lines, ..State::default() };
+        let cut = |peer: &str, network: &str| state.blocks(&peer.into(), Some(&network.into()));
         assert!(cut("kiki", "public") && cut("lala", "private") && cut("mimi", "mirror"));
         assert!(!cut("kiki", "private") && !cut("broken", "public"));
-        assert!(state.cuts(&"lala".into(), None) && !state.cuts(&"kiki".into(), None));
+        assert!(state.blocks(&"lala".into(), None) && !state.blocks(&"kiki".into(), None));
     }
 
     #[test]
     fn a_changed_file_is_read_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("cuts");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("cuts");
         let cuts = Cuts::from_file(file.clone());
         let address: IpAddr = "10.1.0.2".parse().unwrap();
         cuts.set_addresses([(address, "public".into())]);

@@ -136,7 +136,7 @@ pub(super) struct ReplayWindow {
     incarnation: Incarnation,
     highest: u64,
     /// Bit i: `highest - i` has been read.
-    read: u64,
+    seen: u64,
 }
 
 impl ReplayWindow {
@@ -145,20 +145,20 @@ impl ReplayWindow {
         if incarnation < self.incarnation {
             return false;
         }
-        if incarnation > self.incarnation || self.read == 0 {
-            *self = Self { incarnation, highest: counter, read: 1 };
+        if incarnation > self.incarnation || self.seen == 0 {
+            *self = Self { incarnation, highest: counter, seen: 1 };
             return true;
         }
         if counter > self.highest {
             let shift = counter - self.highest;
-            self.read = if shift < 64 { self.read << shift | 1 } else { 1 };
+            self.seen = if shift < 64 { self.seen << shift | 1 } else { 1 };
             self.highest = counter;
             return true;
         }
         let behind = self.highest - counter;
-        let fresh = behind < 64 && self.read & (1 << behind) == 0;
+        let fresh = behind < 64 && self.seen & (1 << behind) == 0;
         if fresh {
-            self.read |= 1 << behind;
+            self.seen |= 1 << behind;
         }
         fresh
     }
@@ -171,16 +171,16 @@ mod tests {
 
     use super::*;
 
-    fn seal(lineage: &str) -> DatagramAuth {
+    fn auth(lineage: &str) -> DatagramAuth {
         DatagramAuth::new(LinkKeys::fixed(&[7; 32]), &Lineage::new(lineage))
     }
 
     fn sample(body: &[u8]) -> Vec<u8> {
-        seal("l1").close(&"kiki".into(), Incarnation(3), 9, &"lala".into(), &"public".into(), body).unwrap()
+        auth("l1").close(&"kiki".into(), Incarnation(3), 9, &"lala".into(), &"public".into(), body).unwrap()
     }
 
     fn open(datagram: &[u8]) -> Result<VerifiedDatagram<'_>, DatagramError> {
-        seal("l1").open(datagram, &"lala".into(), &"public".into())
+        auth("l1").open(datagram, &"lala".into(), &"public".into())
     }
 
     #[test]
@@ -196,7 +196,7 @@ mod tests {
     fn r24_a_datagram_of_another_lineage_is_refused() {
         // Even with the right key: the cluster ID is checked independently.
         let datagram = sample(b"hello");
-        let opened = seal("l2").open(&datagram, &"lala".into(), &"public".into());
+        let opened = auth("l2").open(&datagram, &"lala".into(), &"public".into());
         assert_eq!(opened, Err(DatagramError::OtherLineage));
     }
 
@@ -206,18 +206,18 @@ mod tests {
         let (lala, public) = ("lala".into(), "public".into());
         let key = DatagramAuth::new(LinkKeys::fixed(&[8; 32]), &Lineage::new("l1"));
         assert_eq!(key.open(&datagram, &lala, &public), Err(DatagramError::Forged));
-        assert_eq!(seal("l1").open(&datagram, &"mimi".into(), &public), Err(DatagramError::Forged));
-        assert_eq!(seal("l1").open(&datagram, &lala, &"mirror".into()), Err(DatagramError::Forged));
+        assert_eq!(auth("l1").open(&datagram, &"mimi".into(), &public), Err(DatagramError::Forged));
+        assert_eq!(auth("l1").open(&datagram, &lala, &"mirror".into()), Err(DatagramError::Forged));
         // Moving a character from one name to the other must not help.
-        assert_eq!(seal("l1").open(&datagram, &"lalap".into(), &"ublic".into()), Err(DatagramError::Forged));
+        assert_eq!(auth("l1").open(&datagram, &"lalap".into(), &"ublic".into()), Err(DatagramError::Forged));
     }
 
     #[test]
     fn too_long_is_not_sent() {
         let (kiki, lala, path) = ("kiki".into(), "lala".into(), "p".into());
         let long = vec![0; BODY_LIMIT + 1];
-        assert!(seal("l1").close(&kiki, Incarnation(1), 1, &lala, &path, &long).is_none());
-        assert!(seal("l1").close(&kiki, Incarnation(1), 1, &lala, &path, &long[1..]).is_some());
+        assert!(auth("l1").close(&kiki, Incarnation(1), 1, &lala, &path, &long).is_none());
+        assert!(auth("l1").close(&kiki, Incarnation(1), 1, &lala, &path, &long[1..]).is_some());
     }
 
     #[test]

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use super::{
     Cuts, LinkCounts, UdpLinks,
     datagram::DatagramAuth,
-    link_socket::add,
+    link_socket::increment,
     out_of_band::{OutOfBand, OutOfBandLink},
 };
 
@@ -27,7 +27,7 @@ use super::{
 pub struct HeartbeatPaths {
     server: ServerName,
     lan: UdpLinks,
-    aside: Arc<OutOfBand>,
+    out_of_band: Arc<OutOfBand>,
     links: Mutex<BTreeMap<NetworkName, OutOfBandLink>>,
 }
 
@@ -49,10 +49,14 @@ impl HeartbeatPaths {
         let own = own_addresses(config, identity.server());
         let port = config.settings.heartbeat_port;
         let lan = UdpLinks::with_ports(identity, incarnation, own, port, config.own_ports(), cuts.clone());
-        let seal = DatagramAuth::new(identity.link_keys(), identity.lineage());
-        let aside = OutOfBand::new(identity.server().clone(), incarnation, seal, cuts, lan.queue());
-        let paths =
-            Self { server: identity.server().clone(), lan, aside: Arc::new(aside), links: Mutex::default() };
+        let auth = DatagramAuth::new(identity.link_keys(), identity.lineage());
+        let out_of_band = OutOfBand::new(identity.server().clone(), incarnation, auth, cuts, lan.queue());
+        let paths = Self {
+            server: identity.server().clone(),
+            lan,
+            out_of_band: Arc::new(out_of_band),
+            links: Mutex::default(),
+        };
         paths.configure_out_of_band(config);
         paths
     }
@@ -68,12 +72,12 @@ impl HeartbeatPaths {
     /// Datagram counters for the networks, and for the out-of-band paths.
     #[must_use]
     pub fn counts(&self) -> (LinkCounts, LinkCounts) {
-        (self.lan.counts(), self.aside.counts())
+        (self.lan.counts(), self.out_of_band.counts())
     }
 
     fn configure_out_of_band(&self, config: &ClusterConfig) {
         let servers = || config.servers.iter().filter(|(_, server)| server.role == Role::Server);
-        self.aside.set_numbers(servers().map(|(name, server)| (name.clone(), server.number)).collect());
+        self.out_of_band.set_numbers(servers().map(|(name, server)| (name.clone(), server.number)).collect());
         // A witness has only network paths.
         let takes_part = servers().any(|(name, _)| *name == self.server);
         let wanted: BTreeMap<NetworkName, &HeartbeatPath> = config
@@ -88,7 +92,7 @@ impl HeartbeatPaths {
         links.retain(|name, _| wanted.contains_key(name));
         for (name, path) in wanted {
             if !links.contains_key(&name)
-                && let Some(link) = OutOfBandLink::start(path, &self.aside)
+                && let Some(link) = OutOfBandLink::start(path, &self.out_of_band)
             {
                 links.insert(name, link);
             }
@@ -96,7 +100,7 @@ impl HeartbeatPaths {
     }
 
     fn send_out_of_band(&self, to: &ServerName, path: &NetworkName, body: &[u8]) -> Option<()> {
-        let (number, datagram) = self.aside.close(to, path, body)?;
+        let (number, datagram) = self.out_of_band.build_datagram(to, path, body)?;
         let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         links.get(path)?.send(number, datagram).then_some(())
     }
@@ -111,10 +115,10 @@ impl LinkSocket for HeartbeatPaths {
         if !HeartbeatPath::is_evidence_only(path) {
             return self.lan.send(to, path, body);
         }
-        let counters = &self.aside.counters;
+        let counters = &self.out_of_band.counters;
         match self.send_out_of_band(to, path, body) {
-            Some(()) => add(&counters.sent),
-            None => add(&counters.not_sent),
+            Some(()) => increment(&counters.sent),
+            None => increment(&counters.not_sent),
         }
     }
 

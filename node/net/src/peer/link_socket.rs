@@ -86,7 +86,7 @@ counts! {
     overflow,
 }
 
-pub(super) fn add(counter: &AtomicU64) {
+pub(super) fn increment(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
@@ -105,11 +105,11 @@ struct Shared {
     port: AtomicU16,
     /// The members that have their own port: witnesses.
     ports: RwLock<BTreeMap<ServerName, u16>>,
-    seal: DatagramAuth,
+    auth: DatagramAuth,
     cuts: Arc<Cuts>,
     counters: Counters,
-    born: Instant,
-    complained: Mutex<Option<Instant>>,
+    started: Instant,
+    last_warning: Mutex<Option<Instant>>,
     sockets: RwLock<BTreeMap<NetworkName, Arc<UdpSocket>>>,
     peers: RwLock<BTreeMap<ServerName, BTreeMap<NetworkName, Arc<PeerPath>>>>,
     queue: mpsc::Sender<Datagram>,
@@ -160,11 +160,11 @@ impl UdpLinks {
             incarnation,
             port: AtomicU16::new(port),
             ports: RwLock::new(ports),
-            seal: DatagramAuth::new(identity.link_keys(), identity.lineage()),
+            auth: DatagramAuth::new(identity.link_keys(), identity.lineage()),
             cuts,
             counters: Counters::default(),
-            born: Instant::now(),
-            complained: Mutex::default(),
+            started: Instant::now(),
+            last_warning: Mutex::default(),
             sockets: RwLock::default(),
             peers: RwLock::default(),
             queue,
@@ -254,8 +254,8 @@ impl LinkSocket for UdpLinks {
     fn send(&self, to: &ServerName, path: &NetworkName, body: &[u8]) {
         let counters = &self.shared.counters;
         match self.shared.send(to, path, body) {
-            Some(()) => add(&counters.sent),
-            None => add(&counters.not_sent),
+            Some(()) => increment(&counters.sent),
+            None => increment(&counters.not_sent),
         }
     }
 
@@ -268,7 +268,7 @@ impl LinkSocket for UdpLinks {
                 let paths = paths.into_iter().map(|(network, address)| {
                     let path = match before.and_then(|b| b.get(&network)) {
                         Some(path) if path.address == address => path.clone(),
-                        _ => Arc::new(PeerPath::new(address, self.shared.born.elapsed())),
+                        _ => Arc::new(PeerPath::new(address, self.shared.started.elapsed())),
                     };
                     (network, path)
                 });
@@ -310,7 +310,7 @@ impl Shared {
             return None;
         }
         let counter = path.next.fetch_add(1, Ordering::Relaxed);
-        let datagram = self.seal.close(&self.server, self.incarnation, counter, to, network, body)?;
+        let datagram = self.auth.close(&self.server, self.incarnation, counter, to, network, body)?;
         // Any error is a lost datagram.
         socket.send_to(&datagram, SocketAddr::new(path.address, self.port_of(to))).ok().map(|_| ())
     }
@@ -318,13 +318,13 @@ impl Shared {
     /// Binds, then receives for ever.
     async fn run(self: Arc<Self>, network: NetworkName, address: IpAddr) {
         let at = SocketAddr::new(address, self.port_of(&self.server));
-        let mut told = false;
+        let mut logged = false;
         let (socket, ready) = loop {
             match self.bind(&network, at) {
                 Ok(socket) => break socket,
-                Err(error) if told => tracing::debug!(%network, %at, %error, "still not bound"),
+                Err(error) if logged => tracing::debug!(%network, %at, %error, "still not bound"),
                 Err(error) => {
-                    told = true;
+                    logged = true;
                     tracing::warn!(
                         %network, %at, %error,
                         "the heartbeat socket cannot be bound yet; retrying (TSK-1116)"
@@ -373,20 +373,20 @@ impl Shared {
 
     /// Verifies and delivers a datagram, or counts the reason for dropping it.
     fn receive_datagram(&self, network: &NetworkName, source: IpAddr, datagram: &[u8]) {
-        let opened = match self.seal.open(datagram, &self.server, network) {
+        let opened = match self.auth.open(datagram, &self.server, network) {
             Ok(opened) => opened,
-            Err(DatagramError::Malformed) => return add(&self.counters.malformed),
-            Err(DatagramError::Forged) => return add(&self.counters.forged),
+            Err(DatagramError::Malformed) => return increment(&self.counters.malformed),
+            Err(DatagramError::Forged) => return increment(&self.counters.forged),
             Err(DatagramError::OtherLineage) => {
-                add(&self.counters.other_lineage);
-                return self.complain(network, source);
+                increment(&self.counters.other_lineage);
+                return self.warn_foreign_cluster(network, source);
             }
         };
         let Some(path) = self.path(&opened.from, network) else {
-            return add(&self.counters.unknown_sender);
+            return increment(&self.counters.unknown_sender);
         };
         if path.address != source {
-            return add(&self.counters.wrong_source);
+            return increment(&self.counters.wrong_source);
         }
         if self.cuts.is_cut(&opened.from, network) {
             return;
@@ -396,23 +396,23 @@ impl Shared {
             window.accept(opened.incarnation, opened.counter)
         };
         if !fresh {
-            return add(&self.counters.replayed);
+            return increment(&self.counters.replayed);
         }
         let arrived =
             Datagram { from: opened.from, path: network.clone(), body: Bytes::copy_from_slice(opened.body) };
         match self.queue.try_reserve() {
             // Count it before the receiver can see it.
-            Ok(place) => {
-                add(&self.counters.received);
-                place.send(arrived);
+            Ok(permit) => {
+                increment(&self.counters.received);
+                permit.send(arrived);
             }
-            Err(_) => add(&self.counters.overflow),
+            Err(_) => increment(&self.counters.overflow),
         }
     }
 
     /// Warns about a second cluster on the network, or a server that kept an old registry.
-    fn complain(&self, network: &NetworkName, source: IpAddr) {
-        let mut complained = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
+    fn warn_foreign_cluster(&self, network: &NetworkName, source: IpAddr) {
+        let mut complained = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
         if complained.is_none_or(|at| at.elapsed() >= COMPLAIN) {
             *complained = Some(Instant::now());
             tracing::warn!(

@@ -63,7 +63,7 @@ impl StreamSettings {
 
 /// The sending half of a stream.
 pub struct FrameSink {
-    way: SinkChannel,
+    channel: SinkChannel,
     watch: Arc<CutWatch>,
 }
 
@@ -85,11 +85,11 @@ impl FrameSink {
             return Ok(());
         }
         let frame = MirrorFrame { header, data, ..MirrorFrame::default() };
-        let sent = match &self.way {
+        let sent = match &self.channel {
             SinkChannel::There(queue) => queue.send(frame).await.is_ok(),
             SinkChannel::Back(queue) => queue.send(Ok(frame)).await.is_ok(),
         };
-        sent.then_some(()).ok_or_else(ended)
+        sent.then_some(()).ok_or_else(stream_ended)
     }
 }
 
@@ -122,7 +122,7 @@ impl FrameSource {
     }
 }
 
-fn ended() -> io::Error {
+fn stream_ended() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the stream has ended")
 }
 

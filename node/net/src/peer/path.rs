@@ -40,7 +40,7 @@ pub(super) struct Path {
     pub address: SocketAddr,
     identity: Identity,
     settings: PeerSettings,
-    lines: Mutex<PathConnections>,
+    connections: Mutex<PathConnections>,
     /// The runtime of its connections, regardless of the caller's.
     runtime: Handle,
     cuts: Arc<Cuts>,
@@ -55,7 +55,7 @@ struct PathConnections {
     bulk: PeerClient<Channel>,
     since: Instant,
     /// When to replace them: before the peer's maximum connection age.
-    until: Instant,
+    renew_at: Instant,
 }
 
 impl PathConnections {
@@ -67,12 +67,12 @@ impl PathConnections {
         settings: &PeerSettings,
     ) -> Result<Self, PeerError> {
         let client = |keep_alive| {
-            let way = identity.way_to(peer, address, settings.connect);
-            let way = way.map_err(|error| PeerError::Unreachable(error.to_string()))?;
+            let endpoint = identity.way_to(peer, address, settings.connect);
+            let endpoint = endpoint.map_err(|error| PeerError::Unreachable(error.to_string()))?;
             // An idle connection uses TCP keepalives, which wake neither node. Their resolution is one
             // second.
             let idle = Duration::max(keep_alive, Duration::from_secs(1));
-            let channel = way
+            let channel = endpoint
                 .http2_keep_alive_interval(keep_alive)
                 .keep_alive_timeout(keep_alive)
                 .tcp_keepalive(Some(idle))
@@ -88,7 +88,7 @@ impl PathConnections {
             calls: client(settings.keep_alive)?,
             bulk: client(settings.stall)?,
             since,
-            until: since + settings.stand.mul_f32(1.0 + rand::random::<f32>() / 10.0),
+            renew_at: since + settings.stand.mul_f32(1.0 + rand::random::<f32>() / 10.0),
         })
     }
 }
@@ -96,10 +96,10 @@ impl PathConnections {
 #[derive(Clone, Copy, Default)]
 struct Health {
     /// The time of the last failure, if it has not replied since.
-    failed: Option<Instant>,
-    probed: Option<Instant>,
+    last_failure: Option<Instant>,
+    last_probe: Option<Instant>,
     /// It has replied at least once.
-    answered: bool,
+    ever_replied: bool,
 }
 
 impl Path {
@@ -115,7 +115,7 @@ impl Path {
             address,
             identity: identity.clone(),
             settings: settings.clone(),
-            lines: Mutex::new(PathConnections::new(&peer.server, address, identity, settings)?),
+            connections: Mutex::new(PathConnections::new(&peer.server, address, identity, settings)?),
             runtime: Handle::current(),
             cuts,
             lineage: identity.lineage().to_string(),
@@ -125,22 +125,22 @@ impl Path {
 
     /// The connection for calls.
     fn calls(self: &Arc<Self>) -> PeerClient<Channel> {
-        if self.lines().until <= Instant::now() {
+        if self.connections().renew_at <= Instant::now() {
             self.renew();
         }
-        self.lines().calls.clone()
+        self.connections().calls.clone()
     }
 
     /// The connection for snapshots.
     pub fn bulk(&self) -> PeerClient<Channel> {
-        self.lines().bulk.clone()
+        self.connections().bulk.clone()
     }
 
     /// Replaces its connections with ones that use this server's current certificate. The new one for calls
     /// is established first, so that no call waits for a handshake.
     pub fn renew(self: &Arc<Self>) {
         // Prevents concurrent renewals.
-        self.lines().until = Instant::now() + self.settings.stand;
+        self.connections().renew_at = Instant::now() + self.settings.stand;
         let path = self.clone();
         drop(self.runtime.spawn(async move {
             let made = PathConnections::new(&path.peer, path.address, &path.identity, &path.settings);
@@ -152,15 +152,15 @@ impl Path {
             // One timeout each for connection, handshake and reply. If the ping fails, the old connections
             // are no better.
             let _answered = timeout(path.settings.connect * 3, ping).await;
-            let mut present = path.lines();
+            let mut present = path.connections();
             if present.since < lines.since {
                 *present = lines;
             }
         }));
     }
 
-    fn lines(&self) -> std::sync::MutexGuard<'_, PathConnections> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    fn connections(&self) -> std::sync::MutexGuard<'_, PathConnections> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// One unary call. It has no timeout of its own; the caller must apply one.
@@ -184,10 +184,10 @@ impl Path {
         let now = Instant::now();
         {
             let mut health = self.health();
-            if health.failed.is_none() || health.probed.is_some_and(|at| now - at < pause) {
+            if health.last_failure.is_none() || health.last_probe.is_some_and(|at| now - at < pause) {
                 return;
             }
-            health.probed = Some(now);
+            health.last_probe = Some(now);
         }
         let path = self.clone();
         tokio::spawn(async move {
@@ -204,28 +204,28 @@ impl Path {
 
     /// Whether it has answered since it was made.
     pub fn has_answered(&self) -> bool {
-        self.health().answered
+        self.health().ever_replied
     }
 
     pub fn answered(&self) {
         let mut health = self.health();
-        health.answered = true;
-        if health.failed.take().is_some() {
+        health.ever_replied = true;
+        if health.last_failure.take().is_some() {
             tracing::debug!(peer = %self.peer, address = %self.address, "the path answers again");
         }
     }
 
     pub fn failed(&self) {
         let mut health = self.health();
-        if health.failed.is_none() {
+        if health.last_failure.is_none() {
             tracing::debug!(peer = %self.peer, address = %self.address, "the path does not answer");
         }
-        health.failed = Some(Instant::now());
+        health.last_failure = Some(Instant::now());
     }
 
     /// When it last failed, if it has not answered since.
     pub fn failed_at(&self) -> Option<Instant> {
-        self.health().failed
+        self.health().last_failure
     }
 
     pub fn lineage(&self) -> &str {

@@ -56,18 +56,18 @@ impl PeerHandler for NodeHandle {
     /// Raft calls from a server that this copy of the registry does not know are admitted, because they bring
     /// the copy up to date. Its proposals require a quorum read of the membership.
     async fn admit(&self, from: &ServerName, key: &Fingerprint, method: PeerMethod) -> Result<(), Status> {
-        let judge = |state: &State| {
+        let check = |state: &State| {
             check_certificate(&Caller::Server(from.clone()), key, state).map_err(|error| refuse(&error))
         };
         let state = self.state();
         if state.known(from, key) != CallerStatus::Unknown {
-            return judge(&state);
+            return check(&state);
         }
         if method != PeerMethod::Propose {
             return Ok(());
         }
         // The caller retries after `unavailable`.
-        judge(&*self.read().await.map_err(|error| Status::unavailable(error.to_string()))?)
+        check(&*self.read().await.map_err(|error| Status::unavailable(error.to_string()))?)
     }
 }
 
@@ -116,7 +116,7 @@ impl<H: PeerHandler> PeerService<H> {
     }
 
     /// R24: after a forced recovery, a valid certificate may still come with the old cluster ID.
-    fn admit(&self, lineage: &str) -> Result<(), Status> {
+    fn check_lineage(&self, lineage: &str) -> Result<(), Status> {
         if lineage == self.lineage.as_str() {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl<H: PeerHandler> PeerService<H> {
     ) -> Result<Response<PeerReply>, Status> {
         let from = self.caller(&request, method).await?;
         let request = request.into_inner();
-        self.admit(&request.lineage)?;
+        self.check_lineage(&request.lineage)?;
         Format::read(request.format).map_err(|newer| Status::failed_precondition(newer.to_string()))?;
         self.answer(&from, method, request.body).await
     }
@@ -181,13 +181,13 @@ impl<H: PeerHandler> Peer for PeerService<H> {
     ) -> Result<Response<PeerReply>, Status> {
         let from = self.caller(&request, PeerMethod::Snapshot).await?;
         let _permit = self.snapshots.acquire().await.map_err(|_| Status::aborted("the node is stopping"))?;
-        let body = snapshot::receive(request.into_inner(), |lineage| self.admit(lineage)).await?;
+        let body = snapshot::receive(request.into_inner(), |lineage| self.check_lineage(lineage)).await?;
         self.answer(&from, PeerMethod::Snapshot, body).await
     }
 
     async fn ping(&self, request: Request<PeerRequest>) -> Result<Response<PeerReply>, Status> {
         self.caller(&request, PeerMethod::Append).await?;
-        self.admit(&request.get_ref().lineage)?;
+        self.check_lineage(&request.get_ref().lineage)?;
         Ok(Response::new(PeerReply::default()))
     }
 }

@@ -54,24 +54,24 @@ pub(super) async fn send(
 /// When the connection last accepted a chunk; `None` after the last one.
 type LastProgress = Arc<Mutex<Option<Instant>>>;
 
-fn read(moved: &LastProgress) -> Option<Instant> {
+fn last_progress(moved: &LastProgress) -> Option<Instant> {
     *moved.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn send_on(path: &Arc<Path>, body: Bytes, deadline: Instant, stall: Duration) -> Outcome {
     let moved = LastProgress::new(Mutex::new(Some(Instant::now())));
-    let mut request = Request::new(pieces(path.clone(), body, moved.clone()));
+    let mut request = Request::new(chunk_stream(path.clone(), body, moved.clone()));
     request.set_timeout(deadline.saturating_duration_since(Instant::now()) + GRACE);
     let mut client = path.bulk();
     let call = client.snapshot(request);
     tokio::pin!(call);
     loop {
-        let seen = read(&moved);
+        let seen = last_progress(&moved);
         tokio::select! { biased;
             result = &mut call => return outcome(result),
             // After the last chunk, the peer may need time to install the snapshot.
             () = sleep_until(seen.unwrap_or(deadline) + stall), if seen.is_some() => {
-                if read(&moved) == seen {
+                if last_progress(&moved) == seen {
                     return Outcome::Broken(format!("the snapshot has not moved for {stall:?}"));
                 }
             }
@@ -79,7 +79,7 @@ async fn send_on(path: &Arc<Path>, body: Bytes, deadline: Instant, stall: Durati
     }
 }
 
-fn pieces(path: Arc<Path>, body: Bytes, moved: LastProgress) -> impl Stream<Item = SnapshotChunk> {
+fn chunk_stream(path: Arc<Path>, body: Bytes, moved: LastProgress) -> impl Stream<Item = SnapshotChunk> {
     let total = body.len() as u64;
     let first = SnapshotChunk { lineage: path.lineage().to_owned(), total, data: Bytes::new() };
     stream::unfold((Some(first), body), move |(first, mut body)| {

@@ -88,7 +88,7 @@ pub struct GrpcPeers {
     /// The runtime on which this was created. All connections run there.
     runtime: Handle,
     /// It was already logged that the cluster was recovered without this server.
-    given_up: AtomicBool,
+    exclusion_logged: AtomicBool,
 }
 
 impl fmt::Debug for GrpcPeers {
@@ -103,14 +103,14 @@ impl GrpcPeers {
     pub fn new(identity: Identity, settings: PeerSettings, cuts: Arc<Cuts>) -> Self {
         let (runtime, given_up) = (Handle::current(), AtomicBool::new(false));
         let keys = Mutex::new(identity.key_changes());
-        Self { identity, settings, cuts, peers: Mutex::default(), keys, runtime, given_up }
+        Self { identity, settings, cuts, peers: Mutex::default(), keys, runtime, exclusion_logged: given_up }
     }
 
     /// Logs once that the cluster was recovered without this server. A running node learns it from a refused
     /// call.
-    fn notice(&self, from: &ServerName, why: &str) {
+    fn log_if_excluded(&self, from: &ServerName, why: &str) {
         let given_up = IdentityError::GivenUp(self.identity.server().to_string());
-        if why.contains(given_up.code()) && !self.given_up.swap(true, Ordering::Relaxed) {
+        if why.contains(given_up.code()) && !self.exclusion_logged.swap(true, Ordering::Relaxed) {
             tracing::error!("{from} says: {why}; {}", given_up.remedy());
         }
     }
@@ -160,7 +160,7 @@ impl GrpcPeers {
     }
 
     /// Sends on each path in turn, a hedge delay apart. The first reply wins.
-    async fn hedged(
+    async fn call_hedged(
         &self,
         paths: Vec<Arc<Path>>,
         method: PeerMethod,
@@ -247,10 +247,10 @@ impl PeerTransport for GrpcPeers {
         let paths = rank(paths);
         let answer = match method {
             PeerMethod::Snapshot => snapshot::send(&paths, &body, ttl, self.settings.stall).await,
-            _ => self.hedged(paths, method, body, ttl).await,
+            _ => self.call_hedged(paths, method, body, ttl).await,
         };
         if let Err(PeerError::Refused(why)) = &answer {
-            self.notice(&to.server, why);
+            self.log_if_excluded(&to.server, why);
         }
         answer
     }

@@ -29,7 +29,7 @@ const END: u8 = 4;
 /// Stops on drop.
 pub(crate) struct Mock {
     pub(crate) at: SocketAddr,
-    told: watch::Receiver<Vec<u8>>,
+    received: watch::Receiver<Vec<u8>>,
     task: JoinHandle<()>,
 }
 
@@ -41,15 +41,15 @@ impl Drop for Mock {
 
 impl Mock {
     /// All bytes received so far.
-    pub(crate) fn told(&self) -> Vec<u8> {
-        self.told.borrow().clone()
+    pub(crate) fn received(&self) -> Vec<u8> {
+        self.received.borrow().clone()
     }
 
     /// Waits until exactly `what` has been received in total.
-    pub(crate) async fn was_told(&self, what: impl AsRef<[u8]>) {
-        let mut told = self.told.clone();
-        let heard = timeout(LIMIT, told.wait_for(|told| told == what.as_ref())).await.is_ok();
-        assert!(heard, "{}", String::from_utf8_lossy(&self.told.borrow()));
+    pub(crate) async fn expect_received(&self, what: impl AsRef<[u8]>) {
+        let mut received = self.received.clone();
+        let heard = timeout(LIMIT, received.wait_for(|received| received == what.as_ref())).await.is_ok();
+        assert!(heard, "{}", String::from_utf8_lossy(&self.received.borrow()));
     }
 }
 
@@ -67,7 +67,7 @@ pub(crate) async fn serve_over<A: Into<Vec<u8>>>(
 ) -> Mock {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = listener.local_addr().unwrap();
-    let (tell, told) = watch::channel(Vec::new());
+    let (tx, received) = watch::channel(Vec::new());
     let (greeting, answer) =
         (greeting.into(), Arc::new(move |asked: &[u8]| -> Vec<u8> { answer(asked).into() }));
     let task = tokio::spawn(async move {
@@ -75,7 +75,7 @@ pub(crate) async fn serve_over<A: Into<Vec<u8>>>(
             let (stream, _) = listener.accept().await.unwrap();
             stream.set_nodelay(true).unwrap();
             let (tls, greeting) = (tls.clone(), greeting.clone());
-            let (answer, tell) = (answer.clone(), tell.clone());
+            let (answer, tx) = (answer.clone(), tx.clone());
             tokio::spawn(async move {
                 let mut stream: Box<dyn Stream> = match tls {
                     None => Box::new(stream),
@@ -85,27 +85,27 @@ pub(crate) async fn serve_over<A: Into<Vec<u8>>>(
                     },
                 };
                 let mut asked = [0; 4096];
-                let mut goes_on = say(&mut stream, &greeting).await;
-                while goes_on {
+                let mut is_open = write_in_pieces(&mut stream, &greeting).await;
+                while is_open {
                     let length = stream.read(&mut asked).await.unwrap_or(0);
-                    tell.send_modify(|told| told.extend_from_slice(&asked[..length]));
-                    goes_on = length > 0 && say(&mut stream, &answer(&asked[..length])).await;
+                    tx.send_modify(|received| received.extend_from_slice(&asked[..length]));
+                    is_open = length > 0 && write_in_pieces(&mut stream, &answer(&asked[..length])).await;
                 }
             });
         }
     });
-    Mock { at, told, task }
+    Mock { at, received, task }
 }
 
 /// Writes in small pieces, as a network may deliver them. Returns whether the connection is still open.
-async fn say(stream: &mut Box<dyn Stream>, words: &[u8]) -> bool {
-    let size = if words.len() > 4096 { 4096 } else { 5 };
-    for piece in words.chunks(size) {
-        let (words, ends) = match piece.strip_suffix(&[END]) {
-            Some(words) => (words, true),
+async fn write_in_pieces(stream: &mut Box<dyn Stream>, bytes: &[u8]) -> bool {
+    let size = if bytes.len() > 4096 { 4096 } else { 5 };
+    for piece in bytes.chunks(size) {
+        let (bytes, ends) = match piece.strip_suffix(&[END]) {
+            Some(bytes) => (bytes, true),
             None => (piece, false),
         };
-        if stream.write_all(words).await.is_err() || stream.flush().await.is_err() || ends {
+        if stream.write_all(bytes).await.is_err() || stream.flush().await.is_err() || ends {
             return false;
         }
         yield_now().await;
@@ -118,9 +118,14 @@ pub(crate) fn text(text: &str) -> Value {
 }
 
 /// A request with the defaults that the configuration would add.
-pub(crate) fn order(kind: &str, at: SocketAddr, own: &[(&str, Value)], limit: Duration) -> ProbeRequest {
-    let place = [("address", text(&at.ip().to_string())), ("port", Value::Integer(at.port().into()))];
-    settings(kind, &[&place, own].concat(), limit)
+pub(crate) fn probe_request(
+    kind: &str,
+    at: SocketAddr,
+    own: &[(&str, Value)],
+    limit: Duration,
+) -> ProbeRequest {
+    let endpoint = [("address", text(&at.ip().to_string())), ("port", Value::Integer(at.port().into()))];
+    settings(kind, &[&endpoint, own].concat(), limit)
 }
 
 /// The same, for probes without a server address.
@@ -140,7 +145,7 @@ pub(crate) async fn seen(
     own: &[(&str, Value)],
     limit: Duration,
 ) -> Result<(), String> {
-    let seen = table::probe_in_process(order(kind, at, own, limit), BlockingSlots::default()).await;
+    let seen = table::probe_in_process(probe_request(kind, at, own, limit), BlockingSlots::default()).await;
     seen.map(drop).map_err(|error| error.to_string())
 }
 

@@ -14,7 +14,7 @@ use tokio_rustls::{
 };
 
 use super::{
-    mock::{LIMIT, order, seen, serve, serve_over, text},
+    mock::{LIMIT, probe_request, seen, serve, serve_over, text},
     *,
 };
 
@@ -44,8 +44,8 @@ pub(crate) fn certified() -> (TlsAcceptor, String) {
 async fn a_certificate_counts_by_its_authority_and_its_name() {
     let (acceptor, authority) = certified();
     let server = serve_over(Some(acceptor), "220 ready\r\n", |_| "250 Ok\r\n").await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("ca.pem");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("ca.pem");
     std::fs::write(&file, authority).unwrap();
     let ca = ("ca", text(&file.display().to_string()));
     let tls = ("tls", Value::Boolean(true));
@@ -61,7 +61,7 @@ async fn a_certificate_counts_by_its_authority_and_its_name() {
 #[test]
 fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
     let of = |own: &[(&str, Value)]| {
-        Server::of(&order("smtp", ([10, 1, 0, 1], 25).into(), own, LIMIT).what, (25, 465))
+        Server::of(&probe_request("smtp", ([10, 1, 0, 1], 25).into(), own, LIMIT).what, (25, 465))
     };
     let fault = |own: &[(&str, Value)]| of(own).unwrap_err().key;
     for address in ["", "10.1.0.88:25", "[::1]", "smtp://mail", "mail server", "bücher.example"] {
@@ -71,14 +71,14 @@ fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
     assert_eq!(fault(&[("host", text("mail.example"))]), "host");
     let tls = ("tls", Value::Boolean(true));
     assert_eq!(fault(&[tls.clone(), ("host", text("mail:25"))]), "host");
-    assert_eq!(of(&[("address", text("::1"))]).unwrap().at(), "[::1]:25");
-    let mut what = order("smtp", ([10, 1, 0, 1], 25).into(), &[tls], LIMIT).what;
+    assert_eq!(of(&[("address", text("::1"))]).unwrap().endpoint(), "[::1]:25");
+    let mut what = probe_request("smtp", ([10, 1, 0, 1], 25).into(), &[tls], LIMIT).what;
     what.values.remove("port");
     assert_eq!(Server::of(&what, (25, 465)).unwrap().port, 465);
     assert_eq!(Server::of(&what, (0, 0)).unwrap_err().key, "port");
     let local = [("address".to_owned(), text("/run/redis.sock")), ("tls".to_owned(), Value::Boolean(false))];
     what.values.extend(local);
-    assert_eq!(Server::of(&what, (0, 0)).unwrap().at(), "/run/redis.sock");
+    assert_eq!(Server::of(&what, (0, 0)).unwrap().endpoint(), "/run/redis.sock");
 }
 
 #[test]

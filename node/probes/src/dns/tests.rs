@@ -5,7 +5,7 @@
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::*;
-use crate::dialogue::mock::{LIMIT, SHORT, order, seen, text};
+use crate::dialogue::mock::{LIMIT, SHORT, probe_request, seen, text};
 
 const HEAD: usize = 12;
 
@@ -77,10 +77,10 @@ async fn a_name_has_the_addresses_that_it_should() {
 
 #[tokio::test]
 async fn a_refusal_is_reported_by_its_dns_name() {
-    for (code, words) in [(2, "SERVFAIL"), (3, "NXDOMAIN"), (5, "REFUSED"), (9, "error 9")] {
+    for (code, expected) in [(2, "SERVFAIL"), (3, "NXDOMAIN"), (5, "REFUSED"), (9, "error 9")] {
         let server = serve(move |asked| vec![answer(asked, code, &[])]).await;
         let why = seen("dns", server.0, &ask(&[]), LIMIT).await.unwrap_err();
-        assert!(why.starts_with(&format!("the response from {}: {words}", server.0)), "{why}");
+        assert!(why.starts_with(&format!("the response from {}: {expected}", server.0)), "{why}");
     }
     let short = serve(|asked| vec![[&asked[..2], &[0x81, 0x81, 0, 0, 0, 0, 0, 0, 0, 0]].concat()]).await;
     let why = seen("dns", short.0, &ask(&[]), LIMIT).await.unwrap_err();
@@ -123,21 +123,21 @@ async fn only_the_answer_to_the_question_counts() {
 
 #[test]
 fn an_answer_that_is_damaged_anywhere_is_read_without_harm() {
-    let what = order("dns", ([127, 0, 0, 1], 53).into(), &ask(&[]), LIMIT).what;
+    let what = probe_request("dns", ([127, 0, 0, 1], 53).into(), &ask(&[]), LIMIT).what;
     let asked = Question::of(&what).unwrap().packet(7);
     let whole = answer(&asked, 0, &[ALIAS, (1, &[10, 1, 0, 88]), (28, &[1; 16])]);
-    assert_eq!(read(&whole, &asked).unwrap().addresses.len(), 2);
+    assert_eq!(parse_response(&whole, &asked).unwrap().addresses.len(), 2);
     for end in 0..whole.len() {
-        assert_eq!(read(&whole[..end], &asked), None, "{end}");
+        assert_eq!(parse_response(&whole[..end], &asked), None, "{end}");
         let mut cut = whole[..end].to_vec();
         if end > HEAD + asked.len() {
             cut[2] |= 2; // the TC (truncated) flag
-            assert!(read(&cut, &asked).unwrap().cut);
+            assert!(parse_response(&cut, &asked).unwrap().truncated);
         }
         for damage in [1, 0x3F, 0x80, 0xFF] {
             let mut damaged = whole.clone();
             damaged[end] ^= damage;
-            let _whatever_it_says = read(&damaged, &asked);
+            let _whatever_it_says = parse_response(&damaged, &asked);
         }
     }
 }
@@ -145,7 +145,7 @@ fn an_answer_that_is_damaged_anywhere_is_read_without_harm() {
 #[test]
 fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
     let fault = |own: &[(&str, &str)]| {
-        let what = order("dns", ([10, 1, 0, 1], 53).into(), &ask(own), LIMIT).what;
+        let what = probe_request("dns", ([10, 1, 0, 1], 53).into(), &ask(own), LIMIT).what;
         Question::of(&what).map(drop).map_err(|fault| fault.key)
     };
     let long = "a".repeat(64);

@@ -81,12 +81,15 @@ fn given(values: &[(&str, &str)]) -> TypedConfig {
     TypedConfig { name: "http".into(), values: usual.chain(own).collect(), per_server: BTreeMap::new() }
 }
 
-fn order(values: &[(&str, &str)]) -> ProbeRequest {
+fn probe_request(values: &[(&str, &str)]) -> ProbeRequest {
     ProbeRequest { what: given(values), program: None, limit: LIMIT, for_lease: false }
 }
 
 async fn seen(settings: &[(&str, &str)]) -> Result<(), String> {
-    run_probe(order(settings), BlockingSlots::default()).await.map(drop).map_err(|error| error.to_string())
+    run_probe(probe_request(settings), BlockingSlots::default())
+        .await
+        .map(drop)
+        .map_err(|error| error.to_string())
 }
 
 #[tokio::test]
@@ -127,7 +130,7 @@ async fn required_text_is_searched_in_the_whole_response() {
 async fn a_silent_absent_or_non_http_server_is_named() {
     let silent = serve("", None).await;
     let url = format!("http://{}/", silent.at);
-    let short = ProbeRequest { limit: Duration::from_millis(200), ..order(&[("url", &url)]) };
+    let short = ProbeRequest { limit: Duration::from_millis(200), ..probe_request(&[("url", &url)]) };
     let why = run_probe(short, BlockingSlots::default()).await.unwrap_err().to_string();
     assert_eq!(why, format!("the response from {} took longer than 200ms", silent.at));
     let strange = serve("220 mail.example ESMTP\r\n", None).await;
@@ -159,21 +162,21 @@ async fn a_certificate_counts_by_its_authority_and_its_name() {
         )
         .unwrap();
     let server = serve("HTTP/1.1 204 No Content\r\n\r\n", Some(TlsAcceptor::from(Arc::new(config)))).await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("ca.pem");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("ca.pem");
     std::fs::write(&file, authority.pem()).unwrap();
     let (url, ca) = (format!("https://{}/", server.at), file.display().to_string());
 
     assert_eq!(seen(&[("url", &url), ("ca", &ca), ("host", "shop.example")]).await, Ok(()));
     let other = seen(&[("url", &url), ("ca", &ca)]).await.unwrap_err();
     assert!(other.starts_with("TLS with ") && other.contains("not valid for name"), "{other}");
-    let nobody = seen(&[("url", &url), ("ca", "/nowhere.pem")]).await.unwrap_err();
-    assert!(nobody.starts_with("/nowhere.pem cannot be used"), "{nobody}");
+    let missing_ca = seen(&[("url", &url), ("ca", "/nowhere.pem")]).await.unwrap_err();
+    assert!(missing_ca.starts_with("/nowhere.pem cannot be used"), "{missing_ca}");
 }
 
 #[test]
 fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
-    let fault = |settings: &[(&str, &str)]| Target::of(&given(settings)).unwrap_err().key;
+    let fault = |settings: &[(&str, &str)]| Target::from_config(&given(settings)).unwrap_err().key;
     for url in ["", "10.1.0.88", "ftp://10.1.0.88/", "https:///x", "http://me:secret@10.1.0.88/"] {
         assert_eq!(fault(&[("url", url)]), "url", "{url}");
     }
@@ -183,16 +186,19 @@ fn settings_that_cannot_be_used_are_refused_before_anybody_looks() {
     }
     assert_eq!(fault(&[url, ("ca", "/ca.pem")]), "ca");
     assert_eq!(fault(&[url, ("host", "a b")]), "host");
-    let target = Target::of(&given(&[url])).unwrap();
+    let target = Target::from_config(&given(&[url])).unwrap();
     assert_eq!((target.server.as_str(), target.port, target.host.as_str()), ("::1", 8080, "[::1]:8080"));
     assert_eq!(target.host_and_port(), "[::1]:8080");
 }
 
 #[test]
 fn pages_are_summarised_by_title_and_texts_by_first_line() {
-    assert_eq!(words(b"<!DOCTYPE html><html>\n<title>502 Bad <b>Gateway</b></title>"), "502 Bad Gateway");
-    assert_eq!(words(b"<html>\n<body>\n<h1>Down</h1> for now\n"), "Down for now");
-    assert_eq!(words(b"\n{\"state\":\"down\"}"), "{\"state\":\"down\"}");
-    assert_eq!(words("é".repeat(500).as_bytes()).chars().count(), MAX_QUOTED);
-    assert_eq!(words(b""), "");
+    assert_eq!(
+        summarise_body(b"<!DOCTYPE html><html>\n<title>502 Bad <b>Gateway</b></title>"),
+        "502 Bad Gateway"
+    );
+    assert_eq!(summarise_body(b"<html>\n<body>\n<h1>Down</h1> for now\n"), "Down for now");
+    assert_eq!(summarise_body(b"\n{\"state\":\"down\"}"), "{\"state\":\"down\"}");
+    assert_eq!(summarise_body("é".repeat(500).as_bytes()).chars().count(), MAX_QUOTED);
+    assert_eq!(summarise_body(b""), "");
 }

@@ -15,20 +15,20 @@ fn hello(can: u32) -> Vec<u8> {
     packet(0, &[parts.concat(), b"caching_sha2_password\0".to_vec()].concat())
 }
 
-fn refusal(number: u8, code: u16, words: &str) -> Vec<u8> {
-    packet(number, &[&[0xFF][..], &code.to_le_bytes(), words.as_bytes()].concat())
+fn refusal(number: u8, code: u16, message: &str) -> Vec<u8> {
+    packet(number, &[&[0xFF][..], &code.to_le_bytes(), message.as_bytes()].concat())
 }
 
-fn switch(way: &str) -> Vec<u8> {
-    packet(2, &[&[0xFE][..], way.as_bytes(), &[0], NUMBER, &[0]].concat())
+fn switch(plugin: &str) -> Vec<u8> {
+    packet(2, &[&[0xFE][..], plugin.as_bytes(), &[0], NUMBER, &[0]].concat())
 }
 
 const DONE: &[u8] = &[7, 0, 0, 2, 0, 0, 0, 2, 0, 0, 0];
 
 #[tokio::test]
 async fn a_server_that_refuses_us_is_well_and_one_that_is_full_is_not() {
-    let words = "#28000Access denied for user 'tasuki'@'localhost' (using password: NO)";
-    let well = serve(hello(can::USUAL), move |_| refusal(2, 1045, words)).await;
+    let message = "#28000Access denied for user 'tasuki'@'localhost' (using password: NO)";
+    let well = serve(hello(can::USUAL), move |_| refusal(2, 1045, message)).await;
     assert_eq!(seen("mysql", well.at, &[], LIMIT).await, Ok(()));
     let far = serve(refusal(0, 1130, "Host '10.1.0.85' is not allowed to connect"), |_| "").await;
     assert_eq!(seen("mysql", far.at, &[], LIMIT).await, Ok(()));
@@ -77,10 +77,12 @@ async fn a_query_has_to_be_answered_without_an_error() {
 #[tokio::test]
 async fn the_password_is_not_told() {
     let own = [("user", text("watch")), ("password", text("pencil"))];
-    for (way, word) in [(CACHING, "`tls = true`"), (CLEAR, "`tls = true`"), ("dialog", "not supported")] {
-        let server = serve(hello(can::USUAL), move |_| switch(way)).await;
+    for (plugin, expected) in
+        [(CACHING, "`tls = true`"), (CLEAR, "`tls = true`"), ("dialog", "not supported")]
+    {
+        let server = serve(hello(can::USUAL), move |_| switch(plugin)).await;
         let why = seen("mysql", server.at, &own, LIMIT).await.unwrap_err();
-        assert!(why.contains(word) && !why.contains("pencil"), "{why}");
+        assert!(why.contains(expected) && !why.contains("pencil"), "{why}");
     }
     let native = serve(hello(can::USUAL), |asked| match asked[3] {
         1 => switch(NATIVE),

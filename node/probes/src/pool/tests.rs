@@ -19,27 +19,27 @@ const LIMIT: Duration = Duration::from_secs(20);
 #[test]
 #[ignore = "a role, for the tests beside it"]
 fn plays_a_helper() {
-    if std::env::args().any(|word| word.starts_with("helper-of-")) {
+    if std::env::args().any(|arg| arg.starts_with("helper-of-")) {
         let _said_by_itself = crate::run_helper(["few".into()].into_iter());
         process::exit(0);
     }
 }
 
-/// A pool whose helpers have the marker argument `word`.
-fn looks(word: &'static str) -> ProbePool {
+/// A pool whose helpers have the marker argument `marker`.
+fn start_pool(marker: &'static str) -> ProbePool {
     ProbePool::start(move |_| {
         let mut program = Command::new("/proc/self/exe");
-        program.args(["--exact", "pool::tests::plays_a_helper", "--ignored", "--nocapture", word]);
+        program.args(["--exact", "pool::tests::plays_a_helper", "--ignored", "--nocapture", marker]);
         program.stdout(Stdio::null());
         program
     })
     .unwrap()
 }
 
-fn helper(word: &str) -> Option<i32> {
+fn helper(marker: &str) -> Option<i32> {
     let is = |pid: &i32| {
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        line.split(|byte| *byte == 0).any(|part| part == word.as_bytes())
+        line.split(|byte| *byte == 0).any(|part| part == marker.as_bytes())
     };
     tasuki_system::process::all().unwrap().into_iter().map(|stat| stat.id.pid).find(is)
 }
@@ -64,7 +64,7 @@ async fn serve() -> String {
     format!("http://{at}")
 }
 
-fn order(url: String) -> ProbeRequest {
+fn probe_request(url: String) -> ProbeRequest {
     let values = [("url", url), ("status", "200".to_owned())];
     let values = values.map(|(key, text)| (key.to_owned(), Value::String(text)));
     let what = TypedConfig { name: "http".into(), values: values.into(), per_server: BTreeMap::new() };
@@ -73,9 +73,9 @@ fn order(url: String) -> ProbeRequest {
 
 #[tokio::test]
 async fn the_probe_helper_has_few_privileges() {
-    let (looks, server) = (looks("helper-of-rights"), serve().await);
+    let (pool, server) = (start_pool("helper-of-rights"), serve().await);
     assert_eq!(helper("helper-of-rights"), None, "nobody has asked yet");
-    looks.look(order(format!("{server}/well"))).await.unwrap();
+    pool.look(probe_request(format!("{server}/well"))).await.unwrap();
     let status = fs::read_to_string(format!("/proc/{}/status", helper("helper-of-rights").unwrap())).unwrap();
     let value = |key: &str| status.lines().find_map(|line| line.strip_prefix(key)).unwrap().trim().to_owned();
     let echoes_only = 1 << 13; // CAP_NET_RAW
@@ -89,29 +89,30 @@ async fn the_probe_helper_has_few_privileges() {
 /// Covers a helper that exits and one that hangs.
 #[tokio::test]
 async fn a_helper_is_replaced_and_its_probes_are_late() {
-    for (word, signal) in [("helper-of-end", Signal::KILL), ("helper-of-hang", Signal::STOP)] {
-        let (looks, server) = (looks(word), serve().await);
-        looks.look(order(format!("{server}/well"))).await.unwrap();
-        let first = helper(word).unwrap();
-        let (asking, silent) = (looks.clone(), order(format!("{server}/silent")));
+    for (marker, signal) in [("helper-of-end", Signal::KILL), ("helper-of-hang", Signal::STOP)] {
+        let (pool, server) = (start_pool(marker), serve().await);
+        pool.look(probe_request(format!("{server}/well"))).await.unwrap();
+        let first = helper(marker).unwrap();
+        let (asking, silent) = (pool.clone(), probe_request(format!("{server}/silent")));
         // On the pool's thread, as monitors do.
-        let late = looks.thread().spawn(async move { asking.look(silent).await });
+        let late = pool.thread().spawn(async move { asking.look(silent).await });
         sleep(Duration::from_millis(100)).await;
         kill_process(Pid::from_raw(first).unwrap(), signal).unwrap();
         let answer = timeout(LIMIT / 2, late).await.unwrap().unwrap();
-        assert!(matches!(answer, Err(ProbeError::Late(_))), "{word}: {answer:?}");
-        looks.look(order(format!("{server}/well"))).await.unwrap();
-        assert_ne!(helper(word), Some(first), "{word}");
+        assert!(matches!(answer, Err(ProbeError::Late(_))), "{marker}: {answer:?}");
+        pool.look(probe_request(format!("{server}/well"))).await.unwrap();
+        assert_ne!(helper(marker), Some(first), "{marker}");
     }
 }
 
 /// As on an overloaded or paused machine.
 #[tokio::test]
 async fn time_that_a_helper_does_not_get_is_no_finding() {
-    let (looks, listener) = (looks("helper-of-patience"), TcpListener::bind("127.0.0.1:0").await.unwrap());
-    let order = order(format!("http://{}/", listener.local_addr().unwrap()));
+    let (pool, listener) =
+        (start_pool("helper-of-patience"), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let request = probe_request(format!("http://{}/", listener.local_addr().unwrap()));
     let limit = Duration::from_secs(1);
-    let look = tokio::spawn(async move { looks.look(ProbeRequest { limit, ..order }).await });
+    let probe = tokio::spawn(async move { pool.look(ProbeRequest { limit, ..request }).await });
     let (mut stream, _) = listener.accept().await.unwrap();
     let helper = Pid::from_raw(helper("helper-of-patience").unwrap()).unwrap();
     kill_process(helper, Signal::STOP).unwrap();
@@ -120,18 +121,18 @@ async fn time_that_a_helper_does_not_get_is_no_finding() {
     // Reply after the helper has resumed, so that its first read finds nothing.
     sleep(limit / 10).await;
     stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
-    assert!(look.await.unwrap().is_ok());
+    assert!(probe.await.unwrap().is_ok());
 }
 
 #[tokio::test]
 async fn an_abandoned_probe_ends() {
-    let (looks, listener) = (looks("helper-of-nobody"), TcpListener::bind("127.0.0.1:0").await.unwrap());
-    let order = order(format!("http://{}/", listener.local_addr().unwrap()));
-    let asking = looks.clone(); // keeps the helper alive
-    let look = tokio::spawn(async move { asking.look(order).await });
+    let (pool, listener) = (start_pool("helper-of-nobody"), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let request = probe_request(format!("http://{}/", listener.local_addr().unwrap()));
+    let asking = pool.clone(); // keeps the helper alive
+    let probe = tokio::spawn(async move { asking.look(request).await });
     let (mut stream, _) = listener.accept().await.unwrap();
     let began = Instant::now();
-    look.abort();
+    probe.abort();
     let mut rest = Vec::new();
     let _closed_or_reset = timeout(LIMIT, stream.read_to_end(&mut rest)).await.unwrap();
     assert!(began.elapsed() < LIMIT / 4, "it was ended, and did not run out");

@@ -18,29 +18,33 @@ const MOST_ROUNDS: u32 = 1 << 20;
 
 pub(super) struct Client {
     /// `client-first-message-bare`: an empty user name (the server has it already) and our nonce.
-    first: String,
+    first_bare: String,
 }
 
 impl Client {
     pub(super) fn new() -> Result<Self, String> {
         let mut number = [0; 18];
         SystemRandom::new().fill(&mut number).map_err(|_| "cannot generate random numbers")?;
-        Ok(Self { first: format!("n=,r={}", BASE64.encode(number)) })
+        Ok(Self { first_bare: format!("n=,r={}", BASE64.encode(number)) })
     }
 
-    pub(super) fn first(&self) -> String {
-        format!("n,,{}", self.first)
+    pub(super) fn first_message(&self) -> String {
+        format!("n,,{}", self.first_bare)
     }
 
     /// Returns the client's final message, and the server's expected one.
-    pub(super) async fn answer(self, asked: String, password: Vec<u8>) -> Result<(String, String), String> {
+    pub(super) async fn final_message(
+        self,
+        asked: String,
+        password: Vec<u8>,
+    ) -> Result<(String, String), String> {
         // Key derivation is slow by design.
-        let answered = spawn_blocking(move || answer(&self.first, &asked, &password));
+        let answered = spawn_blocking(move || compute_final_message(&self.first_bare, &asked, &password));
         answered.await.map_err(|error| error.to_string())?
     }
 }
 
-fn answer(first: &str, asked: &str, password: &[u8]) -> Result<(String, String), String> {
+fn compute_final_message(first: &str, asked: &str, password: &[u8]) -> Result<(String, String), String> {
     let strange = || "invalid SCRAM challenge".to_owned();
     let field = |name: &str| asked.split(',').find_map(|field| field.strip_prefix(name)).ok_or_else(strange);
     let (number, rounds) = (field("r=")?, field("i=")?.parse().ok().and_then(NonZeroU32::new));
@@ -76,7 +80,7 @@ mod tests {
     #[test]
     fn it_counts_as_the_standard_does() {
         let asked = format!("r={NUMBER},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096");
-        let (answer, expected) = answer(FIRST, &asked, b"pencil").unwrap();
+        let (answer, expected) = compute_final_message(FIRST, &asked, b"pencil").unwrap();
         assert_eq!(answer, format!("c=biws,r={NUMBER},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="));
         assert_eq!(expected, "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
     }
@@ -93,7 +97,7 @@ mod tests {
             format!("r=rOprNGfwEbeRWgbNEkqO,{salt},i=4096"),
         ];
         for asked in wrong {
-            assert!(answer(FIRST, &asked, b"pencil").is_err(), "{asked}");
+            assert!(compute_final_message(FIRST, &asked, b"pencil").is_err(), "{asked}");
         }
     }
 }

@@ -6,32 +6,33 @@ use tasuki_core::config::Value;
 use super::*;
 use crate::dialogue::mock::{self, LIMIT, seen, serve, text};
 
-fn refusal(severity: &str, code: &str, words: &str) -> Vec<u8> {
-    message(b'E', format!("S{severity}\0V{severity}\0C{code}\0M{words}\0\0").as_bytes())
+fn refusal(severity: &str, code: &str, error_text: &str) -> Vec<u8> {
+    message(b'E', format!("S{severity}\0V{severity}\0C{code}\0M{error_text}\0\0").as_bytes())
 }
 
-fn ways(way: u32, more: &[u8]) -> Vec<u8> {
-    message(b'R', &[&way.to_be_bytes()[..], more].concat())
+fn auth_request(method: u32, more: &[u8]) -> Vec<u8> {
+    message(b'R', &[&method.to_be_bytes()[..], more].concat())
 }
 
 fn ready() -> Vec<u8> {
-    [ways(0, b""), message(b'S', b"server_version\x0015\0"), message(b'Z', b"I")].concat()
+    [auth_request(0, b""), message(b'S', b"server_version\x0015\0"), message(b'Z', b"I")].concat()
 }
 
 #[tokio::test]
 async fn a_server_that_asks_who_we_are_is_well_and_one_that_starts_is_not() {
-    for well in [ways(10, b"SCRAM-SHA-256\0\0"), refusal("FATAL", "28000", "role \"tasuki\" does not exist")]
+    for well in
+        [auth_request(10, b"SCRAM-SHA-256\0\0"), refusal("FATAL", "28000", "role \"tasuki\" does not exist")]
     {
         let server = serve("", move |_| well.clone()).await;
         assert_eq!(seen("postgresql", server.at, &[], LIMIT).await, Ok(()));
-        server.was_told(b"\0\0\0\x2D\0\x03\0\0user\0tasuki\0application_name\0tasuki\0\0").await;
+        server.expect_received(b"\0\0\0\x2D\0\x03\0\0user\0tasuki\0application_name\0tasuki\0\0").await;
     }
-    for (code, words) in
+    for (code, error_text) in
         [("57P03", "the database system is starting up"), ("53300", "sorry, too many clients")]
     {
-        let server = serve("", move |_| refusal("FATAL", code, words)).await;
+        let server = serve("", move |_| refusal("FATAL", code, error_text)).await;
         let why = seen("postgresql", server.at, &[], LIMIT).await.unwrap_err();
-        assert_eq!(why, format!("the login at {}: \"FATAL: {words}\"", server.at));
+        assert_eq!(why, format!("the login at {}: \"FATAL: {error_text}\"", server.at));
     }
 }
 
@@ -66,13 +67,13 @@ async fn a_query_has_to_be_answered_without_an_error() {
 #[tokio::test]
 async fn the_password_is_not_told() {
     let own = [("user", text("watch")), ("password", text("pencil"))];
-    for (way, word) in [(3, "`tls = true`"), (5, "MD5"), (7, "not supported")] {
-        let server = serve("", move |_| ways(way, &[0; 4])).await;
+    for (method, expected) in [(3, "`tls = true`"), (5, "MD5"), (7, "not supported")] {
+        let server = serve("", move |_| auth_request(method, &[0; 4])).await;
         let why = seen("postgresql", server.at, &own, LIMIT).await.unwrap_err();
-        assert!(why.contains(word) && !why.contains("pencil"), "{why}");
-        server.was_told(b"\0\0\0\x2C\0\x03\0\0user\0watch\0application_name\0tasuki\0\0").await;
+        assert!(why.contains(expected) && !why.contains("pencil"), "{why}");
+        server.expect_received(b"\0\0\0\x2C\0\x03\0\0user\0watch\0application_name\0tasuki\0\0").await;
     }
-    let server = serve("", |_| ways(3, b"")).await;
+    let server = serve("", |_| auth_request(3, b"")).await;
     let why = seen("postgresql", server.at, &own[..1], LIMIT).await.unwrap_err();
     assert!(why.ends_with("there is no `password_file`"), "{why}");
 }
@@ -83,7 +84,7 @@ async fn tls_is_asked_for_first_and_not_done_without() {
     let without = serve("", |_| "N").await;
     let why = seen("postgresql", without.at, &tls, LIMIT).await.unwrap_err();
     assert_eq!(why, format!("the TLS request to {}: the server does not support TLS", without.at));
-    without.was_told(b"\0\0\0\x08\x04\xD2\x16\x2F").await;
+    without.expect_received(b"\0\0\0\x08\x04\xD2\x16\x2F").await;
     // Data before the TLS handshake is unauthenticated.
     let mixed = serve("", |_| "SZ").await;
     let why = seen("postgresql", mixed.at, &tls, LIMIT).await.unwrap_err();

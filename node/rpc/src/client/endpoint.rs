@@ -42,40 +42,48 @@ impl NodeEndpoint {
     /// # Errors
     /// When the node is unreachable, or the certificate cannot be used.
     pub async fn connect(&self) -> Result<Client, AppError> {
-        Ok(Client { channel: self.dial(Some(ANSWER_WITHIN)).await?, place: Some(self.clone()), asides: None })
+        Ok(Client {
+            channel: self.dial(Some(ANSWER_WITHIN)).await?,
+            endpoint: Some(self.clone()),
+            response_flags: None,
+        })
     }
 
     /// Connects without a request timeout, for streams and long calls.
-    pub(super) async fn for_long(&self) -> Result<Channel, AppError> {
+    pub(super) async fn connect_without_timeout(&self) -> Result<Channel, AppError> {
         self.dial(None).await
     }
 
     async fn dial(&self, timeout: Option<Duration>) -> Result<Channel, AppError> {
         let Some(address) = &self.address else {
-            let own = local(&self.data.join("tasuki.sock"), timeout).await;
+            let own = connect_local(&self.data.join("tasuki.sock"), timeout).await;
             let denied = matches!(own, Err(AppError::PermissionDenied { .. }));
             let for_users = Path::new(FOR_USERS);
-            return if denied && lets_in(for_users).await { local(for_users, timeout).await } else { own };
+            return if denied && admits_user(for_users).await {
+                connect_local(for_users, timeout).await
+            } else {
+                own
+            };
         };
         let Some(identity) = &self.identity else {
             return Err(AppError::Unauthenticated(
                 "a call to another server needs a client certificate".to_owned(),
             ));
         };
-        remote(resolve(address).await?, identity, timeout).await
+        connect_remote(resolve(address).await?, identity, timeout).await
     }
 }
 
 /// Whether the socket accepts this user: the node sends the first byte only to users that it admits.
-async fn lets_in(socket: &Path) -> bool {
-    let spoken_to = async { UnixStream::connect(socket).await?.read_u8().await };
-    matches!(tokio::time::timeout(CONNECT_WITHIN, spoken_to).await, Ok(Ok(_)))
+async fn admits_user(socket: &Path) -> bool {
+    let first_byte = async { UnixStream::connect(socket).await?.read_u8().await };
+    matches!(tokio::time::timeout(CONNECT_WITHIN, first_byte).await, Ok(Ok(_)))
 }
 
-async fn local(socket: &Path, timeout: Option<Duration>) -> Result<Channel, AppError> {
+async fn connect_local(socket: &Path, timeout: Option<Duration>) -> Result<Channel, AppError> {
     // Try a plain connection first, because the transport's error would hide the cause.
     if let Err(error) = UnixStream::connect(socket).await {
-        return Err(not_local(socket, &error));
+        return Err(local_connect_error(socket, &error));
     }
     let endpoint = with_timeout(Endpoint::from_static("http://localhost"), timeout);
     let path = socket.to_owned();
@@ -88,8 +96,8 @@ async fn local(socket: &Path, timeout: Option<Duration>) -> Result<Channel, AppE
         .map_err(|error| AppError::Unreachable(format!("{}: {}", socket.display(), chain(&error))))
 }
 
-fn not_local(socket: &Path, error: &io::Error) -> AppError {
-    let place = socket.display();
+fn local_connect_error(socket: &Path, error: &io::Error) -> AppError {
+    let path = socket.display();
     match error.kind() {
         io::ErrorKind::PermissionDenied => AppError::PermissionDenied {
             who: nix::unistd::User::from_uid(nix::unistd::getuid())
@@ -100,16 +108,16 @@ fn not_local(socket: &Path, error: &io::Error) -> AppError {
             needs: Role::Admin,
         },
         io::ErrorKind::NotFound => {
-            AppError::Unreachable(format!("no node runs with this data directory: there is no {place}"))
+            AppError::Unreachable(format!("no node runs with this data directory: there is no {path}"))
         }
         io::ErrorKind::ConnectionRefused => {
-            AppError::Unreachable(format!("no node answers at {place}: it has exited"))
+            AppError::Unreachable(format!("no node answers at {path}: it has exited"))
         }
-        _ => AppError::Unreachable(format!("{place}: {error}")),
+        _ => AppError::Unreachable(format!("{path}: {error}")),
     }
 }
 
-async fn remote(
+async fn connect_remote(
     address: SocketAddr,
     identity: &Path,
     timeout: Option<Duration>,
@@ -153,9 +161,9 @@ fn with_timeout(endpoint: Endpoint, timeout: Option<Duration>) -> Endpoint {
 ///
 /// # Errors
 /// When there is none.
-pub fn certificate_in(folder: &Path) -> Result<PathBuf, AppError> {
-    let mut pairs: Vec<PathBuf> = fs::read_dir(folder)
-        .map_err(|error| AppError::File(format!("{}: {error}", folder.display())))?
+pub fn certificate_in(dir: &Path) -> Result<PathBuf, AppError> {
+    let mut pairs: Vec<PathBuf> = fs::read_dir(dir)
+        .map_err(|error| AppError::File(format!("{}: {error}", dir.display())))?
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| path.extension().is_some_and(|e| e == "pem") && path.with_extension("key").exists())
         .filter(|path| path.file_stem().is_some_and(|stem| stem != "ca" && stem != "server"))
@@ -243,6 +251,6 @@ mod tests {
                 (tonic::service::Routes::default(), tokio_util::sync::CancellationToken::new());
             tasuki_net::listen::serve_tcp(vec![listener], identity, routes, forever).await
         });
-        remote(address, &client, None).await.unwrap();
+        connect_remote(address, &client, None).await.unwrap();
     }
 }

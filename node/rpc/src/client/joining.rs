@@ -58,15 +58,15 @@ impl JoinAttempt<'_> {
         mut waits: impl FnMut(&AppError),
     ) -> Result<Admission, AppError> {
         let (began, until) = (wall_now(), Instant::now() + BUSY_FOR);
-        let patience = FIND_WITHIN / u32::try_from(members.len().max(1)).unwrap_or(u32::MAX);
+        let connect_timeout = FIND_WITHIN / u32::try_from(members.len().max(1)).unwrap_or(u32::MAX);
         let mut busy = None;
         loop {
-            let mut nobody = Vec::new();
+            let mut connect_errors = Vec::new();
             for member in members {
-                match self.ask_one(member, patience, began).await {
+                match self.join_via(member, connect_timeout, began).await {
                     Ok(admission) => return Ok(admission),
                     Err(JoinFailure::Refused(error)) => return Err(error),
-                    Err(JoinFailure::Nobody(error)) => nobody.push(error),
+                    Err(JoinFailure::Nobody(error)) => connect_errors.push(error),
                     Err(JoinFailure::Busy(error)) => {
                         if busy.is_none() {
                             waits(&error);
@@ -75,32 +75,32 @@ impl JoinAttempt<'_> {
                     }
                 }
             }
-            let Some(error) = &busy else { return Err(together(nobody)) };
+            let Some(error) = &busy else { return Err(combine_errors(connect_errors)) };
             if Instant::now() >= until {
-                return Err(self.not_yet(error));
+                return Err(self.timeout_error(error));
             }
             sleep(AGAIN).await;
         }
     }
 
     /// Verifies the member's certificate authority before it sends the token.
-    async fn ask_one(
+    async fn join_via(
         &self,
         member: &str,
-        patience: Duration,
+        connect_timeout: Duration,
         began: WallTime,
     ) -> Result<Admission, JoinFailure> {
         let address = resolve(member).await.map_err(JoinFailure::Nobody)?;
-        let found = verify_authority(address, self.token, patience).await;
+        let found = verify_authority(address, self.token, connect_timeout).await;
         let authority: Authority = found.map_err(|error| JoinFailure::Nobody(error.into()))?;
         let unreachable = |why: String| AppError::Unreachable(format!("no answer from {address}: {why}"));
         let endpoint = Endpoint::from_shared(format!("https://{address}"))
             .map_err(|error| JoinFailure::Refused(AppError::Failed(chain(&error))))?;
-        let way = authority.way(endpoint.connect_timeout(patience).timeout(ANSWER_WITHIN));
+        let tls_endpoint = authority.way(endpoint.connect_timeout(connect_timeout).timeout(ANSWER_WITHIN));
         let channel =
-            way.map_err(|error| JoinFailure::Refused(error.into()))?.connect().await.map_err(|error| {
-                JoinFailure::Busy(unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error))))
-            })?;
+            tls_endpoint.map_err(|error| JoinFailure::Refused(error.into()))?.connect().await.map_err(
+                |error| JoinFailure::Busy(unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error)))),
+            )?;
         let asked = JoinRequest {
             token_id: self.token.id.clone(),
             secret: self.token.secret().to_owned(),
@@ -116,7 +116,7 @@ impl JoinAttempt<'_> {
         })
     }
 
-    fn not_yet(&self, error: &AppError) -> AppError {
+    fn timeout_error(&self, error: &AppError) -> AppError {
         AppError::Coded {
             code: error.code().to_owned(),
             message: format!("{} was not admitted within {} s: {error}", self.server, BUSY_FOR.as_secs()),
@@ -128,17 +128,17 @@ impl JoinAttempt<'_> {
 }
 
 /// Combines the errors of several addresses.
-fn together(mut errors: Vec<AppError>) -> AppError {
+fn combine_errors(mut errors: Vec<AppError>) -> AppError {
     if errors.len() == 1 {
         return errors.remove(0);
     }
     let Some(first) = errors.first() else {
         return AppError::Invalid("no address of a member was given".to_owned());
     };
-    let said: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    let messages: Vec<String> = errors.iter().map(ToString::to_string).collect();
     AppError::Coded {
         code: first.code().to_owned(),
-        message: said.join("; "),
+        message: messages.join("; "),
         remedy: first.remedy().to_owned(),
         exit: first.exit(),
     }

@@ -36,9 +36,9 @@ use crate::server::{
 pub struct Client {
     channel: Channel,
     /// Where streams open their own connection, because `channel` has a request timeout.
-    place: Option<NodeEndpoint>,
+    endpoint: Option<NodeEndpoint>,
     /// If set, stale responses are accepted, and response flags are recorded here.
-    asides: Option<Arc<ResponseFlags>>,
+    response_flags: Option<Arc<ResponseFlags>>,
 }
 
 /// Flags that the node sets in response metadata.
@@ -69,7 +69,7 @@ impl Client {
     /// Uses an existing connection.
     #[must_use]
     pub fn over(channel: Channel) -> Self {
-        Self { channel, place: None, asides: None }
+        Self { channel, endpoint: None, response_flags: None }
     }
 
     /// Reconnects to the same node without a request timeout.
@@ -77,34 +77,34 @@ impl Client {
     /// # Errors
     /// When the node is unreachable.
     pub async fn patient(self) -> Result<Self, AppError> {
-        let Some(place) = &self.place else { return Ok(self) };
-        Ok(Self { channel: place.for_long().await?, ..self })
+        let Some(endpoint) = &self.endpoint else { return Ok(self) };
+        Ok(Self { channel: endpoint.connect_without_timeout().await?, ..self })
     }
 
     /// Accepts responses that no quorum confirms, and records response flags in `noted`.
     #[must_use]
     pub fn taking_old(self, noted: Arc<ResponseFlags>) -> Self {
-        Self { asides: Some(noted), ..self }
+        Self { response_flags: Some(noted), ..self }
     }
 
     /// Makes a unary call, and converts the response to a domain type.
     pub(crate) async fn ask<Q: Call, A: OnWire<Q::Answer>>(&self, request: Q) -> Result<A, AppError> {
-        A::from_wire(self.call(Request::new(request)).await?).map_err(unreadable)
+        A::from_wire(self.call(Request::new(request)).await?).map_err(malformed_response)
     }
 
     /// Like [`Client::ask`], for a server that forwards a request on behalf of its caller.
-    pub(crate) async fn ask_for<Q: Call, A: OnWire<Q::Answer>>(
+    pub(crate) async fn ask_on_behalf<Q: Call, A: OnWire<Q::Answer>>(
         &self,
         request: Q,
         by: &Caller,
     ) -> Result<A, AppError> {
-        A::from_wire(self.call(on_behalf(Request::new(request), by)).await?).map_err(unreadable)
+        A::from_wire(self.call(on_behalf(Request::new(request), by)).await?).map_err(malformed_response)
     }
 
     /// Makes a unary call with wire types.
     pub(crate) async fn call<Q: Call>(&self, request: Request<Q>) -> Result<Q::Answer, Status> {
         let answer = self.exchange(Q::PATH, request.map(|request| request.encode_to_vec())).await?;
-        decoded(answer)
+        decode_response(answer)
     }
 
     fn exchange(
@@ -112,7 +112,7 @@ impl Client {
         path: &'static str,
         mut request: Request<Vec<u8>>,
     ) -> BoxFuture<'static, Result<Bytes, Status>> {
-        let (mut grpc, asides) = (Grpc::new(self.channel.clone()), self.asides.clone());
+        let (mut grpc, asides) = (Grpc::new(self.channel.clone()), self.response_flags.clone());
         if asides.is_some() {
             request.metadata_mut().insert(TAKES_OLD, MetadataValue::from_static("1"));
         }
@@ -140,33 +140,36 @@ impl Client {
         &self,
         request: Q,
     ) -> Result<ResponseStream<A>, AppError> {
-        self.follow_as(Request::new(request)).await
+        self.follow_request(Request::new(request)).await
     }
 
     /// Like [`Client::follow`], for a server that forwards a request on behalf of its caller.
-    pub(crate) async fn follow_for<Q: Watch, A: OnWire<Q::Answer>>(
+    pub(crate) async fn follow_on_behalf<Q: Watch, A: OnWire<Q::Answer>>(
         &self,
         request: Q,
         by: &Caller,
     ) -> Result<ResponseStream<A>, AppError> {
-        self.follow_as(on_behalf(Request::new(request), by)).await
+        self.follow_request(on_behalf(Request::new(request), by)).await
     }
 
-    async fn follow_as<Q: Watch, A: OnWire<Q::Answer>>(
+    async fn follow_request<Q: Watch, A: OnWire<Q::Answer>>(
         &self,
         request: Request<Q>,
     ) -> Result<ResponseStream<A>, AppError> {
-        let answers = self.open(Q::PATH, request.map(|request| request.encode_to_vec())).await?;
-        Ok(ResponseStream { answers, read: |answer| A::from_wire(decoded(answer)?).map_err(unreadable) })
+        let answers = self.open_stream(Q::PATH, request.map(|request| request.encode_to_vec())).await?;
+        Ok(ResponseStream {
+            responses: answers,
+            decode: |answer| A::from_wire(decode_response(answer)?).map_err(malformed_response),
+        })
     }
 
-    async fn open(
+    async fn open_stream(
         &self,
         path: &'static str,
         request: Request<Vec<u8>>,
     ) -> Result<Streaming<Bytes>, AppError> {
-        let channel = match &self.place {
-            Some(place) => place.for_long().await?,
+        let channel = match &self.endpoint {
+            Some(endpoint) => endpoint.connect_without_timeout().await?,
             None => self.channel.clone(),
         };
         let mut grpc = Grpc::new(channel);
@@ -175,20 +178,20 @@ impl Client {
     }
 }
 
-fn decoded<M: prost::Message + Default>(answer: Bytes) -> Result<M, Status> {
+fn decode_response<M: prost::Message + Default>(answer: Bytes) -> Result<M, Status> {
     M::decode(answer).map_err(|error| Status::internal(error.to_string()))
 }
 
 /// The error for a response that this version cannot decode.
 #[expect(clippy::needless_pass_by_value, reason = "made for map_err")]
-fn unreadable(error: Malformed) -> AppError {
+fn malformed_response(error: Malformed) -> AppError {
     AppError::Failed(format!("the node's answer cannot be read ({error}): it may run another version"))
 }
 
 /// A stream of responses.
 pub struct ResponseStream<A> {
-    answers: Streaming<Bytes>,
-    read: fn(Bytes) -> Result<A, AppError>,
+    responses: Streaming<Bytes>,
+    decode: fn(Bytes) -> Result<A, AppError>,
 }
 
 impl<A> ResponseStream<A> {
@@ -206,7 +209,7 @@ impl<A> ResponseStream<A> {
     /// # Errors
     /// When the node reports an error or becomes unreachable.
     pub async fn more(&mut self) -> Result<Option<A>, AppError> {
-        self.answers.message().await?.map(self.read).transpose()
+        self.responses.message().await?.map(self.decode).transpose()
     }
 
     /// Converts to a [`Stream`] that ends after the first error.

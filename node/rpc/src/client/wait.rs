@@ -96,7 +96,7 @@ impl Goal {
 }
 
 impl NodeEndpoint {
-    /// Waits until a group has reached its goal; `say` receives progress messages.
+    /// Waits until a group has reached its goal; `report` receives progress messages.
     ///
     /// # Errors
     /// When the goal can no longer be reached, or the node stays unreachable.
@@ -104,13 +104,13 @@ impl NodeEndpoint {
         &self,
         group: &GroupName,
         goal: &Goal,
-        say: &mut (dyn FnMut(&str) + Send),
+        report: &mut (dyn FnMut(&str) + Send),
     ) -> Result<GroupStatus, AppError> {
         let mut last_answer = Instant::now();
         loop {
-            match self.follow(group, goal, say, &mut last_answer).await {
+            match self.follow(group, goal, report, &mut last_answer).await {
                 Err(error) if error.exit() == Exit::Unreachable && last_answer.elapsed() < NODE_GONE => {
-                    say("the node does not answer; trying again");
+                    report("the node does not answer; trying again");
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 done => return done,
@@ -123,7 +123,7 @@ impl NodeEndpoint {
         &self,
         group: &GroupName,
         goal: &Goal,
-        say: &mut (dyn FnMut(&str) + Send),
+        report: &mut (dyn FnMut(&str) + Send),
         last_answer: &mut Instant,
     ) -> Result<GroupStatus, AppError> {
         let client = self.connect().await?;
@@ -135,7 +135,7 @@ impl NodeEndpoint {
             match goal.progress(&status) {
                 Progress::Reached => return Ok(status),
                 Progress::Failed(why) => return Err(AppError::Failed(why)),
-                Progress::Underway => say(&describe(&status)),
+                Progress::Underway => report(&describe(&status)),
             }
             // Check again after a change, or after the polling interval.
             if let Ok(Err(gone)) = timeout(POLL_INTERVAL, changes.next()).await {

@@ -18,7 +18,7 @@ calls! {
 }
 
 /// Streams a backup in chunks.
-pub(super) fn serve_pieces(served: &mut HandlerTable) {
+pub(super) fn serve_chunks(served: &mut HandlerTable) {
     served.follow("registry_backup", |app, by, MakeBackupRequest {}| {
         let backup = app.registry_backup(&by)?;
         let pieces: Vec<Vec<u8>> = backup.chunks(PIECE).map(<[u8]>::to_vec).collect();

@@ -64,7 +64,7 @@ impl Authenticator {
     }
 
     /// Whether this user is an administrator here.
-    fn is_own(&self, uid: u32) -> bool {
+    fn is_admin_uid(&self, uid: u32) -> bool {
         uid == 0 || uid == self.own_uid
     }
 
@@ -74,7 +74,7 @@ impl Authenticator {
             tasuki_identity::Caller::Operator { name, role } => {
                 Caller { name: self.disambiguate_name(name), role: role.into() }
             }
-            tasuki_identity::Caller::Local { uid, user } if self.is_own(uid) => {
+            tasuki_identity::Caller::Local { uid, user } if self.is_admin_uid(uid) => {
                 Caller { name: user, role: Role::Admin }
             }
             tasuki_identity::Caller::Local { uid, user } => match self.local_roles.of(uid) {

@@ -72,12 +72,12 @@ macro_rules! calls {
 
 /// Converts a request field.
 pub(super) fn asked<T: OnWire<M>, M>(field: M) -> Result<T, AppError> {
-    T::from_wire(field).map_err(not_understood)
+    T::from_wire(field).map_err(malformed_request)
 }
 
 /// The error for a malformed request.
 #[expect(clippy::needless_pass_by_value, reason = "made for map_err")]
-pub(super) fn not_understood(error: Malformed) -> AppError {
+pub(super) fn malformed_request(error: Malformed) -> AppError {
     AppError::Invalid(error.to_string())
 }
 
@@ -124,7 +124,7 @@ impl HandlerTable {
         F: Future<Output = Result<A, AppError>> + Send + 'static,
     {
         let one = move |app, (by, _, request): IncomingCall| -> Answer {
-            let acting = by.map_err(Status::from).and_then(|by| Ok(act(app, by, read(request)?)));
+            let acting = by.map_err(Status::from).and_then(|by| Ok(act(app, by, decode_request(request)?)));
             Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
         };
         self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
@@ -140,7 +140,8 @@ impl HandlerTable {
         A: OnWire<Q::Answer> + 'static,
     {
         let one = move |app, (by, Peer { key, .. }, request): IncomingCall| -> Answer {
-            let answer = by.map_err(Status::from).and_then(|by| Ok(act(app, &by, key, read(request)?)?));
+            let answer =
+                by.map_err(Status::from).and_then(|by| Ok(act(app, &by, key, decode_request(request)?)?));
             Box::pin(ready(answer.map(|answer| answer.into_wire().encode_to_vec())))
         };
         self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
@@ -157,7 +158,8 @@ impl HandlerTable {
         F: Future<Output = Result<A, AppError>> + Send + 'static,
     {
         let one = move |app, (by, Peer { pid, .. }, request): IncomingCall| -> Answer {
-            let acting = by.map_err(Status::from).and_then(|by| Ok(act(app, by, pid, read(request)?)));
+            let acting =
+                by.map_err(Status::from).and_then(|by| Ok(act(app, by, pid, decode_request(request)?)));
             Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
         };
         self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
@@ -171,7 +173,7 @@ impl HandlerTable {
         F: Future<Output = Result<A, AppError>> + Send + 'static,
     {
         let open = move |app, (_, _, request): IncomingCall| -> Answer {
-            let acting = read(request).map(|request| act(app, request));
+            let acting = decode_request(request).map(|request| act(app, request));
             Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
         };
         self.methods.insert(Q::PATH, (name, Method::Open(Arc::new(open))));
@@ -187,7 +189,7 @@ impl HandlerTable {
         A: OnWire<Q::Answer> + 'static,
     {
         let many = move |app, (by, _, request): IncomingCall| -> Result<Answers, Status> {
-            let answers = act(app, by?, read(request)?)?;
+            let answers = act(app, by?, decode_request(request)?)?;
             Ok(answers.map(|answer| Ok(answer.into_wire().encode_to_vec())).boxed())
         };
         self.methods.insert(Q::PATH, (name, Method::Many(Arc::new(many))));
@@ -205,7 +207,7 @@ impl HandlerTable {
     {
         let many = move |app, (by, Peer { key, .. }, request): IncomingCall| -> Result<Answers, Status> {
             // Only the local socket asks for no certificate.
-            let answers = act(app, by?, key.is_none(), read(request)?)?;
+            let answers = act(app, by?, key.is_none(), decode_request(request)?)?;
             let sent = |answer: Result<A, AppError>| Ok(answer?.into_wire().encode_to_vec());
             Ok(answers.map(sent).boxed())
         };
@@ -227,7 +229,7 @@ impl HandlerTable {
 
     /// Builds the tower service.
     pub(super) fn into_service(self, app: App, lineage: Lineage) -> ApiService {
-        ApiService { app, gate: Authenticator::new(lineage), methods: Arc::new(self.methods) }
+        ApiService { app, authenticator: Authenticator::new(lineage), methods: Arc::new(self.methods) }
     }
 }
 
@@ -238,12 +240,12 @@ pub const MAY_BE_OLD: &str = "tasuki-may-be-old";
 /// A response header: the caller should renew its certificate now.
 pub const RENEW: &str = "tasuki-renew";
 
-fn has<T>(request: &Request<T>, header: &str) -> bool {
+fn has_header<T>(request: &Request<T>, header: &str) -> bool {
     request.metadata().contains_key(header)
 }
 
 /// Whether the caller's certificate is due for renewal.
-fn renew<T>(head: &Request<T>, app: &App) -> bool {
+fn is_renewal_due<T>(head: &Request<T>, app: &App) -> bool {
     key_of(head.extensions()).is_some_and(|key| app.applied().wants_renewal(&key, wall_now()))
 }
 
@@ -264,7 +266,7 @@ async fn until_refused(gate: Authenticator, head: Arc<Request<()>>, path: String
 }
 
 /// Forwards a stream until it ends or `refused` resolves.
-fn unless(answers: Answers, refused: BoxFuture<'static, Status>) -> Answers {
+fn forward_until_refused(answers: Answers, refused: BoxFuture<'static, Status>) -> Answers {
     let next = |going: Option<(Answers, BoxFuture<'static, Status>)>| async move {
         let (mut answers, mut refused) = going?;
         tokio::select! {
@@ -279,7 +281,7 @@ fn unless(answers: Answers, refused: BoxFuture<'static, Status>) -> Answers {
 pub(super) const MAX_UNAUTHENTICATED_MESSAGE: usize = 16 << 10;
 
 /// Decodes a request, with the status that tonic would return.
-fn read<Q: prost::Message + Default>(request: Bytes) -> Result<Q, Status> {
+fn decode_request<Q: prost::Message + Default>(request: Bytes) -> Result<Q, Status> {
     Q::decode(request).map_err(|error| Status::internal(error.to_string()))
 }
 
@@ -287,13 +289,13 @@ fn read<Q: prost::Message + Default>(request: Bytes) -> Result<Q, Status> {
 #[derive(Clone)]
 pub(super) struct ApiService {
     app: App,
-    gate: Authenticator,
+    authenticator: Authenticator,
     methods: Arc<Methods>,
 }
 
 impl ApiService {
     async fn serve(self, request: http::Request<Body>) -> http::Response<Body> {
-        let Self { app, gate, methods } = self;
+        let Self { app, authenticator: gate, methods } = self;
         let Some((_, method)) = methods.get(request.uri().path()).cloned() else {
             return Status::unimplemented("").into_http();
         };
@@ -316,8 +318,8 @@ impl ApiService {
         match method {
             Method::One(act) | Method::Open(act) => {
                 let one = service_fn(move |request| {
-                    let takes_old = has(&request, TAKES_OLD);
-                    let renew = renew(&head, &app);
+                    let takes_old = has_header(&request, TAKES_OLD);
+                    let renew = is_renewal_due(&head, &app);
                     let answer = act(app.clone(), asked(request));
                     async move {
                         let (answer, old) = answered(takes_old, answer).await;
@@ -338,7 +340,10 @@ impl ApiService {
                 let many = service_fn(move |request| {
                     let answers = act(app.clone(), asked(request));
                     let refused = until_refused(gate.clone(), head.clone(), path.clone(), app.clone());
-                    async move { answers.map(|answers| Response::new(unless(answers, Box::pin(refused)))) }
+                    async move {
+                        answers
+                            .map(|answers| Response::new(forward_until_refused(answers, Box::pin(refused))))
+                    }
                 });
                 grpc.server_streaming(many, request).await
             }

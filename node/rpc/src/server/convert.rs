@@ -153,15 +153,15 @@ macro_rules! or_nothing {
     };)*};
 }
 
-pub(super) fn spell(word: &impl Serialize) -> String {
-    match serde_json::to_value(word) {
-        Ok(serde_json::Value::String(word)) => word,
+pub(super) fn spell(variant: &impl Serialize) -> String {
+    match serde_json::to_value(variant) {
+        Ok(serde_json::Value::String(variant)) => variant,
         _ => String::new(), // only unit variants are passed
     }
 }
 
-pub(super) fn read_word<T: DeserializeOwned>(word: String, what: &'static str) -> Result<T> {
-    serde_json::from_value(serde_json::Value::String(word)).map_err(|_| Malformed(what))
+pub(super) fn read_word<T: DeserializeOwned>(name: String, what: &'static str) -> Result<T> {
+    serde_json::from_value(serde_json::Value::String(name)).map_err(|_| Malformed(what))
 }
 
 macro_rules! same {

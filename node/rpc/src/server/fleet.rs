@@ -23,7 +23,7 @@ use tasuki_proto::{Call, v1 as wire};
 use tokio::time::timeout;
 use tonic::{Request, transport::Channel};
 
-use super::{convert::OnWire, mirror_admin::order_out};
+use super::{convert::OnWire, mirror_admin::request_to_wire};
 use crate::client::{Client, ResponseStream};
 
 /// The connection timeout for each address.
@@ -88,7 +88,7 @@ impl Fleet for PeerFleet {
         addresses: &[IpAddr],
         port: u16,
     ) -> Result<Vec<LocalReplica>, String> {
-        let client = self.reach(server, addresses, port).await?;
+        let client = self.connect_any(server, addresses, port).await?;
         let asked = timeout(MIRRORS_WITHIN, client.call(Request::new(wire::MirrorHereRequest {}))).await;
         let answer = asked.map_err(|_| format!("no answer within {MIRRORS_WITHIN:?}"))?;
         Vec::from_wire(answer.map_err(|status| status.message().to_owned())?)
@@ -103,10 +103,10 @@ impl Fleet for PeerFleet {
         by: &Caller,
         volume: &VolumeName,
     ) -> Result<Vec<Difference>, AppError> {
-        let client = self.reach(server, addresses, port).await;
+        let client = self.connect_any(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
         let request = wire::MirrorDifferencesRequest { volume: volume.to_string(), here: true };
-        let answer = timeout(FILES_WITHIN, client.ask_for(request, by))
+        let answer = timeout(FILES_WITHIN, client.ask_on_behalf(request, by))
             .await
             .map_err(|_| AppError::Unreachable(format!("{server} did not answer within {FILES_WITHIN:?}")));
         answer?
@@ -120,10 +120,10 @@ impl Fleet for PeerFleet {
         by: &Caller,
         asked: OutputRequest,
     ) -> Result<ResourceOutput, AppError> {
-        let client = self.reach(server, addresses, port).await;
+        let client = self.connect_any(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
         let request: wire::ResourceLogRequest = asked.into_wire();
-        let answer = timeout(ANSWER_WITHIN, client.ask_for(request, by)).await;
+        let answer = timeout(ANSWER_WITHIN, client.ask_on_behalf(request, by)).await;
         answer
             .map_err(|_| AppError::Unreachable(format!("{server} did not answer within {ANSWER_WITHIN:?}")))?
     }
@@ -134,7 +134,7 @@ impl Fleet for PeerFleet {
         addresses: &[IpAddr],
         port: u16,
     ) -> Result<ClockSample, String> {
-        let client = self.reach(server, addresses, port).await?;
+        let client = self.connect_any(server, addresses, port).await?;
         let mut best: Option<ClockSample> = None;
         for _ in 0..CLOCK_SAMPLES {
             let asked = now_us();
@@ -156,11 +156,13 @@ impl Fleet for PeerFleet {
         by: &Caller,
         wanted: CollectRequest,
     ) -> Result<BoxStream<'static, Result<BundleChunk, AppError>>, AppError> {
-        let client = self.reach(server, addresses, port).await;
+        let client = self.connect_any(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
-        let pieces =
-            timeout(ANSWER_WITHIN, client.follow_for::<wire::CollectLogsRequest, _>(wanted.into_wire(), by))
-                .await;
+        let pieces = timeout(
+            ANSWER_WITHIN,
+            client.follow_on_behalf::<wire::CollectLogsRequest, _>(wanted.into_wire(), by),
+        )
+        .await;
         let pieces: ResponseStream<BundleChunk> = pieces.map_err(|_| {
             AppError::Unreachable(format!("{server} did not answer within {ANSWER_WITHIN:?}"))
         })??;
@@ -174,11 +176,11 @@ impl Fleet for PeerFleet {
         port: u16,
         by: &Caller,
         volume: &VolumeName,
-        order: &MirrorRequest,
+        request: &MirrorRequest,
     ) -> Result<MirrorRequestResult, AppError> {
-        let client = self.reach(server, addresses, port).await;
+        let client = self.connect_any(server, addresses, port).await;
         let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
-        let answer = timeout(ANSWER_WITHIN, client.ask_for(order_out(volume, order, true), by))
+        let answer = timeout(ANSWER_WITHIN, client.ask_on_behalf(request_to_wire(volume, request, true), by))
             .await
             .map_err(|_| AppError::Unclear(format!("{server} did not answer within {ANSWER_WITHIN:?}")));
         answer?
@@ -197,7 +199,7 @@ impl PeerFleet {
     ) -> Result<A, String> {
         let mut last = "it has no address".to_owned();
         for address in addresses {
-            let client = match self.reach(server, &[*address], port).await {
+            let client = match self.connect_any(server, &[*address], port).await {
                 Ok(client) => client,
                 Err(why) => {
                     last = why;
@@ -215,7 +217,12 @@ impl PeerFleet {
     }
 
     /// A connection at the first address that answers.
-    async fn reach(&self, server: &ServerName, addresses: &[IpAddr], port: u16) -> Result<Client, String> {
+    async fn connect_any(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+    ) -> Result<Client, String> {
         let mut last = "it has no address".to_owned();
         for address in addresses {
             let address = SocketAddr::new(*address, port);

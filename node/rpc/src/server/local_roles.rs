@@ -35,10 +35,11 @@ impl LocalRoles {
     fn parse(text: &str) -> Result<Self, String> {
         let mut roles = Self::default();
         for part in text.split([',', ' ', '\t']).filter(|part| !part.is_empty()) {
-            let said = part
+            let parsed = part
                 .split_once('=')
                 .and_then(|(name, role)| Some((name, tasuki_identity::Role::parse(role)?)));
-            let Some((name, role)) = said.filter(|(name, _)| !name.trim_start_matches('%').is_empty()) else {
+            let Some((name, role)) = parsed.filter(|(name, _)| !name.trim_start_matches('%').is_empty())
+            else {
                 return Err(format!(
                     "{VARIABLE}: {part:?} is invalid; use USER=ROLE or %GROUP=ROLE, where ROLE is viewer, operator or admin"
                 ));

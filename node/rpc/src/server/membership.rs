@@ -18,7 +18,7 @@ calls! {
         comment: String,
         dry_run: bool
     ) -> Push = AddServerRequest, |app, by| {
-        let new = NewServer { name, comment, addresses: one_each(addresses)?, domain };
+        let new = NewServer { name, comment, addresses: parse_addresses(addresses)?, domain };
         app.server_add(&by, new, dry_run).await
     };
     /// Removes a stopped server from the cluster, first stopping it if `stop` is set. Repeat the call until
@@ -30,7 +30,7 @@ calls! {
         |app, by| app.server_replace(&by, &server, valid_seconds).await;
 }
 
-fn one_each(all: Vec<(NetworkName, String)>) -> Result<BTreeMap<NetworkName, IpAddr>, AppError> {
+fn parse_addresses(all: Vec<(NetworkName, String)>) -> Result<BTreeMap<NetworkName, IpAddr>, AppError> {
     let mut addresses = BTreeMap::new();
     for (network, address) in all {
         let parsed = address.parse();

@@ -15,7 +15,7 @@ use tasuki_core::{
 use tasuki_proto::v1 as wire;
 
 use super::{
-    calls::{HandlerTable, not_understood},
+    calls::{HandlerTable, malformed_request},
     convert::{Malformed, OnWire as _},
 };
 use crate::client::Client;
@@ -38,13 +38,13 @@ calls! {
 }
 
 /// Serves resync, verify and resize requests.
-pub(super) fn serve_orders(served: &mut HandlerTable) {
+pub(super) fn serve_requests(served: &mut HandlerTable) {
     served.answer("mirror_order", |app, by, request: wire::MirrorOrderRequest| async move {
         // Authorises before parsing, so that a viewer gets no parse errors.
         by.must_be(Role::Operator)?;
         let (volume, here) = (VolumeName::new(request.volume.as_str()), request.here);
-        let order = order_in(request).map_err(not_understood)?;
-        app.mirror_order(&by, &volume, order, here).await
+        let mirror_request = request_from_wire(request).map_err(malformed_request)?;
+        app.mirror_order(&by, &volume, mirror_request, here).await
     });
 }
 
@@ -56,9 +56,9 @@ impl Client {
     pub async fn mirror_order(
         &self,
         volume: &VolumeName,
-        order: &MirrorRequest,
+        request: &MirrorRequest,
     ) -> Result<MirrorRequestResult, AppError> {
-        self.ask(order_out(volume, order, false)).await
+        self.ask(request_to_wire(volume, request, false)).await
     }
 }
 
@@ -86,14 +86,18 @@ wrapped! {
 }
 spelled!(Colour, CopyRole, DiskState, LinkState, PeerMode);
 
-pub(super) fn order_out(volume: &VolumeName, order: &MirrorRequest, here: bool) -> wire::MirrorOrderRequest {
-    let plain = |order: &str| wire::MirrorOrderRequest {
+pub(super) fn request_to_wire(
+    volume: &VolumeName,
+    request: &MirrorRequest,
+    here: bool,
+) -> wire::MirrorOrderRequest {
+    let plain = |request: &str| wire::MirrorOrderRequest {
         volume: volume.to_string(),
-        order: order.to_owned(),
+        order: request.to_owned(),
         here,
         ..Default::default()
     };
-    match order {
+    match request {
         MirrorRequest::Rebuild { server, full, discard } => wire::MirrorOrderRequest {
             server: server.clone().into_wire(),
             full: *full,
@@ -113,7 +117,7 @@ pub(super) fn order_out(volume: &VolumeName, order: &MirrorRequest, here: bool) 
     }
 }
 
-fn order_in(request: wire::MirrorOrderRequest) -> Result<MirrorRequest, Malformed> {
+fn request_from_wire(request: wire::MirrorOrderRequest) -> Result<MirrorRequest, Malformed> {
     let server = Option::from_wire(request.server)?;
     Ok(match request.order.as_str() {
         "rebuild" => MirrorRequest::Rebuild { server, full: request.full, discard: request.discard },
@@ -215,7 +219,7 @@ mod tests {
     #[test]
     fn orders_come_back_as_they_went() {
         let (volume, server) = (VolumeName::new("md"), Some(ServerName::new("lala")));
-        for order in [
+        for request in [
             MirrorRequest::Rebuild { server: server.clone(), full: true, discard: false },
             MirrorRequest::Rebuild { server: None, full: false, discard: true },
             MirrorRequest::Verify { server, repair: true },
@@ -225,10 +229,10 @@ mod tests {
             MirrorRequest::Resize,
             MirrorRequest::Mend,
         ] {
-            assert_eq!(order_in(order_out(&volume, &order, true)), Ok(order));
+            assert_eq!(request_from_wire(request_to_wire(&volume, &request, true)), Ok(request));
         }
         let unknown = wire::MirrorOrderRequest { order: "explode".into(), ..Default::default() };
-        assert_eq!(order_in(unknown), Err(Malformed("order")));
+        assert_eq!(request_from_wire(unknown), Err(Malformed("order")));
     }
     #[test]
     fn an_order_result_round_trips() {

@@ -56,7 +56,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     agent::serve,
     alert::serve,
     backup::serve,
-    backup::serve_pieces,
+    backup::serve_chunks,
     clock::serve,
     cluster::serve,
     config::serve,
@@ -73,7 +73,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     log::serve,
     membership::serve,
     mirror_admin::serve,
-    mirror_admin::serve_orders,
+    mirror_admin::serve_requests,
     monitor::serve,
     plan::serve,
     plan::serve_forecast,
@@ -90,7 +90,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     web::serve_links,
 ];
 
-fn served() -> HandlerTable {
+fn handler_table() -> HandlerTable {
     let mut served = HandlerTable::default();
     for serve in SERVICES {
         serve(&mut served);
@@ -102,7 +102,7 @@ fn served() -> HandlerTable {
 /// [`Client`](crate::client::Client).
 #[must_use]
 pub fn calls() -> Vec<(&'static str, &'static str)> {
-    served().names()
+    handler_table().names()
 }
 
 /// Every service of `tasuki.v1` for operators, with health and reflection (v1 and v1alpha). The
@@ -120,11 +120,11 @@ pub async fn routes(
         .add_service(reflection()?.build_v1()?.max_decoding_message_size(MAX_UNAUTHENTICATED_MESSAGE))
         .add_service(reflection()?.build_v1alpha()?.max_decoding_message_size(MAX_UNAUTHENTICATED_MESSAGE))
         .into_axum_router();
-    let served = served();
+    let served = handler_table();
     let services = served.services();
-    let face = served.into_service(app, lineage);
+    let api = served.into_service(app, lineage);
     for service in services {
-        router = router.route_service(&format!("/{service}/{{*method}}"), face.clone());
+        router = router.route_service(&format!("/{service}/{{*method}}"), api.clone());
         reporter.set_service_status(service, ServingStatus::Serving).await;
     }
     Ok((router.into(), reporter))

@@ -33,11 +33,14 @@ pub fn tie_break_service(
 
 impl TieBreakService {
     /// Rejects another cluster ID (R24).
-    fn admit(&self, lineage: &str) -> Result<(), Status> {
+    fn check_lineage(&self, lineage: &str) -> Result<(), Status> {
         if lineage == self.lineage.as_str() {
             return Ok(());
         }
-        Err(status(&WitnessError::OtherLineage { ours: self.lineage.clone(), theirs: Lineage::new(lineage) }))
+        Err(to_status(&WitnessError::OtherLineage {
+            ours: self.lineage.clone(),
+            theirs: Lineage::new(lineage),
+        }))
     }
 
     /// Runs `act` on a blocking thread, because it waits for the disk.
@@ -47,7 +50,7 @@ impl TieBreakService {
     ) -> Result<T, Status> {
         let record = self.record.clone();
         match tokio::task::spawn_blocking(move || act(&record)).await {
-            Ok(done) => done.map_err(|error| status(&error)),
+            Ok(done) => done.map_err(|error| to_status(&error)),
             Err(error) => Err(Status::unavailable(error.to_string())),
         }
     }
@@ -55,7 +58,7 @@ impl TieBreakService {
 
 /// An I/O error maps to `UNAVAILABLE`, like an unreachable witness, because the outcome of a swap is then
 /// unknown. Every other error is definite.
-fn status(error: &WitnessError) -> Status {
+fn to_status(error: &WitnessError) -> Status {
     tracing::warn!(code = error.code(), "{error}; {}", error.remedy());
     let text = format!("{error} ({})", error.code());
     match error {
@@ -71,7 +74,7 @@ impl TieBreak for TieBreakService {
         &self,
         request: Request<wire::ReadTieBreakRequest>,
     ) -> Result<Response<wire::ReadTieBreakResponse>, Status> {
-        self.admit(&request.get_ref().lineage)?;
+        self.check_lineage(&request.get_ref().lineage)?;
         let record = self.with_record(RecordFile::read).await?;
         Ok(Response::new(wire::ReadTieBreakResponse { record: record.as_ref().map(record_out) }))
     }
@@ -80,16 +83,16 @@ impl TieBreak for TieBreakService {
         &self,
         request: Request<wire::SwapTieBreakRequest>,
     ) -> Result<Response<wire::SwapTieBreakResponse>, Status> {
-        self.admit(&request.get_ref().lineage)?;
+        self.check_lineage(&request.get_ref().lineage)?;
         let wire::SwapTieBreakRequest { from, to, .. } = request.into_inner();
         let from = from.map(record_in).transpose().map_err(Status::invalid_argument)?;
         let to = to.ok_or_else(|| Status::invalid_argument("the request lacks the new record"))?;
         let to = record_in(to).map_err(Status::invalid_argument)?;
-        let told = to.to_string();
+        let new_record = to.to_string();
         let swapped = self.with_record(move |record| record.swap(from.as_ref(), &to)).await?;
         Ok(Response::new(match swapped {
             Swap::Done => {
-                tracing::info!(lineage = %self.lineage, "the tie-break record is now {told}");
+                tracing::info!(lineage = %self.lineage, "the tie-break record is now {new_record}");
                 wire::SwapTieBreakResponse { done: true, record: None }
             }
             Swap::Other(now) => {

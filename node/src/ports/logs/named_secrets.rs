@@ -11,8 +11,8 @@ pub(super) fn masked(line: &[u8]) -> Vec<u8> {
         out.push(byte);
         at += 1;
         let skipped = match byte {
-            b'=' | b':' if is_secret(&name_before(&line[..at - 1])) => value(&line[at..]),
-            b'/' if line[..at].ends_with(b"://") => in_address(&line[at..]),
+            b'=' | b':' if is_secret(&name_before(&line[..at - 1])) => value_span(&line[at..]),
+            b'/' if line[..at].ends_with(b"://") => url_password_span(&line[at..]),
             _ => None,
         };
         if let Some((before, secret)) = skipped {
@@ -36,7 +36,7 @@ fn name_before(text: &[u8]) -> String {
 }
 
 /// The offset and length of a value.
-fn value(text: &[u8]) -> Option<(usize, usize)> {
+fn value_span(text: &[u8]) -> Option<(usize, usize)> {
     let blanks = text.iter().take_while(|byte| **byte == b' ').count();
     let (before, end): (usize, &[u8]) = match text.get(blanks)? {
         b'"' => (blanks + 1, b"\"\n"),
@@ -48,7 +48,7 @@ fn value(text: &[u8]) -> Option<(usize, usize)> {
 }
 
 /// The offset and length of the password in `mei:hunter2@db`.
-fn in_address(text: &[u8]) -> Option<(usize, usize)> {
+fn url_password_span(text: &[u8]) -> Option<(usize, usize)> {
     let end = text.iter().position(|byte| b"/ \"'\t\r\n".contains(byte)).unwrap_or(text.len());
     let at = text[..end].iter().rposition(|byte| *byte == b'@')?;
     let colon = text[..at].iter().position(|byte| *byte == b':')?;

@@ -23,7 +23,7 @@ impl FilesRegister {
     }
 
     pub(super) async fn read(&self, files: &[PathBuf]) -> Result<Option<Record>, RegisterError> {
-        self.files.read(files).await.map_err(refused)
+        self.files.read(files).await.map_err(to_register_error)
     }
 
     pub(super) async fn swap(
@@ -32,14 +32,14 @@ impl FilesRegister {
         from: Option<&Record>,
         to: &Record,
     ) -> Result<Swap, RegisterError> {
-        match self.files.swap(files, from, to).await.map_err(refused)? {
+        match self.files.swap(files, from, to).await.map_err(to_register_error)? {
             SwapResult::Done => Ok(Swap::Done),
             SwapResult::Other(found) => Ok(Swap::Other(found)),
         }
     }
 }
 
-fn refused(failure: RegisterFailure) -> RegisterError {
+fn to_register_error(failure: RegisterFailure) -> RegisterError {
     match failure {
         RegisterFailure::Unusable(why) => RegisterError::Unusable(why),
         RegisterFailure::NoMajority(why) => RegisterError::Unreachable(why),

@@ -29,7 +29,7 @@ const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// The client for witnesses, with cached connections.
 pub struct WitnessRegister {
     identity: Identity,
-    patience: Duration,
+    timeout: Duration,
     cuts: Arc<Cuts>,
     clients: Mutex<HashMap<(ServerName, SocketAddr), TieBreakClient<Channel>>>,
     /// Detects key changes, which invalidate the connections.
@@ -38,7 +38,7 @@ pub struct WitnessRegister {
 
 impl fmt::Debug for WitnessRegister {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WitnessRegister").field("patience", &self.patience).finish_non_exhaustive()
+        f.debug_struct("WitnessRegister").field("patience", &self.timeout).finish_non_exhaustive()
     }
 }
 
@@ -52,9 +52,9 @@ impl WitnessRegister {
     /// Makes no connection yet.
     #[must_use]
     pub fn new(identity: Identity, timing: &Timing, cuts: Arc<Cuts>) -> Self {
-        let patience = (timing.detect / 4).max(MIN_TIMEOUT);
+        let timeout = (timing.detect / 4).max(MIN_TIMEOUT);
         let keys = Mutex::new(identity.key_changes());
-        Self { identity, patience, cuts, clients: Mutex::default(), keys }
+        Self { identity, timeout, cuts, clients: Mutex::default(), keys }
     }
 
     /// Reads the record.
@@ -62,7 +62,7 @@ impl WitnessRegister {
     /// # Errors
     /// When no path answers in time, or the witness refuses.
     pub async fn read(&self, witness: &PeerAddress) -> Result<Option<Record>, RegisterError> {
-        self.read_by(witness, Instant::now() + self.patience).await.map(|(record, _)| record)
+        self.read_before(witness, Instant::now() + self.timeout).await.map(|(record, _)| record)
     }
 
     /// Replaces `from` with `to`.
@@ -75,8 +75,8 @@ impl WitnessRegister {
         from: Option<&Record>,
         to: &Record,
     ) -> Result<Swap, RegisterError> {
-        let deadline = Instant::now() + self.patience;
-        let (record, mut path) = self.read_by(witness, deadline).await?;
+        let deadline = Instant::now() + self.timeout;
+        let (record, mut path) = self.read_before(witness, deadline).await?;
         if record.as_ref() != from {
             return Ok(Swap::Other(record));
         }
@@ -87,7 +87,7 @@ impl WitnessRegister {
         };
         let answer = timeout_at(deadline, path.client.swap(Request::new(request))).await;
         let late = || RegisterError::Unreachable(format!("{} does not answer a swap", path.address));
-        let answer = answer.map_err(|_| late())?.map_err(|status| refused(&status))?.into_inner();
+        let answer = answer.map_err(|_| late())?.map_err(|status| to_register_error(&status))?.into_inner();
         if answer.done {
             return Ok(Swap::Done);
         }
@@ -95,7 +95,7 @@ impl WitnessRegister {
     }
 
     /// The first answer on any path counts, since the witness returns only durable values.
-    async fn read_by(
+    async fn read_before(
         &self,
         witness: &PeerAddress,
         deadline: Instant,
@@ -121,7 +121,7 @@ impl WitnessRegister {
         loop {
             match timeout_at(deadline, asked.next()).await {
                 Err(_) => {
-                    let waited = self.patience.as_millis();
+                    let waited = self.timeout.as_millis();
                     let silent = format!("witness {} does not answer within {waited} ms", witness.server);
                     return Err(match last {
                         // A refusal on one path is more informative than timeouts on the others.
@@ -136,7 +136,7 @@ impl WitnessRegister {
                 }
                 Ok(Some((Err(status), path))) => {
                     tracing::debug!(witness = %witness.server, address = %path.address, %status, "no record");
-                    last = match (refused(&status), last) {
+                    last = match (to_register_error(&status), last) {
                         (RegisterError::Unreachable(_), before @ RegisterError::Unusable(_)) => before,
                         (now, _) => now,
                     };
@@ -159,9 +159,9 @@ impl WitnessRegister {
             return Ok(client.clone());
         }
         // A connection outlives single calls, so a slow connect still serves the next call.
-        let connect = self.patience.max(Duration::from_secs(1));
-        let way = self.identity.way_to(witness, address, connect);
-        let channel = way
+        let connect = self.timeout.max(Duration::from_secs(1));
+        let endpoint = self.identity.way_to(witness, address, connect);
+        let channel = endpoint
             .map_err(|error| RegisterError::Unreachable(error.to_string()))?
             .http2_keep_alive_interval(connect)
             .keep_alive_timeout(connect)
@@ -174,7 +174,7 @@ impl WitnessRegister {
 }
 
 /// The root cause, which has the useful message.
-fn innermost(error: &(dyn Error + 'static)) -> String {
+fn root_cause(error: &(dyn Error + 'static)) -> String {
     let mut last = error;
     while let Some(source) = last.source() {
         last = source;
@@ -183,22 +183,22 @@ fn innermost(error: &(dyn Error + 'static)) -> String {
 }
 
 /// Distinguishes a refusal from an unreachable witness.
-fn refused(status: &Status) -> RegisterError {
+fn to_register_error(status: &Status) -> RegisterError {
     if let Some(text) = explain_tls(status) {
         return RegisterError::Unusable(text);
     }
     if let Some(cause) = status.source() {
-        return RegisterError::Unreachable(innermost(cause));
+        return RegisterError::Unreachable(root_cause(cause));
     }
-    let said = status.message().to_owned();
+    let message = status.message().to_owned();
     match status.code() {
         Code::Unavailable | Code::Cancelled | Code::Unknown | Code::DeadlineExceeded => {
-            RegisterError::Unreachable(said)
+            RegisterError::Unreachable(message)
         }
         // The peer stores no record: it is a server or a voting witness.
         Code::Unimplemented => {
-            RegisterError::Unusable(format!("the peer at that address stores no tie-break record: {said}"))
+            RegisterError::Unusable(format!("the peer at that address stores no tie-break record: {message}"))
         }
-        _ => RegisterError::Unusable(said),
+        _ => RegisterError::Unusable(message),
     }
 }

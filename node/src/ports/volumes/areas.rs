@@ -17,10 +17,10 @@ const AGAIN: Duration = Duration::from_millis(5);
 
 /// As [`open`], for a replica that this process has just closed. The areas are free only once the old data
 /// path's thread has ended.
-pub(super) fn open_again(order: &VolumeSpec) -> Result<(FileArea, Management), VolumeError> {
+pub(super) fn reopen(spec: &VolumeSpec) -> Result<(FileArea, Management), VolumeError> {
     let began = Instant::now();
     loop {
-        match open(order) {
+        match open(spec) {
             Err(VolumeError::InUse(_)) if began.elapsed() < LETS_GO => thread::sleep(AGAIN),
             opened => return opened,
         }
@@ -28,10 +28,10 @@ pub(super) fn open_again(order: &VolumeSpec) -> Result<(FileArea, Management), V
 }
 
 /// Opens both areas of the local replica, creating missing ones if the replica may be new.
-pub(super) fn open(order: &VolumeSpec) -> Result<(FileArea, Management), VolumeError> {
-    let areas = order.config.areas(&order.server);
-    let larger = |found: u64| order.config.size.is_some_and(|size| found > size);
-    let (data, grown) = match FileArea::data(&areas.data, order.config.size) {
+pub(super) fn open(spec: &VolumeSpec) -> Result<(FileArea, Management), VolumeError> {
+    let areas = spec.config.areas(&spec.server);
+    let larger = |found: u64| spec.config.size.is_some_and(|size| found > size);
+    let (data, grown) = match FileArea::data(&areas.data, spec.config.size) {
         // The area was enlarged for a resize; an existing volume records its own size.
         Err(error @ AreaError::Size { found, .. }) if larger(found) => {
             (FileArea::data(&areas.data, None).map_err(area_error)?, Some(error))
@@ -40,20 +40,20 @@ pub(super) fn open(order: &VolumeSpec) -> Result<(FileArea, Management), VolumeE
     };
     let area: Arc<dyn Area> = Arc::new(FileArea::management(&areas.metadata).map_err(area_error)?);
     let owner =
-        Owner { lineage: order.lineage.clone(), volume: order.volume.clone(), server: order.server.clone() };
+        Owner { lineage: spec.lineage.clone(), volume: spec.volume.clone(), server: spec.server.clone() };
     let management = match Management::open(area.clone(), &owner) {
         Ok(management) => management,
-        Err(AreaError::Blank(_)) if order.may_be_new && grown.is_some() => {
+        Err(AreaError::Blank(_)) if spec.may_be_new && grown.is_some() => {
             return Err(grown.map_or(VolumeError::Ended, area_error));
         }
-        Err(AreaError::Blank(_)) if order.may_be_new => {
-            tracing::info!(volume = %order.volume, "creating a new replica");
+        Err(AreaError::Blank(_)) if spec.may_be_new => {
+            tracing::info!(volume = %spec.volume, "creating a new replica");
             Management::create(area, &owner, Geometry::of(data.size())).map_err(area_error)?
         }
         Err(AreaError::Blank(path)) => return Err(VolumeError::Lost(path)),
         Err(error) => return Err(area_error(error)),
     };
-    if order.start_over {
+    if spec.start_over {
         management.store(Superblock::start_over).map_err(area_error)?;
     }
     let size = management.superblock().geometry.size;

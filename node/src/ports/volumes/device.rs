@@ -48,31 +48,31 @@ enum DeviceRequest {
 pub(super) struct DeviceHandle {
     pub device: PathBuf,
     pub socket: PathBuf,
-    asks: mpsc::Sender<DeviceRequest>,
+    requests: mpsc::Sender<DeviceRequest>,
 }
 
 impl DeviceHandle {
     /// Detaches the device; fails while it is in use.
     pub async fn detach(&self) -> Result<(), VolumeError> {
-        self.ask(DeviceRequest::Detach).await
+        self.request(DeviceRequest::Detach).await
     }
 
     /// Announces the new size to the kernel and the clients.
     pub async fn resize(&self, size: u64) -> Result<(), VolumeError> {
-        self.ask(|answer| DeviceRequest::Resize(size, answer)).await
+        self.request(|answer| DeviceRequest::Resize(size, answer)).await
     }
 
     /// Whether the device's task has ended.
     pub fn is_lost(&self) -> bool {
-        self.asks.is_closed()
+        self.requests.is_closed()
     }
 
-    async fn ask(
+    async fn request(
         &self,
         ask: impl FnOnce(oneshot::Sender<Result<(), VolumeError>>) -> DeviceRequest,
     ) -> Result<(), VolumeError> {
         let (answer, answered) = oneshot::channel();
-        if self.asks.send(ask(answer)).await.is_err() {
+        if self.requests.send(ask(answer)).await.is_err() {
             return Ok(()); // it has gone by itself
         }
         answered.await.unwrap_or(Ok(()))
@@ -81,15 +81,15 @@ impl DeviceHandle {
 
 /// Creates the export and the device, and owns them until they are detached or lost. Runs on the volume's
 /// thread.
-pub(super) async fn keep(
+pub(super) async fn run_device(
     plan: Plan,
-    door: VolumeHandle,
+    handle: VolumeHandle,
     events: mpsc::UnboundedSender<VolumeEvent>,
     ready: oneshot::Sender<Result<DeviceHandle, VolumeError>>,
 ) {
     let socket = plan.socket();
-    let (offer, sized) = (ExportSpec::new(&plan.name, door.clone()), door.size.clone());
-    let export = folder(&plan.run).and_then(|()| Export::unix(&socket, offer.clone()));
+    let (offer, sized) = (ExportSpec::new(&plan.name, handle.clone()), handle.size.clone());
+    let export = dir(&plan.run).and_then(|()| Export::unix(&socket, offer.clone()));
     let export = match export {
         Ok(export) => export,
         Err(error) => {
@@ -108,15 +108,15 @@ pub(super) async fn keep(
             }
         },
     };
-    let order = device::DeviceSpec {
+    let spec = device::DeviceSpec {
         name: plan.name.clone(),
         backend: plan.backend,
-        door,
+        door: handle,
         link: plan.link.clone(),
         folder: PathBuf::from(device::DEVICE_DIRECTORY),
         run: plan.run.clone(),
     };
-    let mut device = match Device::attach(order).await {
+    let mut device = match Device::attach(spec).await {
         Ok(device) => device,
         Err(error) => {
             let _gone = ready.send(Err(VolumeError::Device(error.to_string())));
@@ -125,7 +125,7 @@ pub(super) async fn keep(
     };
     tracing::info!(volume = %plan.name, device = %device.path().display(), "the device is up");
     let (asks, mut asked) = mpsc::channel(4);
-    let held = DeviceHandle { device: device.path().to_owned(), socket, asks };
+    let held = DeviceHandle { device: device.path().to_owned(), socket, requests: asks };
     if ready.send(Ok(held)).is_err() {
         device.cut().await;
         return;
@@ -169,6 +169,6 @@ pub(super) async fn keep(
 }
 
 /// Creates the private directory for sockets and records.
-fn folder(run: &Path) -> io::Result<()> {
+fn dir(run: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(run)
 }

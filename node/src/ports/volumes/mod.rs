@@ -38,7 +38,7 @@ use tokio_rustls::rustls::ServerConfig;
 use self::{device::Plan, path::SystemPath, stream::StreamRouter};
 
 /// Maps a failure to listen on the mirror port.
-fn not_heard(error: ServeError) -> VolumeError {
+fn listen_error(error: ServeError) -> VolumeError {
     VolumeError::Area(match error {
         ServeError::InUse(at) => format!("TSK-1861: the mirror port {at} is in use by another program"),
         other => other.to_string(),
@@ -49,17 +49,17 @@ fn not_heard(error: ServeError) -> VolumeError {
 pub struct SystemVolumes {
     identity: Identity,
     dialer: MirrorDialer,
-    door: MirrorListener,
-    reception: Arc<StreamAcceptor>,
+    listener: MirrorListener,
+    acceptor: Arc<StreamAcceptor>,
     open: Arc<Mutex<BTreeSet<VolumeName>>>,
     /// Closed volumes that may not have released their areas yet.
     closed: Arc<Mutex<BTreeSet<VolumeName>>>,
     /// The directory of device records and export sockets.
-    run: PathBuf,
+    run_dir: PathBuf,
     /// The directory for divergent data saved before an overwrite.
-    saved: PathBuf,
+    saved_dir: PathBuf,
     /// Authorises streams and connections.
-    registered: RevocationCheck,
+    revocation_check: RevocationCheck,
 }
 
 impl SystemVolumes {
@@ -84,19 +84,19 @@ impl SystemVolumes {
         Ok(Self {
             identity: identity.clone(),
             dialer: MirrorDialer::new(identity.clone(), settings, cuts.clone()),
-            door: MirrorListener::start(identity, settings, cuts, Arc::new(receptionist))?,
-            reception,
+            listener: MirrorListener::start(identity, settings, cuts, Arc::new(receptionist))?,
+            acceptor: reception,
             open,
             closed: Arc::default(),
-            run,
-            saved: layout.data_dir().join("saved"),
-            registered,
+            run_dir: run,
+            saved_dir: layout.data_dir().join("saved"),
+            revocation_check: registered,
         })
     }
 
     /// Checks members and certificates against this registry.
     pub fn follow(&self, registry: watch::Receiver<Arc<State>>) {
-        self.registered.follow(registry);
+        self.revocation_check.follow(registry);
     }
 
     /// Called after a timing change.
@@ -105,9 +105,9 @@ impl SystemVolumes {
     }
 
     /// Where the volume is exported over TCP, if anywhere.
-    fn tcp(&self, order: &VolumeSpec) -> Result<Option<(SocketAddr, Arc<ServerConfig>)>, VolumeError> {
-        let (Some(port), Some(own)) = (order.config.export_port, order.at.first()) else { return Ok(None) };
-        let tls = self.identity.export_tls(self.registered.clone());
+    fn tcp_export(&self, spec: &VolumeSpec) -> Result<Option<(SocketAddr, Arc<ServerConfig>)>, VolumeError> {
+        let (Some(port), Some(own)) = (spec.config.export_port, spec.at.first()) else { return Ok(None) };
+        let tls = self.identity.export_tls(self.revocation_check.clone());
         Ok(Some((SocketAddr::new(own.ip(), port), tls)))
     }
 
@@ -117,7 +117,7 @@ impl SystemVolumes {
             resync_floor: config.resync_floor,
             resync_ceiling: config.resync_ceiling,
             compression: config.compression,
-            saved: self.saved.clone(),
+            saved: self.saved_dir.clone(),
             ..Options::default()
         }
     }
@@ -125,8 +125,8 @@ impl SystemVolumes {
 
 #[async_trait]
 impl Volumes for SystemVolumes {
-    async fn open(&self, order: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
-        let (path, events) = self.open_path(order).await?;
+    async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
+        let (path, events) = self.open_path(spec).await?;
         let copy = path.copy();
         Ok(OpenedVolume { path, copy, events })
     }
@@ -135,39 +135,41 @@ impl Volumes for SystemVolumes {
 impl SystemVolumes {
     async fn open_path(
         &self,
-        order: VolumeSpec,
+        spec: VolumeSpec,
     ) -> Result<(Arc<SystemPath>, mpsc::UnboundedReceiver<VolumeEvent>), VolumeError> {
-        self.door.listen(&order.at).map_err(not_heard)?;
-        let name = order.volume.clone();
+        self.listener.listen(&spec.at).map_err(listen_error)?;
+        let name = spec.volume.clone();
         let plan = Plan {
             name: name.to_string(),
-            backend: order.config.backend,
-            link: order.config.device.clone(),
-            run: self.run.clone(),
-            tcp: self.tcp(&order)?,
+            backend: spec.config.backend,
+            link: spec.config.device.clone(),
+            run: self.run_dir.clone(),
+            tcp: self.tcp_export(&spec)?,
         };
-        let options = self.options(&order.config);
+        let options = self.options(&spec.config);
         let dialer: Arc<dyn Dialer> = Arc::new(self.dialer.clone());
         let was_open = self.closed.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
         let opened = spawn_blocking(move || {
-            let open = if was_open { areas::open_again } else { areas::open };
-            let (data, management) = open(&order)?;
-            Volume::open(Arc::new(data), management, &order.peers, options, dialer).map_err(path::error)
+            let open = if was_open { areas::reopen } else { areas::open };
+            let (data, management) = open(&spec)?;
+            Volume::open(Arc::new(data), management, &spec.peers, options, dialer)
+                .map_err(path::to_volume_error)
         });
-        let (volume, mut said) = opened.await.map_err(|error| VolumeError::Disk(error.to_string()))??;
-        self.reception.add(name.clone(), &volume);
+        let (volume, mut volume_events) =
+            opened.await.map_err(|error| VolumeError::Disk(error.to_string()))??;
+        self.acceptor.add(name.clone(), &volume);
         self.open.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
         let (events, receiver) = mpsc::unbounded_channel();
-        let tell = events.clone();
+        let events_tx = events.clone();
         tokio::spawn(async move {
-            while let Some(event) = said.recv().await {
-                if tell.send(event).is_err() {
+            while let Some(event) = volume_events.recv().await {
+                if events_tx.send(event).is_err() {
                     return;
                 }
             }
         });
         let close = Box::new({
-            let (reception, open, closed) = (self.reception.clone(), self.open.clone(), self.closed.clone());
+            let (reception, open, closed) = (self.acceptor.clone(), self.open.clone(), self.closed.clone());
             move || {
                 closed.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
                 open.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);

@@ -37,8 +37,8 @@ pub(super) struct SystemPath {
     close: Close,
 }
 
-pub(super) fn error(error: PathError) -> VolumeError {
-    match error {
+pub(super) fn to_volume_error(to_volume_error: PathError) -> VolumeError {
+    match to_volume_error {
         PathError::Ended => VolumeError::Ended,
         other => VolumeError::Disk(other.to_string()),
     }
@@ -62,15 +62,15 @@ impl SystemPath {
 #[async_trait]
 impl VolumePath for SystemPath {
     async fn store_epoch(&self, epoch: Epoch) -> Result<(), VolumeError> {
-        self.volume.store_epoch(epoch).await.map_err(error)
+        self.volume.store_epoch(epoch).await.map_err(to_volume_error)
     }
 
     async fn store_step(&self, generation: Generation, by: &ServerName) -> Result<(), VolumeError> {
-        self.volume.store_step(generation, by).await.map_err(error)
+        self.volume.store_step(generation, by).await.map_err(to_volume_error)
     }
 
     async fn become_primary(&self, epoch: Epoch) -> Result<(), VolumeError> {
-        self.volume.become_primary(epoch).await.map_err(error)
+        self.volume.become_primary(epoch).await.map_err(to_volume_error)
     }
 
     fn connect(&self, peer: &ServerName, at: &[SocketAddr], epoch: Epoch) {
@@ -106,9 +106,9 @@ impl VolumePath for SystemPath {
         if let Some(held) = &*self.lock_held() {
             return Ok(held.device.clone());
         }
-        let (door, plan, events) = (self.volume.door(), self.plan.clone(), self.events.clone());
+        let (handle, plan, events) = (self.volume.door(), self.plan.clone(), self.events.clone());
         let (ready, up) = oneshot::channel();
-        self.volume.spawn(move || device::keep(plan, door, events, ready).boxed_local());
+        self.volume.spawn(move || device::run_device(plan, handle, events, ready).boxed_local());
         let held = up.await.map_err(|_| VolumeError::Ended)??;
         let device = held.device.clone();
         *self.lock_held() = Some(held);
@@ -129,7 +129,7 @@ impl VolumePath for SystemPath {
     }
 
     async fn go_diskless(&self, through: &ServerName) -> Result<(), VolumeError> {
-        self.volume.go_diskless(through).await.map_err(error)
+        self.volume.go_diskless(through).await.map_err(to_volume_error)
     }
 
     fn lacks(&self, peer: &ServerName) -> Vec<(u64, u64)> {
@@ -146,7 +146,7 @@ impl VolumePath for SystemPath {
 
     async fn resize(&self) -> Result<u64, VolumeError> {
         let _alone = self.changing.lock().await;
-        let size = self.volume.resize().await.map_err(error)?;
+        let size = self.volume.resize().await.map_err(to_volume_error)?;
         let held = self.lock_held().clone();
         if let Some(held) = held {
             held.resize(size).await?;
@@ -155,7 +155,7 @@ impl VolumePath for SystemPath {
     }
 
     async fn answers(&self) -> Result<(), VolumeError> {
-        self.volume.answers().await.map_err(error)
+        self.volume.answers().await.map_err(to_volume_error)
     }
 
     fn view(&self) -> VolumeView {
@@ -169,11 +169,11 @@ impl VolumePath for SystemPath {
     }
 
     async fn become_secondary(&self) -> Result<(), VolumeError> {
-        self.volume.become_secondary().await.map_err(error)
+        self.volume.become_secondary().await.map_err(to_volume_error)
     }
 
     async fn remember_failure(&self) -> Result<(), VolumeError> {
-        self.volume.remember_failure().await.map_err(error)
+        self.volume.remember_failure().await.map_err(to_volume_error)
     }
 
     async fn close(&self) {

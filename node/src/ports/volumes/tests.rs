@@ -26,7 +26,7 @@ const PATIENT: Duration = Duration::from_secs(60);
 
 struct Host {
     name: ServerName,
-    folder: PathBuf,
+    dir: PathBuf,
     at: SocketAddr,
     volumes: SystemVolumes,
     lineage: tasuki_core::ids::Lineage,
@@ -37,24 +37,24 @@ fn free() -> SocketAddr {
 }
 
 impl Host {
-    fn new(identity: &Identity, folder: PathBuf) -> Self {
-        let layout = Layout::open(&folder, &folder.join("run")).unwrap();
+    fn new(identity: &Identity, dir: PathBuf) -> Self {
+        let layout = Layout::open(&dir, &dir.join("run")).unwrap();
         let timing = Timing::from_detect(Duration::from_secs(4));
         Self {
             name: identity.server().clone(),
             at: free(),
             volumes: SystemVolumes::start(identity, &timing, Cuts::none(), &layout).unwrap(),
             lineage: identity.lineage().clone(),
-            folder,
+            dir,
         }
     }
 
     fn data(&self) -> PathBuf {
-        self.folder.join("data.img")
+        self.dir.join("data.img")
     }
 
-    fn order(&self, peer: &ServerName, may_be_new: bool) -> VolumeSpec {
-        let mut config = MirrorDiskConfig::of(self.data(), self.folder.join("meta.img"));
+    fn spec(&self, peer: &ServerName, may_be_new: bool) -> VolumeSpec {
+        let mut config = MirrorDiskConfig::of(self.data(), self.dir.join("meta.img"));
         config.size = Some(SIZE);
         VolumeSpec {
             volume: "data".into(),
@@ -69,8 +69,8 @@ impl Host {
     }
 }
 
-fn two(folder: &TempDir) -> (Host, Host) {
-    let data = folder.path();
+fn two(dir: &TempDir) -> (Host, Host) {
+    let data = dir.path();
     let kiki = create_cluster(&data.join("kiki"), "demo", &"kiki".into(), &[]).unwrap();
     let lala = ServerName::from("lala");
     let request = KeyRequest::new(&data.join("lala"), &lala).unwrap();
@@ -83,15 +83,15 @@ async fn next(events: &mut mpsc::UnboundedReceiver<VolumeEvent>) -> VolumeEvent 
     tokio::time::timeout(PATIENT, events.recv()).await.expect("an event in time").expect("an event")
 }
 
-async fn write(door: &VolumeHandle, offset: u64, data: Bytes) {
+async fn write(handle: &VolumeHandle, offset: u64, data: Bytes) {
     let (answer, answered) = oneshot::channel();
-    door.requests.send(Request::Write { offset, data, durable: false, answer }).await.unwrap();
+    handle.requests.send(Request::Write { offset, data, durable: false, answer }).await.unwrap();
     tokio::time::timeout(PATIENT, answered).await.unwrap().unwrap().unwrap();
 }
 
-async fn flush(door: &VolumeHandle) {
+async fn flush(handle: &VolumeHandle) {
     let (answer, answered) = oneshot::channel();
-    door.requests.send(Request::Flush { answer }).await.unwrap();
+    handle.requests.send(Request::Flush { answer }).await.unwrap();
     tokio::time::timeout(PATIENT, answered).await.unwrap().unwrap().unwrap();
 }
 
@@ -120,10 +120,10 @@ async fn open_with_peer(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_reach_both_servers_over_tls() {
-    let folder = TempDir::new().unwrap();
-    let (kiki, lala) = two(&folder);
-    let (here, mut events) = kiki.volumes.open_path(kiki.order(&lala.name, true)).await.unwrap();
-    let there = lala.volumes.open(lala.order(&kiki.name, true)).await.unwrap();
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    let (here, mut events) = kiki.volumes.open_path(kiki.spec(&lala.name, true)).await.unwrap();
+    let there = lala.volumes.open(lala.spec(&kiki.name, true)).await.unwrap();
     assert_eq!(here.copy().geometry.size, SIZE);
     open_with_peer(&here, &mut events, &lala, Epoch(1)).await;
 
@@ -131,21 +131,21 @@ async fn writes_reach_both_servers_over_tls() {
     assert_eq!((view.role, view.peers[0].link), (Role::Primary, LinkState::Connected));
     assert_eq!(there.path.view().role, Role::Secondary);
 
-    let door = here.volume.door();
+    let handle = here.volume.door();
     const ROUNDS: u32 = 300;
     let began = Instant::now();
     for round in 0..u64::from(ROUNDS) {
-        write(&door, round * 4096, Bytes::from(vec![u8::try_from(round % 251).unwrap(); 4096])).await;
+        write(&handle, round * 4096, Bytes::from(vec![u8::try_from(round % 251).unwrap(); 4096])).await;
     }
     println!("4 KiB written to both copies over TLS: {:?} each", began.elapsed() / ROUNDS);
     let began = Instant::now();
     for block in 4..16_u64 {
-        write(&door, block << 20, Bytes::from(vec![u8::try_from(block).unwrap(); 1 << 20])).await;
+        write(&handle, block << 20, Bytes::from(vec![u8::try_from(block).unwrap(); 1 << 20])).await;
     }
-    flush(&door).await;
+    flush(&handle).await;
     println!("12 MiB in pieces of 1 MiB, and a flush: {:?}", began.elapsed());
 
-    drop(door);
+    drop(handle);
     // As when a volume is closed: the peer is disconnected first, but stays required.
     here.disconnect(&lala.name);
     assert!(matches!(next(&mut events).await, VolumeEvent::PeerLost { .. }));
@@ -157,34 +157,34 @@ async fn writes_reach_both_servers_over_tls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_expected_replica_is_not_recreated_and_an_area_is_opened_once() {
-    let folder = TempDir::new().unwrap();
-    let (kiki, lala) = two(&folder);
-    let lost = kiki.volumes.open(kiki.order(&lala.name, false)).await;
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    let lost = kiki.volumes.open(kiki.spec(&lala.name, false)).await;
     assert!(matches!(lost, Err(VolumeError::Lost(_))), "a blank area was taken for a good copy");
-    let open = kiki.volumes.open(kiki.order(&lala.name, true)).await.unwrap();
-    let mut other = lala.order(&kiki.name, true);
-    other.config = kiki.order(&lala.name, true).config;
+    let open = kiki.volumes.open(kiki.spec(&lala.name, true)).await.unwrap();
+    let mut other = lala.spec(&kiki.name, true);
+    other.config = kiki.spec(&lala.name, true).config;
     let refused = lala.volumes.open(other).await.err().unwrap().to_string();
     assert!(refused.contains("TSK-1821"), "{refused}");
     // A closed replica can be reopened at once, even if another reader releases it slightly later.
-    let looks = open.path.clone();
+    let other_reader = open.path.clone();
     open.path.close().await;
     drop(open);
-    let looked = tokio::spawn(async move {
+    let release = tokio::spawn(async move {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        drop(looks);
+        drop(other_reader);
     });
-    let again = tokio::time::timeout(PATIENT, kiki.volumes.open(kiki.order(&lala.name, false))).await;
+    let again = tokio::time::timeout(PATIENT, kiki.volumes.open(kiki.spec(&lala.name, false))).await;
     again.unwrap().unwrap();
-    looked.await.unwrap();
+    release.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn r31_a_primary_of_an_older_epoch_is_notified() {
-    let folder = TempDir::new().unwrap();
-    let (kiki, lala) = two(&folder);
-    let mut here = kiki.volumes.open(kiki.order(&lala.name, true)).await.unwrap();
-    let there = lala.volumes.open(lala.order(&kiki.name, true)).await.unwrap();
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    let mut here = kiki.volumes.open(kiki.spec(&lala.name, true)).await.unwrap();
+    let there = lala.volumes.open(lala.spec(&kiki.name, true)).await.unwrap();
     there.path.store_epoch(Epoch(7)).await.unwrap();
     here.path.store_epoch(Epoch(3)).await.unwrap();
     here.path.connect(&lala.name, &[lala.at], Epoch(3));

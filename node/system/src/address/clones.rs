@@ -20,7 +20,7 @@ use tokio::{
 use super::{
     frame::{self, Mac, Sighting},
     netlink::Netlink,
-    packet::{Listener, PacketSocket, close_elsewhere},
+    packet::{Listener, PacketSocket, close_in_background},
 };
 
 const STARTING: &[u8] = b"tasuki?";
@@ -101,7 +101,7 @@ async fn probe(address: Ipv4Addr) -> Option<AddressConflict> {
             }
         }
     }
-    close_elsewhere(listener);
+    close_in_background(listener);
     found
 }
 
@@ -119,7 +119,7 @@ async fn defend(address: Ipv4Addr, report: impl Fn(AddressConflict)) {
                     report(AddressConflict { address, mac });
                 }
             }
-            close_elsewhere(listener);
+            close_in_background(listener);
         }
         sleep(REOPEN_AFTER).await;
     }

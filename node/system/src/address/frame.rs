@@ -26,7 +26,7 @@ impl fmt::Debug for Mac {
 }
 
 const EVERYONE: Mac = Mac([0xff; 6]);
-const NOBODY: Mac = Mac([0; 6]);
+const ZERO_MAC: Mac = Mac([0; 6]);
 
 pub(super) const ETHERTYPE_ARP: u16 = 0x0806;
 pub(super) const ETHERTYPE_IPV6: u16 = 0x86dd;
@@ -46,7 +46,7 @@ const ND_OPTIONS: usize = ND_BODY + 24;
 /// A probe, which asks whether the address is in use without claiming it.
 pub(super) fn probe(mac: Mac, address: IpAddr) -> Vec<u8> {
     match address {
-        IpAddr::V4(address) => arp(ARP_REQUEST, mac, Ipv4Addr::UNSPECIFIED, NOBODY, address),
+        IpAddr::V4(address) => arp(ARP_REQUEST, mac, Ipv4Addr::UNSPECIFIED, ZERO_MAC, address),
         IpAddr::V6(address) => solicitation(mac, address),
     }
 }
@@ -56,7 +56,7 @@ pub(super) fn probe(mac: Mac, address: IpAddr) -> Vec<u8> {
 pub(super) fn announcements(mac: Mac, address: IpAddr) -> Vec<Vec<u8>> {
     match address {
         IpAddr::V4(address) => vec![
-            arp(ARP_REQUEST, mac, address, NOBODY, address),
+            arp(ARP_REQUEST, mac, address, ZERO_MAC, address),
             arp(ARP_REPLY, mac, address, EVERYONE, address),
         ],
         IpAddr::V6(address) => vec![advertisement(mac, address)],
@@ -145,7 +145,7 @@ pub(super) fn sighting(frame: &[u8], address: IpAddr) -> Option<Sighting> {
         IpAddr::V6(address) => sighting_nd(frame, address),
     }?;
     let (Sighting::Claimed(mac) | Sighting::Probed(mac)) = seen;
-    let is_one_machine = mac != NOBODY && mac.0[0] & 1 == 0;
+    let is_one_machine = mac != ZERO_MAC && mac.0[0] & 1 == 0;
     is_one_machine.then_some(seen)
 }
 

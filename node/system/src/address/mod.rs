@@ -97,18 +97,18 @@ pub fn acquire(held: &HeldAddress) -> Result<(), AddressError> {
     }
     let mut netlink = Netlink::open()?;
     let link = find_link(&mut netlink, &held.device)?;
-    plan::usable(&link)?;
+    plan::check_usable(&link)?;
     // Opened first: an address that cannot be announced must not be added.
     let socket = PacketSocket::open(&link, held.address)?;
     netlink
         .add(link.index, held.address, held.prefix, held.label.as_deref())
-        .map_err(|error| refused(held, error))?;
+        .map_err(|error| add_error(held, error))?;
     if let Some(socket) = socket {
         if let Err(error) = socket.announce() {
             // The watch repeats it.
             tracing::warn!(address = %held.address, device = held.device, %error, "first announcement failed");
         }
-        packet::close_elsewhere(socket);
+        packet::close_in_background(socket);
     }
     Ok(())
 }
@@ -125,7 +125,7 @@ pub fn announce(held: &HeldAddress) -> Result<(), AddressError> {
     match PacketSocket::open(&link, held.address)? {
         Some(socket) => {
             let sent = socket.announce();
-            packet::close_elsewhere(socket);
+            packet::close_in_background(socket);
             sent.map_err(|error| AddressError::kernel("announce the address", error))
         }
         None => Ok(()),
@@ -181,7 +181,7 @@ pub fn remove_now(held: &[HeldAddress]) -> Result<(), AddressError> {
 /// # Errors
 /// If it is missing, down or has no carrier.
 pub fn linked(device: &str) -> Result<(), AddressError> {
-    plan::usable(&find_link(&mut Netlink::open()?, device)?)
+    plan::check_usable(&find_link(&mut Netlink::open()?, device)?)
 }
 
 /// The interface that has an address, added by Tasuki or not; `None` if this machine does not have it.
@@ -241,7 +241,7 @@ fn remove_one(
 /// its routes with it.
 struct PromoteSecondaries {
     setting: String,
-    before: Option<String>,
+    previous: Option<String>,
 }
 
 impl PromoteSecondaries {
@@ -251,13 +251,13 @@ impl PromoteSecondaries {
         if before.is_some() {
             let _what_left_comes_back_all_the_same = fs::write(&setting, "1");
         }
-        Self { setting, before }
+        Self { setting, previous: before }
     }
 }
 
 impl Drop for PromoteSecondaries {
     fn drop(&mut self) {
-        if let Some(before) = &self.before {
+        if let Some(before) = &self.previous {
             let _as_it_was = fs::write(&self.setting, before);
         }
     }
@@ -280,7 +280,7 @@ fn find_held<'a>(
         .find(|one| one.index == index && one.address == held.address && one.prefix == held.prefix)
 }
 
-fn refused(held: &HeldAddress, error: io::Error) -> AddressError {
+fn add_error(held: &HeldAddress, error: io::Error) -> AddressError {
     match error.raw_os_error() {
         Some(nix::libc::EEXIST) => {
             AddressError::AlreadyConfigured { address: held.address, device: held.device.clone() }

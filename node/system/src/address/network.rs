@@ -30,10 +30,10 @@ use crate::readable::readable;
 
 /// Polling interval. The kernel's notification of a lost carrier may be a second late, but a query is
 /// accurate at once.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The kernel reports link changes at most once a second. Polling interval during that time, while a link has
 /// subscribers.
-const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(25);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const HELD_BACK: Duration = Duration::from_millis(1100);
 /// Minimum time between snapshots, which coalesces bursts of changes.
 const AT_MOST_EVERY: Duration = Duration::from_millis(5);
@@ -66,18 +66,18 @@ impl NetworkSnapshot {
                 && subnet::same_subnet(other.address, held.address, held.prefix)
         });
         AddressState {
-            lacks: link.map_or(Some(DeviceState::Missing), plan::lacks),
+            link_fault: link.map_or(Some(DeviceState::Missing), plan::link_fault),
             present: find_held(held, &self.links, &self.addresses).is_some(),
-            others,
+            has_others: others,
         }
     }
 
     /// A message that says why this machine cannot carry the address.
-    fn missing(&self, spec: &AddressSpec) -> Option<String> {
+    fn unavailable_reason(&self, spec: &AddressSpec) -> Option<String> {
         let here = self.addresses.iter().find(|one| one.address == spec.address);
         let here = here.and_then(|one| self.links.iter().find(|link| link.index == one.index));
         match here {
-            Some(link) => plan::lacks(link).map(|state| {
+            Some(link) => plan::link_fault(link).map(|state| {
                 format!("TSK-1412: interface {}, which carries {}, {state}", link.name, spec.address)
             }),
             None => {
@@ -91,17 +91,17 @@ impl NetworkSnapshot {
 /// Tracks the machine's network. Clones share one task, which ends with the last of them.
 #[derive(Clone, Debug)]
 pub struct Network {
-    sight: watch::Receiver<Option<Arc<NetworkSnapshot>>>,
+    snapshot_rx: watch::Receiver<Option<Arc<NetworkSnapshot>>>,
     /// The number of link subscribers.
-    closely: Arc<AtomicUsize>,
-    _follower: Arc<NetworkTask>,
+    link_subscribers: Arc<AtomicUsize>,
+    _task: Arc<NetworkTask>,
 }
 
 /// Counts as a link subscriber until dropped.
 struct LinkSubscription(Arc<AtomicUsize>);
 
 impl LinkSubscription {
-    fn begin(followers: &Arc<AtomicUsize>) -> Self {
+    fn new(followers: &Arc<AtomicUsize>) -> Self {
         followers.fetch_add(1, Ordering::Relaxed);
         Self(followers.clone())
     }
@@ -127,7 +127,7 @@ impl Network {
     #[must_use]
     pub fn follow() -> Self {
         // Subscribe before the first snapshot, so that no change is missed.
-        let changes = changes()
+        let changes = subscribe_changes()
             .inspect_err(
                 |error| tracing::warn!(%error, "no netlink notifications; polling the network instead"),
             )
@@ -136,7 +136,7 @@ impl Network {
         let closely = Arc::new(AtomicUsize::new(0));
         let followed = closely.clone();
         let follower = tokio::spawn(async move {
-            let mut told: Option<Instant> = None;
+            let mut last_notified: Option<Instant> = None;
             loop {
                 let change = async {
                     match &changes {
@@ -144,21 +144,22 @@ impl Network {
                         None => std::future::pending().await,
                     }
                 };
-                let held_back = told.is_some_and(|told| told.elapsed() < HELD_BACK);
+                let held_back =
+                    last_notified.is_some_and(|last_notified| last_notified.elapsed() < HELD_BACK);
                 let closely = held_back && followed.load(Ordering::Relaxed) > 0;
                 // A snapshot follows, with or without a notification.
-                if timeout(if closely { LOOK_CLOSELY_EVERY } else { LOOK_EVERY }, change).await.is_ok() {
-                    told = Some(Instant::now());
+                if timeout(if closely { FAST_POLL_INTERVAL } else { POLL_INTERVAL }, change).await.is_ok() {
+                    last_notified = Some(Instant::now());
                 }
                 // Not on a runtime thread: another program may hold the kernel's lock for long.
                 match spawn_blocking(NetworkSnapshot::capture).await {
                     Ok(Ok(now)) => {
                         show.send_if_modified(|before| {
-                            let news = before.as_deref() != Some(&now);
-                            if news {
+                            let modified = before.as_deref() != Some(&now);
+                            if modified {
                                 *before = Some(Arc::new(now));
                             }
-                            news
+                            modified
                         });
                     }
                     Ok(Err(error)) => tracing::warn!(%error, "cannot list network interfaces and addresses"),
@@ -167,17 +168,17 @@ impl Network {
                 sleep(AT_MOST_EVERY).await;
             }
         });
-        Self { sight, closely, _follower: Arc::new(NetworkTask(follower)) }
+        Self { snapshot_rx: sight, link_subscribers: closely, _task: Arc::new(NetworkTask(follower)) }
     }
 
     /// The latest snapshot, if any.
-    pub(super) fn sight(&mut self) -> Option<Arc<NetworkSnapshot>> {
-        self.sight.borrow_and_update().clone()
+    pub(super) fn snapshot(&mut self) -> Option<Arc<NetworkSnapshot>> {
+        self.snapshot_rx.borrow_and_update().clone()
     }
 
     /// Resolves when there is a snapshot that this handle has not seen.
     pub async fn changed(&mut self) {
-        if self.sight.changed().await.is_err() {
+        if self.snapshot_rx.changed().await.is_err() {
             std::future::pending::<()>().await; // the runtime ends
         }
     }
@@ -186,21 +187,22 @@ impl Network {
     #[must_use]
     pub fn linked(&self, device: &str) -> watch::Receiver<bool> {
         let (mut network, device) = (self.clone(), device.to_owned());
-        let look = move |network: &mut Self| {
-            let sight = network.sight();
-            sight.is_some_and(|sight| sight.link(&device).is_some_and(|link| plan::lacks(link).is_none()))
+        let has_link = move |network: &mut Self| {
+            let sight = network.snapshot();
+            sight
+                .is_some_and(|sight| sight.link(&device).is_some_and(|link| plan::link_fault(link).is_none()))
         };
-        let (say, linked) = watch::channel(look(&mut network));
-        let closely = LinkSubscription::begin(&self.closely);
+        let (tx, linked) = watch::channel(has_link(&mut network));
+        let closely = LinkSubscription::new(&self.link_subscribers);
         tokio::spawn(async move {
             let _closely = closely;
             loop {
                 tokio::select! {
-                    () = say.closed() => return,
+                    () = tx.closed() => return,
                     () = network.changed() => {}
                 }
-                let now = look(&mut network);
-                say.send_if_modified(|said| std::mem::replace(said, now) != now);
+                let now = has_link(&mut network);
+                tx.send_if_modified(|current| std::mem::replace(current, now) != now);
             }
         });
         linked
@@ -212,11 +214,13 @@ impl Network {
     #[must_use]
     pub fn missing(&self, spec: &AddressSpec) -> watch::Receiver<Option<String>> {
         let (mut network, spec) = (self.clone(), spec.clone());
-        let look = move |network: &mut Self| {
-            let sight = network.sight();
-            sight.filter(|_| !subnet::is_loopback(spec.address)).and_then(|sight| sight.missing(&spec))
+        let current_reason = move |network: &mut Self| {
+            let sight = network.snapshot();
+            sight
+                .filter(|_| !subnet::is_loopback(spec.address))
+                .and_then(|sight| sight.unavailable_reason(&spec))
         };
-        let (say, missing) = watch::channel(look(&mut network));
+        let (tx, missing) = watch::channel(current_reason(&mut network));
         tokio::spawn(async move {
             let mut since = None;
             loop {
@@ -227,20 +231,20 @@ impl Network {
                     }
                 };
                 tokio::select! {
-                    () = say.closed() => return,
+                    () = tx.closed() => return,
                     () = network.changed() => {}
                     () = lasted => {}
                 }
-                let now = look(&mut network);
-                if now.is_none() || say.borrow().is_some() {
+                let now = current_reason(&mut network);
+                if now.is_none() || tx.borrow().is_some() {
                     since = None;
                 } else if Instant::now() - *since.get_or_insert_with(Instant::now) < GRACE {
                     continue;
                 }
-                say.send_if_modified(|said| {
-                    let news = *said != now;
-                    *said = now;
-                    news
+                tx.send_if_modified(|current| {
+                    let modified = *current != now;
+                    *current = now;
+                    modified
                 });
             }
         });
@@ -248,7 +252,7 @@ impl Network {
     }
 }
 
-fn changes() -> Result<(Changes, AsyncFd<OwnedFd>), AddressError> {
+fn subscribe_changes() -> Result<(Changes, AsyncFd<OwnedFd>), AddressError> {
     let changes = Changes::open()?;
     let ready = changes.as_fd().try_clone_to_owned().and_then(readable);
     let ready = ready.map_err(|error| AddressError::kernel("subscribe to network changes", error))?;
@@ -257,7 +261,7 @@ fn changes() -> Result<(Changes, AsyncFd<OwnedFd>), AddressError> {
 
 /// Resolves when the kernel reports a change of an interface or an address.
 async fn changed(changes: &Changes, ready: &AsyncFd<OwnedFd>) {
-    let said = match ready.readable().await {
+    let result = match ready.readable().await {
         Ok(mut ready) => {
             let drained = changes.drain();
             ready.clear_ready();
@@ -265,7 +269,7 @@ async fn changed(changes: &Changes, ready: &AsyncFd<OwnedFd>) {
         }
         Err(error) => Err(error),
     };
-    if let Err(error) = said {
+    if let Err(error) = result {
         tracing::debug!(%error, "netlink notifications have stopped");
         std::future::pending::<()>().await; // polling continues
     }

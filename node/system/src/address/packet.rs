@@ -60,7 +60,7 @@ impl PacketSocket {
     }
 
     /// The next probe or claim of the address, including our own; `WouldBlock` if there is none.
-    pub(super) fn hear(&self) -> io::Result<Sighting> {
+    pub(super) fn try_next_sighting(&self) -> io::Result<Sighting> {
         let mut buffer = [0; 256];
         loop {
             let length = (&self.socket).read(&mut buffer)?;
@@ -111,10 +111,10 @@ impl Listener {
     }
 
     /// Waits for the next probe or claim of the address, including our own.
-    pub(super) async fn hear(&self) -> io::Result<Sighting> {
+    pub(super) async fn next_sighting(&self) -> io::Result<Sighting> {
         loop {
             let mut ready = self.ready.readable().await?;
-            if let Ok(heard) = ready.try_io(|_| self.socket.hear()) {
+            if let Ok(heard) = ready.try_io(|_| self.socket.try_next_sighting()) {
                 return heard;
             }
         }
@@ -123,7 +123,7 @@ impl Listener {
 
 /// Drops a packet socket on another thread: closing one blocks for several milliseconds, which would add to
 /// the downtime.
-pub(super) fn close_elsewhere<T: Send + 'static>(socket: T) {
+pub(super) fn close_in_background<T: Send + 'static>(socket: T) {
     // If no thread can be started, it is dropped here.
     let _ = std::thread::Builder::new().name("close".to_owned()).spawn(move || drop(socket));
 }

@@ -42,23 +42,21 @@ pub(super) fn interface<'a>(
         Some(device) => links.iter().find(|link| link.name == *device).ok_or_else(|| {
             AddressError::DeviceUnusable { device: device.clone(), state: DeviceState::Missing }
         })?,
-        None => carrying(address, prefix, links, addresses).ok_or_else(|| AddressError::NoInterface {
-            address,
-            prefix,
-            present: describe(address, links, addresses),
+        None => link_in_subnet(address, prefix, links, addresses).ok_or_else(|| {
+            AddressError::NoInterface { address, prefix, present: describe(address, links, addresses) }
         })?,
     };
-    usable(link).map(|()| link)
+    check_usable(link).map(|()| link)
 }
 
 /// Fails when `link` cannot carry traffic now.
-pub(super) fn usable(link: &Link) -> Result<(), AddressError> {
+pub(super) fn check_usable(link: &Link) -> Result<(), AddressError> {
     let unusable = |state| AddressError::DeviceUnusable { device: link.name.clone(), state };
-    lacks(link).map(unusable).map_or(Ok(()), Err)
+    link_fault(link).map(unusable).map_or(Ok(()), Err)
 }
 
 /// Why `link` cannot carry traffic now.
-pub(super) fn lacks(link: &Link) -> Option<DeviceState> {
+pub(super) fn link_fault(link: &Link) -> Option<DeviceState> {
     match link {
         Link { up: false, .. } => Some(DeviceState::Down),
         Link { carrier: false, .. } => Some(DeviceState::NoCarrier),
@@ -67,7 +65,7 @@ pub(super) fn lacks(link: &Link) -> Option<DeviceState> {
 }
 
 /// The interface with an address in the subnet: the best usable one first, then the lowest number.
-fn carrying<'a>(
+fn link_in_subnet<'a>(
     address: IpAddr,
     prefix: u8,
     links: &'a [Link],

@@ -11,7 +11,7 @@ use super::{
     find_link,
     frame::{Mac, Sighting},
     netlink::{Link, Netlink},
-    packet::{Listener, PacketSocket, close_elsewhere},
+    packet::{Listener, PacketSocket, close_in_background},
     plan,
 };
 
@@ -31,7 +31,7 @@ pub async fn probe_duplicate(held: &HeldAddress) -> Result<(), AddressError> {
     }
     let mut netlink = Netlink::open()?;
     let link = find_link(&mut netlink, &held.device)?;
-    plan::usable(&link)?;
+    plan::check_usable(&link)?;
     let own = own_macs(&netlink.links()?);
     let Some(socket) = PacketSocket::open(&link, held.address)? else { return Ok(()) };
     let kernel = |error| AddressError::kernel("probe for duplicates of the address", error);
@@ -44,16 +44,16 @@ pub async fn probe_duplicate(held: &HeldAddress) -> Result<(), AddressError> {
         if probe == PROBES {
             until += LAST_ANSWER - BETWEEN_PROBES;
         }
-        let heard = match timeout_at(until, stranger(&listener, &own)).await {
+        let heard = match timeout_at(until, next_foreign_mac(&listener, &own)).await {
             Ok(heard) => Some(heard.map_err(kernel)?),
             // On a busy machine the timeout may expire before this task runs, so read what has arrived.
-            Err(_) => stranger_waiting(&listener.socket, &own).map_err(kernel)?,
+            Err(_) => pending_foreign_mac(&listener.socket, &own).map_err(kernel)?,
         };
         if let Some(mac) = heard {
             return Err(AddressError::Duplicate { address: held.address, mac, device: held.device.clone() });
         }
     }
-    close_elsewhere(listener);
+    close_in_background(listener);
     Ok(())
 }
 
@@ -64,9 +64,9 @@ pub(super) fn own_macs(links: &[Link]) -> Vec<Mac> {
 }
 
 /// Waits for a sighting that does not come from this machine.
-async fn stranger(listener: &Listener, own: &[Mac]) -> io::Result<Mac> {
+async fn next_foreign_mac(listener: &Listener, own: &[Mac]) -> io::Result<Mac> {
     loop {
-        let (Sighting::Claimed(mac) | Sighting::Probed(mac)) = listener.hear().await?;
+        let (Sighting::Claimed(mac) | Sighting::Probed(mac)) = listener.next_sighting().await?;
         if !own.contains(&mac) {
             return Ok(mac);
         }
@@ -74,9 +74,9 @@ async fn stranger(listener: &Listener, own: &[Mac]) -> io::Result<Mac> {
 }
 
 /// Reads pending frames, up to the first sighting from another machine.
-fn stranger_waiting(socket: &PacketSocket, own: &[Mac]) -> io::Result<Option<Mac>> {
+fn pending_foreign_mac(socket: &PacketSocket, own: &[Mac]) -> io::Result<Option<Mac>> {
     loop {
-        match socket.hear() {
+        match socket.try_next_sighting() {
             Ok(Sighting::Claimed(mac) | Sighting::Probed(mac)) if !own.contains(&mac) => {
                 return Ok(Some(mac));
             }

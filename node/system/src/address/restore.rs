@@ -17,11 +17,11 @@ const OWN_FIRST: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AddressState {
     /// Why the interface cannot carry the address.
-    pub(super) lacks: Option<DeviceState>,
+    pub(super) link_fault: Option<DeviceState>,
     /// The address is on the interface.
     pub(super) present: bool,
     /// The interface has another address in the same subnet.
-    pub(super) others: bool,
+    pub(super) has_others: bool,
 }
 
 /// The action to take now.
@@ -41,36 +41,40 @@ pub(super) enum Step {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RestoreState {
     /// Since when the link has been down.
-    pub(super) dark: Option<Instant>,
-    absent: Option<Instant>,
+    pub(super) link_down_since: Option<Instant>,
+    absent_since: Option<Instant>,
     had_others: bool,
 }
 
 impl RestoreState {
     /// Whether the address was on its interface in the last snapshot. It is announced only then.
     pub(super) fn is_in_place(&self) -> bool {
-        self.absent.is_none()
+        self.absent_since.is_none()
     }
 
     /// Records that the address was added again.
-    pub(super) fn put_back(&mut self) {
-        self.absent = None;
+    pub(super) fn mark_restored(&mut self) {
+        self.absent_since = None;
     }
 
     /// Processes one snapshot.
     pub(super) fn next(&mut self, seen: AddressState, now: Instant) -> Step {
-        let dark = self.dark;
-        self.dark = seen.lacks.is_some().then(|| dark.unwrap_or(now));
+        let down_since = self.link_down_since;
+        self.link_down_since = seen.link_fault.is_some().then(|| down_since.unwrap_or(now));
         if seen.present {
-            self.absent = None;
-            self.had_others = seen.others;
-            return if dark.is_some() && seen.lacks.is_none() { Step::Announce } else { Step::Rest };
+            self.absent_since = None;
+            self.had_others = seen.has_others;
+            return if down_since.is_some() && seen.link_fault.is_none() {
+                Step::Announce
+            } else {
+                Step::Rest
+            };
         }
         // Time with the link down counts as absence: no conflict could be heard.
-        let since = self.absent.or(dark).unwrap_or(now);
-        self.absent = Some(since);
+        let since = self.absent_since.or(down_since).unwrap_or(now);
+        self.absent_since = Some(since);
         let away = now - since;
-        if seen.lacks.is_some() || (self.had_others && !seen.others && away < OWN_FIRST) {
+        if seen.link_fault.is_some() || (self.had_others && !seen.has_others && away < OWN_FIRST) {
             return Step::Rest;
         }
         Step::PutBack { ask: away >= ASK_AFTER }
@@ -81,22 +85,22 @@ impl RestoreState {
 mod tests {
     use super::*;
 
-    const UP: AddressState = AddressState { lacks: None, present: true, others: true };
+    const UP: AddressState = AddressState { link_fault: None, present: true, has_others: true };
     const GONE: AddressState = AddressState { present: false, ..UP };
-    const ALL_GONE: AddressState = AddressState { others: false, ..GONE };
-    const NO_CABLE: AddressState = AddressState { lacks: Some(DeviceState::NoCarrier), ..UP };
-    const NO_DEVICE: AddressState = AddressState { lacks: Some(DeviceState::Missing), ..ALL_GONE };
+    const ALL_GONE: AddressState = AddressState { has_others: false, ..GONE };
+    const NO_CARRIER: AddressState = AddressState { link_fault: Some(DeviceState::NoCarrier), ..UP };
+    const NO_DEVICE: AddressState = AddressState { link_fault: Some(DeviceState::Missing), ..ALL_GONE };
 
     /// The steps for a series of snapshots, each with its time in milliseconds.
-    fn steps(looks: &[(u64, AddressState)]) -> Vec<Step> {
+    fn steps(snapshots: &[(u64, AddressState)]) -> Vec<Step> {
         let (mut past, began) = (RestoreState::default(), Instant::now());
-        looks.iter().map(|(at, seen)| past.next(*seen, began + Duration::from_millis(*at))).collect()
+        snapshots.iter().map(|(at, seen)| past.next(*seen, began + Duration::from_millis(*at))).collect()
     }
 
     #[test]
     fn a_link_outage_is_followed_by_an_announcement() {
-        let looks = [(0, UP), (10, NO_CABLE), (500, NO_CABLE), (600, UP), (700, UP)];
-        assert_eq!(steps(&looks), [Step::Rest, Step::Rest, Step::Rest, Step::Announce, Step::Rest]);
+        let snapshots = [(0, UP), (10, NO_CARRIER), (500, NO_CARRIER), (600, UP), (700, UP)];
+        assert_eq!(steps(&snapshots), [Step::Rest, Step::Rest, Step::Rest, Step::Announce, Step::Rest]);
     }
 
     #[test]
@@ -106,26 +110,26 @@ mod tests {
 
     #[test]
     fn the_servers_own_address_comes_first_unless_it_stays_away() {
-        let looks = [(0, UP), (10, ALL_GONE), (20, GONE)];
-        assert_eq!(steps(&looks), [Step::Rest, Step::Rest, Step::PutBack { ask: false }]);
-        let looks = [(0, UP), (10, ALL_GONE), (1010, ALL_GONE)];
-        assert_eq!(steps(&looks)[2], Step::PutBack { ask: true });
+        let snapshots = [(0, UP), (10, ALL_GONE), (20, GONE)];
+        assert_eq!(steps(&snapshots), [Step::Rest, Step::Rest, Step::PutBack { ask: false }]);
+        let snapshots = [(0, UP), (10, ALL_GONE), (1010, ALL_GONE)];
+        assert_eq!(steps(&snapshots)[2], Step::PutBack { ask: true });
         // An interface that never had another address does not wait for one.
-        let alone = AddressState { others: false, ..UP };
+        let alone = AddressState { has_others: false, ..UP };
         assert_eq!(steps(&[(0, alone), (10, ALL_GONE)])[1], Step::PutBack { ask: false });
     }
 
     #[test]
     fn an_interface_that_is_made_anew_gets_its_address_back() {
-        let looks = [(0, UP), (10, NO_DEVICE), (300, NO_DEVICE), (400, GONE)];
-        assert_eq!(steps(&looks)[2..], [Step::Rest, Step::PutBack { ask: false }]);
-        let looks = [(0, UP), (10, NO_DEVICE), (5000, GONE)];
-        assert_eq!(steps(&looks)[2], Step::PutBack { ask: true }, "another machine may have it by now");
+        let snapshots = [(0, UP), (10, NO_DEVICE), (300, NO_DEVICE), (400, GONE)];
+        assert_eq!(steps(&snapshots)[2..], [Step::Rest, Step::PutBack { ask: false }]);
+        let snapshots = [(0, UP), (10, NO_DEVICE), (5000, GONE)];
+        assert_eq!(steps(&snapshots)[2], Step::PutBack { ask: true }, "another machine may have it by now");
     }
 
     #[test]
     fn a_host_that_could_not_hear_the_others_probes_first() {
-        let looks = [(0, UP), (10, NO_CABLE), (5000, GONE), (5010, GONE)];
-        assert_eq!(steps(&looks)[2..], [Step::PutBack { ask: true }, Step::PutBack { ask: true }]);
+        let snapshots = [(0, UP), (10, NO_CARRIER), (5000, GONE), (5010, GONE)];
+        assert_eq!(steps(&snapshots)[2..], [Step::PutBack { ask: true }, Step::PutBack { ask: true }]);
     }
 }

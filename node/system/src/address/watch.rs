@@ -19,15 +19,15 @@ use tokio::{
 };
 
 use super::{
-    HeldAddress,
+    HeldAddress, add_error,
     error::{AddressError, Loss},
     find_link,
     frame::{Mac, Sighting},
     netlink::{Link, Netlink},
     network::Network,
-    packet::{Listener, PacketSocket, close_elsewhere},
+    packet::{Listener, PacketSocket, close_in_background},
     probe::{own_macs, probe_duplicate},
-    refused, remove_now,
+    remove_now,
     restore::{RestoreState, Step},
 };
 
@@ -75,9 +75,9 @@ impl WatchOptions {
 #[derive(Debug)]
 pub struct Watch {
     task: Option<JoinHandle<()>>,
-    ours: RestorePermit,
+    restore_permit: RestorePermit,
     /// A loopback address is never lost, but the receiver must not believe that the watch ended.
-    _never: Option<oneshot::Sender<Loss>>,
+    _loss_tx: Option<oneshot::Sender<Loss>>,
 }
 
 /// Whether the address may be restored. Locked during a restore, so that none happens after the watch is
@@ -86,7 +86,7 @@ type RestorePermit = Arc<Mutex<bool>>;
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        *self.ours.lock().unwrap_or_else(PoisonError::into_inner) = false;
+        *self.restore_permit.lock().unwrap_or_else(PoisonError::into_inner) = false;
         if let Some(task) = &self.task {
             task.abort();
         }
@@ -106,19 +106,19 @@ pub fn watch(
     let (report, lost) = oneshot::channel();
     let ours = RestorePermit::new(Mutex::new(true));
     if held.loopback {
-        return (Watch { task: None, ours, _never: Some(report) }, lost);
+        return (Watch { task: None, restore_permit: ours, _loss_tx: Some(report) }, lost);
     }
     let mut watcher = Watcher {
         held: held.clone(),
         options,
-        ours: ours.clone(),
-        past: RestoreState::default(),
-        on: None,
+        restore_permit: ours.clone(),
+        restore_state: RestoreState::default(),
+        link: None,
         listener: None,
-        own: Vec::new(),
+        own_macs: Vec::new(),
         started: Instant::now(),
-        burst: Instant::now(),
-        announced: None,
+        burst_start: Instant::now(),
+        last_announced: None,
     };
     // Listen before spawning, so that no frame is missed.
     let link = || find_link(&mut Netlink::open()?, &held.device);
@@ -130,28 +130,28 @@ pub fn watch(
         // The caller may have dropped the receiver.
         let _ = report.send(watcher.run(network).await);
     };
-    (Watch { task: Some(tokio::spawn(run)), ours, _never: None }, lost)
+    (Watch { task: Some(tokio::spawn(run)), restore_permit: ours, _loss_tx: None }, lost)
 }
 
 struct Watcher {
     held: HeldAddress,
     options: WatchOptions,
-    ours: RestorePermit,
-    past: RestoreState,
+    restore_permit: RestorePermit,
+    restore_state: RestoreState,
     /// The interface as it was when the listener was opened.
-    on: Option<Link>,
+    link: Option<Link>,
     listener: Option<Listener>,
-    own: Vec<Mac>,
+    own_macs: Vec<Mac>,
     started: Instant,
     /// The start of the current burst of announcements.
-    burst: Instant,
-    announced: Option<Instant>,
+    burst_start: Instant,
+    last_announced: Option<Instant>,
 }
 
 impl Drop for Watcher {
     fn drop(&mut self) {
         if let Some(listener) = self.listener.take() {
-            close_elsewhere(listener);
+            close_in_background(listener);
         }
     }
 }
@@ -161,7 +161,7 @@ impl Watcher {
     async fn run(mut self, mut network: Network) -> Loss {
         let mut step = self.check(&mut network).await;
         if self.options.asks && step.is_ok() {
-            self.ask_for_the_lost().await;
+            self.probe_previous_owner().await;
         }
         loop {
             if let Err(loss) = step {
@@ -169,11 +169,12 @@ impl Watcher {
                 return loss;
             }
             let settle = self.options.settle.max(Duration::from_secs(1));
-            let next_announcement = Instant::now() + until_next(self.announced, self.burst, settle);
-            let in_place = self.past.is_in_place();
+            let next_announcement =
+                Instant::now() + until_next_announcement(self.last_announced, self.burst_start, settle);
+            let in_place = self.restore_state.is_in_place();
             step = tokio::select! {
                 biased;
-                seen = hear(self.listener.as_ref()) => match seen {
+                seen = wait_for_sighting(self.listener.as_ref()) => match seen {
                     Ok(seen) => self.on_sighting(seen),
                     Err(error) => {
                         // "Network is down" is reported once. The next snapshot shows the cause.
@@ -183,7 +184,7 @@ impl Watcher {
                     }
                 },
                 () = network.changed() => self.check(&mut network).await,
-                () = sleep(TRY_AGAIN), if !in_place || self.on.is_none() => self.check(&mut network).await,
+                () = sleep(TRY_AGAIN), if !in_place || self.link.is_none() => self.check(&mut network).await,
                 () = sleep_until(next_announcement), if in_place => {
                     self.announce();
                     Ok(())
@@ -194,7 +195,7 @@ impl Watcher {
 
     /// A lost server's kernel answers for the address until it is removed there. In that case, keep
     /// announcing for as long as an operator may need to deal with that server (R36, R39).
-    async fn ask_for_the_lost(&mut self) {
+    async fn probe_previous_owner(&mut self) {
         self.announce();
         if let Err(error @ AddressError::Duplicate { .. }) = probe_duplicate(&self.held).await {
             tracing::warn!(%error, "the lost server still answers for the address; taking it over regardless");
@@ -210,23 +211,23 @@ impl Watcher {
 
     fn on_sighting(&mut self, seen: Sighting) -> Result<(), Loss> {
         let Sighting::Claimed(mac) = seen else { return Ok(()) };
-        if self.own.contains(&mac) {
+        if self.own_macs.contains(&mac) {
             return Ok(());
         }
         // Our hardware addresses may have changed since the last snapshot (bonding).
         if let Ok(links) = Netlink::open().and_then(|mut netlink| netlink.links()) {
-            self.own = own_macs(&links);
-            if self.own.contains(&mac) {
+            self.own_macs = own_macs(&links);
+            if self.own_macs.contains(&mac) {
                 return Ok(());
             }
         }
         let (address, device) = (self.held.address, self.held.device.clone());
         if self.is_settling() {
             tracing::warn!(%address, %mac, device, "another host announces a newly acquired address; announcing it again");
-            if self.announced.is_none_or(|last| last.elapsed() >= DEFEND_EVERY) {
+            if self.last_announced.is_none_or(|last| last.elapsed() >= DEFEND_EVERY) {
                 self.announce();
             }
-            self.burst = Instant::now();
+            self.burst_start = Instant::now();
             return Ok(());
         }
         // Here and not by the caller: nothing may delay it.
@@ -238,16 +239,16 @@ impl Watcher {
 
     /// Acts on the latest snapshot.
     async fn check(&mut self, network: &mut Network) -> Result<(), Loss> {
-        let Some(sight) = network.sight() else { return Ok(()) };
-        self.own = own_macs(&sight.links);
+        let Some(sight) = network.snapshot() else { return Ok(()) };
+        self.own_macs = own_macs(&sight.links);
         self.listen_on(sight.link(&self.held.device));
-        match self.past.next(sight.address_state(&self.held), Instant::now()) {
+        match self.restore_state.next(sight.address_state(&self.held), Instant::now()) {
             Step::Rest => Ok(()),
             Step::Announce => {
                 self.restart_announcements();
                 Ok(())
             }
-            Step::PutBack { ask } => self.put_back(ask).await,
+            Step::PutBack { ask } => self.restore(ask).await,
         }
     }
 
@@ -255,24 +256,24 @@ impl Watcher {
     /// changed its hardware address.
     fn listen_on(&mut self, link: Option<&Link>) {
         let which = |link: &Link| (link.index, link.mac);
-        if self.on.as_ref().map(which) == link.map(which) {
+        if self.link.as_ref().map(which) == link.map(which) {
             return;
         }
         if let Some(before) = self.listener.take() {
-            close_elsewhere(before);
+            close_in_background(before);
         }
         let opened = link.map(|link| PacketSocket::open(link, self.held.address)).transpose();
         match opened.and_then(|socket| socket.flatten().map(Listener::new).transpose()) {
-            Ok(listener) => (self.listener, self.on) = (listener, link.cloned()),
+            Ok(listener) => (self.listener, self.link) = (listener, link.cloned()),
             Err(error) => {
                 tracing::warn!(address = %self.held.address, %error, "cannot listen on its interface");
-                self.on = None; // retried at the next check
+                self.link = None; // retried at the next check
             }
         }
     }
 
     /// Restores the address after it was removed or its interface was recreated.
-    async fn put_back(&mut self, ask: bool) -> Result<(), Loss> {
+    async fn restore(&mut self, ask: bool) -> Result<(), Loss> {
         let HeldAddress { address, device, .. } = self.held.clone();
         if ask
             && !self.is_settling()
@@ -280,14 +281,14 @@ impl Watcher {
         {
             return Err(Loss::Conflict { address, mac, device });
         }
-        let (held, ours) = (self.held.clone(), self.ours.clone());
+        let (held, ours) = (self.held.clone(), self.restore_permit.clone());
         let put = spawn_blocking(move || {
             let ours = ours.lock().unwrap_or_else(PoisonError::into_inner);
             if *ours { add(&held) } else { Ok(false) }
         });
         match put.await {
             Ok(Ok(added)) => {
-                self.past.put_back();
+                self.restore_state.mark_restored();
                 if added {
                     tracing::warn!(
                         "TSK-1411: {address} was removed from {device}, not by Tasuki; it is back"
@@ -304,12 +305,12 @@ impl Watcher {
     }
 
     fn restart_announcements(&mut self) {
-        self.burst = Instant::now();
+        self.burst_start = Instant::now();
         self.announce();
     }
 
     fn announce(&mut self) {
-        self.announced = Some(Instant::now());
+        self.last_announced = Some(Instant::now());
         if let Some(listener) = &self.listener
             && let Err(error) = listener.socket.announce()
         {
@@ -325,13 +326,13 @@ fn add(held: &HeldAddress) -> Result<bool, AddressError> {
     match netlink.add(link.index, held.address, held.prefix, held.label.as_deref()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-        Err(error) => Err(refused(held, error)),
+        Err(error) => Err(add_error(held, error)),
     }
 }
 
 /// Time until the next announcement: at 0, 0.1 and 0.3 seconds of a burst, then every half second until
 /// `settle`, then every [`ANNOUNCE_FOREVER`].
-fn until_next(announced: Option<Instant>, burst: Instant, settle: Duration) -> Duration {
+fn until_next_announcement(announced: Option<Instant>, burst: Instant, settle: Duration) -> Duration {
     let Some(last) = announced else { return Duration::ZERO };
     let at = match last.saturating_duration_since(burst) {
         _ if last < burst => burst,
@@ -344,9 +345,9 @@ fn until_next(announced: Option<Instant>, burst: Instant, settle: Duration) -> D
 }
 
 /// The next probe or claim of the address. Never resolves on a link without neighbours.
-async fn hear(listener: Option<&Listener>) -> io::Result<Sighting> {
+async fn wait_for_sighting(listener: Option<&Listener>) -> io::Result<Sighting> {
     match listener {
-        Some(listener) => listener.hear().await,
+        Some(listener) => listener.next_sighting().await,
         None => std::future::pending().await,
     }
 }
@@ -361,7 +362,7 @@ mod tests {
         let settle = Duration::from_secs(2);
         let (mut announced, mut times) = (None, Vec::new());
         for _ in 0..9 {
-            tokio::time::advance(until_next(announced, burst, settle)).await;
+            tokio::time::advance(until_next_announcement(announced, burst, settle)).await;
             announced = Some(Instant::now());
             times.push(burst.elapsed().as_millis());
         }
@@ -372,7 +373,10 @@ mod tests {
     async fn a_new_burst_announces_at_once() {
         let announced = Instant::now();
         tokio::time::advance(Duration::from_secs(5)).await;
-        assert_eq!(until_next(Some(announced), Instant::now(), Duration::from_secs(1)), Duration::ZERO);
+        assert_eq!(
+            until_next_announcement(Some(announced), Instant::now(), Duration::from_secs(1)),
+            Duration::ZERO
+        );
     }
 
     #[tokio::test]

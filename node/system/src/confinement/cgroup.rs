@@ -22,19 +22,19 @@ use crate::process::{self, ProcessId};
 /// It is inside the cgroup that systemd delegated to the guard's service, so that the service's limits and
 /// `systemctl status` include the resources. Without delegation it is under the hierarchy's root. That
 /// location also holds what an earlier version started, and programs with limits that the service's cgroup
-/// cannot apply (see [`takes_limits`]).
+/// cannot apply (see [`supports_limits`]).
 #[derive(Clone, Debug)]
 pub(super) struct Root {
     path: PathBuf,
     /// The location under the hierarchy's root, if `path` is elsewhere.
-    other: Option<PathBuf>,
+    alternate: Option<PathBuf>,
 }
 
 impl Root {
     pub(super) fn at(path: PathBuf, instance: &str) -> Self {
-        let mount = mounted().filter(|mount| takes_processes(mount));
-        let other = mount.map(|mount| place(&mount, instance)).filter(|other| *other != path);
-        Self { path, other }
+        let mount = mounted().filter(|mount| accepts_processes(mount));
+        let other = mount.map(|mount| instance_path(&mount, instance)).filter(|other| *other != path);
+        Self { path, alternate: other }
     }
 
     /// Chooses and creates it. In order of preference: where this server's resources already run, in the
@@ -45,14 +45,14 @@ impl Root {
         let delegated = own.as_deref().and_then(delegated).map(Path::to_owned);
         let parents = delegated.into_iter().chain([mount]).chain(own);
         let found = last.filter(|last| is_populated(last)).or_else(|| {
-            parents.map(|parent| (place(&parent, instance), parent)).find_map(|(path, parent)| {
+            parents.map(|parent| (instance_path(&parent, instance), parent)).find_map(|(path, parent)| {
                 prepare(&path).ok()?;
                 // Moving a process needs write access to the common ancestor of source and destination.
-                (takes_processes(&parent) && takes_processes(&path)).then_some(path)
+                (accepts_processes(&parent) && accepts_processes(&path)).then_some(path)
             })
         })?;
         let root = Self::at(found, instance);
-        root.other.iter().for_each(|other| remove_empty(other));
+        root.alternate.iter().for_each(|other| remove_empty(other));
         Some(root)
     }
 
@@ -62,14 +62,14 @@ impl Root {
 
     /// The path of the cgroup with this name, which need not exist.
     pub(super) fn group(&self, name: &str) -> PathBuf {
-        let other = self.other.as_ref().map(|other| other.join(name)).filter(|other| other.exists());
+        let other = self.alternate.as_ref().map(|other| other.join(name)).filter(|other| other.exists());
         other.unwrap_or_else(|| self.path.join(name))
     }
 
     /// The cgroup for a resource that is about to start and has no processes.
     pub(super) fn new_group(&self, name: &str, with_limits: bool) -> PathBuf {
-        match &self.other {
-            Some(other) if with_limits && !takes_limits(&self.path) => other.join(name),
+        match &self.alternate {
+            Some(other) if with_limits && !supports_limits(&self.path) => other.join(name),
             _ => self.path.join(name),
         }
     }
@@ -82,7 +82,8 @@ impl Root {
                 names.extend(entry.file_name().into_string());
             }
         }
-        let others = self.other.as_ref().map(|other| present(fs::read_dir(other))).transpose()?.flatten();
+        let others =
+            self.alternate.as_ref().map(|other| if_exists(fs::read_dir(other))).transpose()?.flatten();
         for entry in others.into_iter().flatten() {
             let entry = entry?;
             let name = entry.file_name().into_string().ok().filter(|name| !names.contains(name));
@@ -94,36 +95,36 @@ impl Root {
     }
 
     pub(super) fn remove(&self) -> io::Result<()> {
-        self.other.iter().for_each(|other| remove_empty(other));
+        self.alternate.iter().for_each(|other| remove_empty(other));
         remove(&self.path)
     }
 }
 
-fn takes_processes(group: &Path) -> bool {
+fn accepts_processes(group: &Path) -> bool {
     access(&group.join("cgroup.procs"), AccessFlags::W_OK).is_ok()
 }
 
 /// One server's cgroup below `parent`.
-fn place(parent: &Path, instance: &str) -> PathBuf {
+fn instance_path(parent: &Path, instance: &str) -> PathBuf {
     parent.join("tasuki").join(instance)
 }
 
 /// This cgroup or its parent, if an extended attribute shows that systemd delegated it to a service. A login
 /// session's cgroup is not delegated, and ends with the session.
 fn delegated(own: &Path) -> Option<&Path> {
-    let says_so = |group: &&Path| {
+    let is_delegated = |group: &&Path| {
         ["trusted.delegate", "user.delegate"].iter().any(|name| {
             let mut value = [0; 8];
             rustix::fs::getxattr(*group, *name, &mut value).is_ok_and(|length| value[..length] == *b"1")
         })
     };
-    own.ancestors().take(2).find(says_so)
+    own.ancestors().take(2).find(is_delegated)
 }
 
 /// Whether controllers can be enabled below `path`. The kernel refuses that for a cgroup with processes of
 /// its own, such as a service's when systemd started the guard directly in it (without `DelegateSubgroup=`,
 /// from systemd 254).
-fn takes_limits(path: &Path) -> bool {
+fn supports_limits(path: &Path) -> bool {
     // The hierarchy's root has no `cgroup.type`, and is exempt.
     let mut groups = path.ancestors().take_while(|group| group.join("cgroup.type").exists());
     let has_processes = |group: &Path| {
@@ -184,9 +185,9 @@ pub(super) fn members(path: &Path) -> io::Result<Vec<ProcessId>> {
 
 /// Recursive, because a program may create cgroups below its resource's.
 fn collect(path: &Path, pids: &mut Vec<i32>) -> io::Result<()> {
-    let Some(own) = present(fs::read_to_string(path.join("cgroup.procs")))? else { return Ok(()) };
+    let Some(own) = if_exists(fs::read_to_string(path.join("cgroup.procs")))? else { return Ok(()) };
     pids.extend(own.lines().filter_map(|line| line.parse::<i32>().ok()));
-    let Some(entries) = present(fs::read_dir(path))? else { return Ok(()) };
+    let Some(entries) = if_exists(fs::read_dir(path))? else { return Ok(()) };
     for entry in entries {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
@@ -228,7 +229,7 @@ pub(super) fn machine_can_freeze() -> bool {
 }
 
 /// Those of `controllers` that this machine's hierarchy lacks.
-pub(super) fn machine_lacks(controllers: &[&'static str]) -> Vec<&'static str> {
+pub(super) fn missing_controllers(controllers: &[&'static str]) -> Vec<&'static str> {
     let mount = fs::read_to_string("/proc/self/mountinfo").ok().and_then(|text| mount_point(&text));
     let has = mount.and_then(|mount| fs::read_to_string(mount.join("cgroup.controllers")).ok());
     let has = has.unwrap_or_default();
@@ -238,7 +239,7 @@ pub(super) fn machine_lacks(controllers: &[&'static str]) -> Vec<&'static str> {
 /// The period of `cpu.max`, in microseconds.
 const PERIOD: u64 = 100_000;
 
-pub(super) fn limit(path: &Path, limits: &ProgramLimits) -> io::Result<()> {
+pub(super) fn apply_limits(path: &Path, limits: &ProgramLimits) -> io::Result<()> {
     let memory = limits.memory.map(|bytes| ("memory", "memory.max", bytes.to_string()));
     let cpu = limits.cpu_percent.map(|percent| {
         let time = (u64::from(percent) * PERIOD / 100).max(1000); // the kernel takes no less
@@ -246,14 +247,14 @@ pub(super) fn limit(path: &Path, limits: &ProgramLimits) -> io::Result<()> {
     });
     for (controller, file, value) in memory.into_iter().chain(cpu) {
         let parent = path.parent().unwrap_or(path);
-        let set = hand_down(parent, controller).and_then(|()| fs::write(path.join(file), value));
+        let set = enable_controller(parent, controller).and_then(|()| fs::write(path.join(file), value));
         set.map_err(|error| io::Error::new(error.kind(), format!("{file}: {error}")))?;
     }
     Ok(())
 }
 
 /// Enables a controller for the children of `path`, and first in its ancestors where necessary.
-fn hand_down(path: &Path, controller: &str) -> io::Result<()> {
+fn enable_controller(path: &Path, controller: &str) -> io::Result<()> {
     let has = |file: &str| {
         let text = fs::read_to_string(path.join(file))?;
         io::Result::Ok(text.split_whitespace().any(|one| one == controller))
@@ -264,7 +265,7 @@ fn hand_down(path: &Path, controller: &str) -> io::Result<()> {
     if !has("cgroup.controllers")? {
         let above = path.parent().filter(|above| above.join("cgroup.subtree_control").exists());
         let none = || io::Error::new(io::ErrorKind::Unsupported, "the kernel lacks this cgroup controller");
-        hand_down(above.ok_or_else(none)?, controller)?;
+        enable_controller(above.ok_or_else(none)?, controller)?;
     }
     fs::write(path.join("cgroup.subtree_control"), format!("+{controller}"))
 }
@@ -275,13 +276,13 @@ pub(super) fn freeze(path: &Path) -> io::Result<()> {
 }
 
 pub(super) fn thaw(path: &Path) -> io::Result<()> {
-    present(fs::write(path.join("cgroup.freeze"), "0")).map(|_| ())
+    if_exists(fs::write(path.join("cgroup.freeze"), "0")).map(|_| ())
 }
 
 /// Whether freezing was requested. False for a cgroup that does not exist.
 pub(super) fn is_frozen(path: &Path) -> io::Result<bool> {
-    let told = present(fs::read_to_string(path.join("cgroup.freeze")))?;
-    Ok(told.is_some_and(|text| text.trim() == "1"))
+    let content = if_exists(fs::read_to_string(path.join("cgroup.freeze")))?;
+    Ok(content.is_some_and(|text| text.trim() == "1"))
 }
 
 /// Waits until all processes are frozen. Returns `false` at `deadline`.
@@ -295,7 +296,7 @@ pub(super) fn wait_until_empty(path: &Path, deadline: Timestamp) -> io::Result<b
 
 /// Waits for a line in `cgroup.events`. True at once if the cgroup does not exist.
 fn wait_for_event(path: &Path, wanted: &str, deadline: Timestamp) -> io::Result<bool> {
-    let Some(mut events) = present(File::open(path.join("cgroup.events")))? else { return Ok(true) };
+    let Some(mut events) = if_exists(File::open(path.join("cgroup.events")))? else { return Ok(true) };
     loop {
         // Reading arms the notification: a change after it wakes the poll.
         let mut text = String::new();
@@ -315,18 +316,18 @@ fn wait_for_event(path: &Path, wanted: &str, deadline: Timestamp) -> io::Result<
 }
 
 pub(super) fn remove(path: &Path) -> io::Result<()> {
-    let Some(entries) = present(fs::read_dir(path))? else { return Ok(()) };
+    let Some(entries) = if_exists(fs::read_dir(path))? else { return Ok(()) };
     for entry in entries {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
             remove(&entry.path())?;
         }
     }
-    present(fs::remove_dir(path)).map(|_| ())
+    if_exists(fs::remove_dir(path)).map(|_| ())
 }
 
 /// Maps the errors of a removed cgroup to `None`.
-fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error)
@@ -373,7 +374,7 @@ mod tests {
     fn a_limit_is_written_once_every_group_above_hands_its_controller_down() {
         let (root, cell) = hierarchy();
         let limits = ProgramLimits { memory: Some(1 << 30), cpu_percent: Some(150), open_files: Some(9) };
-        limit(&cell, &limits).unwrap();
+        apply_limits(&cell, &limits).unwrap();
         let read = |path: &Path| fs::read_to_string(path).unwrap();
         assert_eq!(read(&cell.join("memory.max")), "1073741824");
         assert_eq!(read(&cell.join("cpu.max")), "150000 100000");
@@ -389,18 +390,18 @@ mod tests {
         let (root, cell) = hierarchy();
         fs::write(root.path().join("root/cgroup.controllers"), "cpu").unwrap();
         let limits = ProgramLimits { memory: Some(1 << 30), ..ProgramLimits::default() };
-        let error = limit(&cell, &limits).unwrap_err().to_string();
+        let error = apply_limits(&cell, &limits).unwrap_err().to_string();
         assert_eq!(error, "memory.max: the kernel lacks this cgroup controller");
-        limit(&cell, &ProgramLimits::default()).unwrap();
+        apply_limits(&cell, &ProgramLimits::default()).unwrap();
     }
 
     #[test]
     fn old_processes_are_found_in_place_and_new_ones_go_in_the_service_cgroup() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, other) = (folder.path().join("service/tasuki/kiki"), folder.path().join("tasuki/kiki"));
+        let dir = tempfile::tempdir().unwrap();
+        let (path, other) = (dir.path().join("service/tasuki/kiki"), dir.path().join("tasuki/kiki"));
         fs::create_dir_all(path.join("web.new")).unwrap();
         fs::create_dir_all(other.join("web.old")).unwrap();
-        let root = Root { path: path.clone(), other: Some(other.clone()) };
+        let root = Root { path: path.clone(), alternate: Some(other.clone()) };
         assert_eq!(root.names().unwrap(), ["web.new", "web.old"]);
         assert_eq!(root.group("web.old"), other.join("web.old"));
         assert_eq!(root.group("web.new"), path.join("web.new"));
@@ -414,15 +415,15 @@ mod tests {
 
     #[test]
     fn programs_with_limits_are_not_below_a_group_with_processes() {
-        let folder = tempfile::tempdir().unwrap();
-        let service = folder.path().join("service");
-        let (path, other) = (service.join("tasuki/kiki"), folder.path().join("tasuki/kiki"));
+        let dir = tempfile::tempdir().unwrap();
+        let service = dir.path().join("service");
+        let (path, other) = (service.join("tasuki/kiki"), dir.path().join("tasuki/kiki"));
         for group in [path.as_path(), path.parent().unwrap(), &service] {
             fs::create_dir_all(group).unwrap();
             fs::write(group.join("cgroup.type"), "domain\n").unwrap();
             fs::write(group.join("cgroup.procs"), "").unwrap();
         }
-        let root = Root { path: path.clone(), other: Some(other.clone()) };
+        let root = Root { path: path.clone(), alternate: Some(other.clone()) };
         assert_eq!(root.new_group("web.db", true), path.join("web.db"), "the guard is in a group of its own");
         fs::write(service.join("cgroup.procs"), "77\n").unwrap();
         assert_eq!(root.new_group("web.db", true), other.join("web.db"));
@@ -431,8 +432,8 @@ mod tests {
 
     #[test]
     fn a_cgroup_is_delegated_when_systemd_marks_it_or_its_parent() {
-        let folder = tempfile::tempdir().unwrap();
-        let (service, guard) = (folder.path().join("service"), folder.path().join("service/guard"));
+        let dir = tempfile::tempdir().unwrap();
+        let (service, guard) = (dir.path().join("service"), dir.path().join("service/guard"));
         fs::create_dir_all(&guard).unwrap();
         assert_eq!(delegated(&guard), None);
         let marked = rustix::fs::setxattr(&service, "user.delegate", b"1", rustix::fs::XattrFlags::empty());

@@ -14,7 +14,7 @@ use super::{MARK, millis_left};
 use crate::process::{self, ProcessId, Stat};
 
 /// Pause between two scans that find nothing.
-const BETWEEN_LOOKS_MS: u16 = 1;
+const SCAN_INTERVAL_MS: u16 = 1;
 
 /// Finds the processes of one resource.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl Tracker {
 
     /// Adds a session of this resource, whether or not its leader is alive. During `execve` a process briefly
     /// has no environment, and so no mark.
-    pub(super) fn know_session(&self, leader: ProcessId) {
+    pub(super) fn track_session(&self, leader: ProcessId) {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner).insert(leader.pid);
     }
 
@@ -78,19 +78,19 @@ impl Tracker {
 
     /// Scans repeatedly, because processes can fork between scans. Two empty scans in a row count as empty.
     pub(super) fn wait_until_empty(&self, deadline: Timestamp, kill: bool) -> io::Result<bool> {
-        let mut empty_looks = 0;
+        let mut empty_scans = 0;
         loop {
             let members = self.members()?;
             if members.is_empty() {
-                empty_looks += 1;
-                if empty_looks == 2 {
+                empty_scans += 1;
+                if empty_scans == 2 {
                     return Ok(true);
                 }
                 // A process in `execve` has no mark at this moment.
-                process::wait_for_an_end(&[], BETWEEN_LOOKS_MS);
+                process::wait_for_an_end(&[], SCAN_INTERVAL_MS);
                 continue;
             }
-            empty_looks = 0;
+            empty_scans = 0;
             let open: Vec<_> = members.iter().filter_map(ProcessId::open).collect();
             if kill {
                 for member in &members {

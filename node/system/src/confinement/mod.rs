@@ -39,7 +39,7 @@ pub fn machine_can_freeze() -> bool {
 /// The cgroup controllers for resource limits that the kernel lacks. Works before any resource runs.
 #[must_use]
 pub fn machine_cannot_limit() -> Vec<&'static str> {
-    cgroup::machine_lacks(&["memory", "cpu"])
+    cgroup::missing_controllers(&["memory", "cpu"])
 }
 
 /// The processes of a cgroup and its descendants.
@@ -151,7 +151,7 @@ impl Confinement {
         group: &GroupName,
         resource: &ResourceName,
         part: Part,
-        place: impl Fn(&cgroup::Root, &str) -> PathBuf,
+        cgroup_path: impl Fn(&cgroup::Root, &str) -> PathBuf,
     ) -> Cell {
         let name = records::file_name(group, resource);
         let mark = format!("{}/{}", self.instance, name.replacen('.', "/", 1));
@@ -160,7 +160,7 @@ impl Confinement {
             Part::Stop => (format!("{name}.stop"), format!("{mark}/stop")),
         };
         let kind = match &self.kind {
-            Kind::Cgroup(root) => CellKind::Cgroup(place(root, &name)),
+            Kind::Cgroup(root) => CellKind::Cgroup(cgroup_path(root, &name)),
             Kind::Marked => CellKind::Marked(marked::Tracker::new(mark.clone())),
         };
         Cell { group: group.clone(), resource: resource.clone(), part, mark, kind }
@@ -254,7 +254,7 @@ impl Cell {
     /// If the kernel refuses, or there are no cgroups.
     pub fn limit(&self, limits: &ProgramLimits) -> io::Result<()> {
         match &self.kind {
-            CellKind::Cgroup(path) => cgroup::limit(path, limits),
+            CellKind::Cgroup(path) => cgroup::apply_limits(path, limits),
             CellKind::Marked(_) if limits.need_control_group() => Err(io::Error::new(
                 io::ErrorKind::Unsupported,
                 "cgroups are not available to Tasuki on this server",
@@ -282,7 +282,7 @@ impl Cell {
     /// before that pid can be reused.
     pub fn know_leader(&self, leader: ProcessId) {
         if let CellKind::Marked(tracker) = &self.kind {
-            tracker.know_session(leader);
+            tracker.track_session(leader);
         }
     }
 

@@ -17,8 +17,8 @@ use crate::{
 };
 
 /// How long to wait for commands that systemd starts after a service ends (`ExecStopPost=`).
-const COMES_WITHIN: Duration = Duration::from_millis(50);
-const BETWEEN_LOOKS_MS: u16 = 2;
+const STOP_POST_WAIT: Duration = Duration::from_millis(50);
+const POLL_INTERVAL_MS: u16 = 2;
 
 /// The record of a systemd service, written before it starts. The guard uses it to kill the service at lease
 /// expiry, and a restarted node to adopt it.
@@ -68,7 +68,7 @@ impl UnitGroup {
     /// # Errors
     /// If any process remains.
     pub fn end_all(groups: &[Self], deadline: Timestamp) -> Result<(), ConfinementError> {
-        if groups.is_empty() { Ok(()) } else { end_all(groups, COMES_WITHIN, deadline) }
+        if groups.is_empty() { Ok(()) } else { end_all(groups, STOP_POST_WAIT, deadline) }
     }
 
     #[must_use]
@@ -79,7 +79,7 @@ impl UnitGroup {
 
 fn end_all(
     groups: &[UnitGroup],
-    comes_within: Duration,
+    stop_post_wait: Duration,
     deadline: Timestamp,
 ) -> Result<(), ConfinementError> {
     let mut quiet_since = clock::now();
@@ -94,7 +94,7 @@ fn end_all(
         }
         let now = clock::now();
         if pids.is_empty() {
-            if now >= deadline || now.since(quiet_since) >= comes_within {
+            if now >= deadline || now.since(quiet_since) >= stop_post_wait {
                 return Ok(());
             }
         } else {
@@ -103,7 +103,7 @@ fn end_all(
             }
             quiet_since = now;
         }
-        process::wait_for_an_end(&[], BETWEEN_LOOKS_MS);
+        process::wait_for_an_end(&[], POLL_INTERVAL_MS);
     }
 }
 

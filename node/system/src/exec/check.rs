@@ -17,7 +17,7 @@ use tokio::{io::AsyncReadExt, net::unix::pipe, runtime::Handle, sync::oneshot, t
 use super::{
     ExecError, Launcher, reason,
     spawn::{Run, RunScope, SpawnedChild, describe},
-    wait_for_end,
+    wait_for_exit,
 };
 use crate::{
     process::{ProcessId, stat},
@@ -53,56 +53,56 @@ pub struct CheckOutput {
 
 impl Launcher {
     /// Runs a program to its end.
-    pub(super) async fn run_look(&self, look: CheckProgram<'_>) -> Result<CheckOutput, ExecError> {
-        run_check(look, self.layout.data_dir(), ()).await
+    pub(super) async fn run_check_program(&self, check: CheckProgram<'_>) -> Result<CheckOutput, ExecError> {
+        run_check(check, self.layout.data_dir(), ()).await
     }
 }
 
 /// Runs a program to completion. Without a directory of its own, a relative path is resolved from `base`.
-/// `place` is dropped once the program has exited, which in uninterruptible I/O can be long after its
+/// `permit` is dropped once the program has exited, which in uninterruptible I/O can be long after its
 /// timeout.
 ///
 /// # Errors
 /// If it could not be run, timed out, or was killed by a signal.
 pub async fn run_check(
-    look: CheckProgram<'_>,
+    check: CheckProgram<'_>,
     base: &Path,
-    place: impl Send + 'static,
+    permit: impl Send + 'static,
 ) -> Result<CheckOutput, ExecError> {
-    run(look, base, place, &mut OutputBuffer::up_to(KEPT)).await
+    run(check, base, permit, &mut OutputBuffer::with_limit(KEPT)).await
 }
 
 /// Runs a program to its end; its exit code, and the first `most` bytes of what it printed.
 ///
 /// # Errors
 /// When it could not be run, took too long, or was killed by a signal.
-pub async fn read_all(look: CheckProgram<'_>, base: &Path, most: usize) -> Result<(i32, String), ExecError> {
-    let mut printed = OutputBuffer::up_to(most);
-    let seen = run(look, base, (), &mut printed).await?;
+pub async fn read_all(check: CheckProgram<'_>, base: &Path, most: usize) -> Result<(i32, String), ExecError> {
+    let mut printed = OutputBuffer::with_limit(most);
+    let seen = run(check, base, (), &mut printed).await?;
     Ok((seen.code, String::from_utf8_lossy(&printed.bytes).into_owned()))
 }
 
 async fn run(
-    look: CheckProgram<'_>,
+    check: CheckProgram<'_>,
     base: &Path,
-    place: impl Send + 'static,
+    permit: impl Send + 'static,
     printed: &mut OutputBuffer,
 ) -> Result<CheckOutput, ExecError> {
-    let order = OwnedCommand {
-        command: look.command.to_vec(),
-        user: look.user.map(str::to_owned),
-        base: look.directory.unwrap_or(base).to_owned(),
-        directory: look.directory.map(Path::to_owned),
-        nice: look.nice,
-        environment: look.environment.clone(),
+    let command = OwnedCommand {
+        command: check.command.to_vec(),
+        user: check.user.map(str::to_owned),
+        base: check.directory.unwrap_or(base).to_owned(),
+        directory: check.directory.map(Path::to_owned),
+        nice: check.nice,
+        environment: check.environment.clone(),
     };
-    let what = order.run().masked_command_line();
-    if let Some(ended) = within(look.limit, to_its_end(order, place, &what, printed)).await {
+    let what = command.as_run().masked_command_line();
+    if let Some(ended) = within(check.limit, run_to_completion(command, permit, &what, printed)).await {
         return ended;
     }
     let line = first_line(printed);
-    let said = if line.is_empty() { String::new() } else { format!("; it printed: {line}") };
-    Err(ExecError::Timeout { what: format!("{what}{said}"), limit: look.limit })
+    let suffix = if line.is_empty() { String::new() } else { format!("; it printed: {line}") };
+    Err(ExecError::Timeout { what: format!("{what}{suffix}"), limit: check.limit })
 }
 
 /// Kills a program and its process group on drop. Must be dropped before the child is reaped, after which its
@@ -132,51 +132,53 @@ struct OwnedCommand {
 
 /// A spawned program. The field order matters: `leash` must be dropped first.
 struct GuardedChild {
-    leash: KillOnDrop,
-    begun: SpawnedChild,
+    kill_on_drop: KillOnDrop,
+    spawned: SpawnedChild,
 }
 
 impl OwnedCommand {
-    fn run(&self) -> Run<'_> {
+    fn as_run(&self) -> Run<'_> {
         Run {
             command: &self.command,
             base: &self.base,
             directory: self.directory.as_deref(),
             user: self.user.as_deref(),
             environment: self.environment.clone(),
-            place: RunScope::WithNode { nice: self.nice },
-            leaves: false,
+            scope: RunScope::WithNode { nice: self.nice },
+            leaves_processes: false,
             open_files: None,
         }
     }
 
     /// Spawns off the runtime's threads, which renew the lease: checks are frequent, and finding a program
     /// can block on a disk.
-    async fn begin_elsewhere(
+    async fn spawn_off_runtime(
         self,
-        place: impl Send + 'static,
+        permit: impl Send + 'static,
         what: &str,
         output: File,
     ) -> Result<GuardedChild, ExecError> {
         let gone =
             |_| ExecError::io(what)(io::Error::other("the thread that starts check programs has ended"));
-        let found = spawn_blocking(move || self.run().find_program().map(|program| (self, program, place)));
-        let (order, program, place) = found.await.map_err(|_| gone(()))??;
-        let (tell, begun) = oneshot::channel();
+        let found =
+            spawn_blocking(move || self.as_run().find_program().map(|program| (self, program, permit)));
+        let (command, program, permit) = found.await.map_err(|_| gone(()))??;
+        let (tx, begun) = oneshot::channel();
         let runtime = Handle::current();
         let work: Work = Box::new(move || {
             let _inside = runtime.enter();
-            let begun = order.run().begin_as(&program, output);
+            let begun = command.as_run().spawn_program(&program, output);
             if let Some(process) = begun.as_ref().ok().and_then(|begun| begun.id?.open()) {
                 tokio::spawn(async move {
-                    let _either_way_it_is_over = wait_for_end(process).await;
-                    drop(place);
+                    let _either_way_it_is_over = wait_for_exit(process).await;
+                    drop(permit);
                 });
             }
-            let leashed = begun.map(|begun| GuardedChild { leash: KillOnDrop(begun.id), begun });
-            let _unwanted_it_is_dropped_and_so_killed = tell.send(leashed);
+            let leashed =
+                begun.map(|begun| GuardedChild { kill_on_drop: KillOnDrop(begun.id), spawned: begun });
+            let _unwanted_it_is_dropped_and_so_killed = tx.send(leashed);
         });
-        starter().and_then(|starter| starter.send(work).ok()).ok_or_else(|| gone(()))?;
+        spawner().and_then(|starter| starter.send(work).ok()).ok_or_else(|| gone(()))?;
         begun.await.map_err(|_| gone(()))?
     }
 }
@@ -186,7 +188,7 @@ type Work = Box<dyn FnOnce() + Send>;
 
 /// The thread that spawns check programs. It never ends, because the parent-death signal follows the spawning
 /// thread. `None` if it could not be started.
-fn starter() -> Option<&'static mpsc::Sender<Work>> {
+fn spawner() -> Option<&'static mpsc::Sender<Work>> {
     static STARTER: OnceLock<Option<mpsc::Sender<Work>>> = OnceLock::new();
     let start = || {
         let (give, work) = mpsc::channel::<Work>();
@@ -196,28 +198,28 @@ fn starter() -> Option<&'static mpsc::Sender<Work>> {
     STARTER.get_or_init(start).as_ref()
 }
 
-async fn to_its_end(
-    order: OwnedCommand,
-    place: impl Send + 'static,
+async fn run_to_completion(
+    command: OwnedCommand,
+    permit: impl Send + 'static,
     what: &str,
     printed: &mut OutputBuffer,
 ) -> Result<CheckOutput, ExecError> {
     let failed = || ExecError::io(what);
     let (output, writer) = io::pipe().map_err(failed())?;
     let mut output = pipe::Receiver::from_owned_fd(OwnedFd::from(output)).map_err(failed())?;
-    let begun = order.begin_elsewhere(place, what, File::from(OwnedFd::from(writer))).await?;
-    let id = begun.begun.id;
+    let begun = command.spawn_off_runtime(permit, what, File::from(OwnedFd::from(writer))).await?;
+    let id = begun.spawned.id;
     let mut child = None; // declared before the leash, so dropped after it
-    let GuardedChild { leash, begun } = begun;
-    let child = child.insert(begun.executed().await?.child);
+    let GuardedChild { kill_on_drop: leash, spawned: begun } = begun;
+    let child = child.insert(begun.wait_for_exec().await?.child);
     if let Some(process) = id.and_then(|id| id.open()) {
         tokio::select! {
-            ended = wait_for_end(process) => ended.map_err(failed())?,
+            ended = wait_for_exit(process) => ended.map_err(failed())?,
             // EOF on the output does not mean that the program has exited.
             never = drain(&mut output, printed) => match never {},
         }
     }
-    take_waiting(&output, printed);
+    read_remaining(&output, printed);
     drop(leash);
     let status = child.wait().await.map_err(failed())?;
     match status.code() {
@@ -236,7 +238,7 @@ async fn drain(output: &mut pipe::Receiver, printed: &mut OutputBuffer) -> std::
     let mut buffer = [0; 1024];
     loop {
         match output.read(&mut buffer).await {
-            Ok(length @ 1..) => printed.keep(&buffer[..length]),
+            Ok(length @ 1..) => printed.append(&buffer[..length]),
             Ok(0) | Err(_) => std::future::pending().await,
         }
     }
@@ -244,28 +246,28 @@ async fn drain(output: &mut pipe::Receiver, printed: &mut OutputBuffer) -> std::
 
 /// Reads the remaining output directly from the pipe: the runtime may report the exit before it reports the
 /// last output as readable.
-fn take_waiting(output: &pipe::Receiver, printed: &mut OutputBuffer) {
+fn read_remaining(output: &pipe::Receiver, printed: &mut OutputBuffer) {
     let mut buffer = [0; KEPT];
-    while printed.bytes.len() < printed.most
+    while printed.bytes.len() < printed.max_bytes
         && let Ok(length @ 1..) = rustix::io::read(output, &mut buffer)
     {
-        printed.keep(&buffer[..length]);
+        printed.append(&buffer[..length]);
     }
 }
 
 /// Captured output, up to `most` bytes.
 struct OutputBuffer {
     bytes: Vec<u8>,
-    most: usize,
+    max_bytes: usize,
 }
 
 impl OutputBuffer {
-    fn up_to(most: usize) -> Self {
-        Self { bytes: Vec::new(), most }
+    fn with_limit(most: usize) -> Self {
+        Self { bytes: Vec::new(), max_bytes: most }
     }
 
-    fn keep(&mut self, bytes: &[u8]) {
-        let room = self.most.saturating_sub(self.bytes.len());
+    fn append(&mut self, bytes: &[u8]) {
+        let room = self.max_bytes.saturating_sub(self.bytes.len());
         self.bytes.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
 }

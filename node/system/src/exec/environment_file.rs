@@ -16,22 +16,22 @@ const LONGEST: u64 = 1 << 20;
 ///
 /// # Errors
 /// If it cannot be read, or a line is invalid.
-pub(super) fn read(place: &Path) -> Result<Vec<(String, String)>, String> {
+pub(super) fn read(path: &Path) -> Result<Vec<(String, String)>, String> {
     let read = || -> io::Result<String> {
         let mut text = String::new();
-        let length = File::open(place)?.take(LONGEST + 1).read_to_string(&mut text)?;
+        let length = File::open(path)?.take(LONGEST + 1).read_to_string(&mut text)?;
         if length as u64 > LONGEST {
             return Err(io::Error::other("it is longer than 1 MiB"));
         }
         Ok(text)
     };
-    let text = read().map_err(|error| format!("environment_file {}: {error}", place.display()))?;
-    parse(&text).map_err(|why| format!("environment_file {}, {why}", place.display()))
+    let text = read().map_err(|error| format!("environment_file {}: {error}", path.display()))?;
+    parse(&text).map_err(|why| format!("environment_file {}, {why}", path.display()))
 }
 
 fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     let lines = text.lines().enumerate().map(|(at, line)| (at + 1, line.trim()));
-    let said = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(['#', ';']));
+    let assignments = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(['#', ';']));
     let variable = |(number, line): (usize, &str)| {
         let wrong = |why: &str| format!("line {number}: {why}");
         let (name, value) = line.split_once('=').ok_or_else(|| wrong("expected NAME=value"))?;
@@ -52,7 +52,7 @@ fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
         }
         Ok((name.to_owned(), value.to_owned()))
     };
-    said.map(variable).collect()
+    assignments.map(variable).collect()
 }
 
 /// Removes optional quotes, inside which surrounding blanks are kept.
@@ -73,9 +73,10 @@ mod tests {
         let why = parse(text).unwrap_err();
         assert!(why.starts_with("line 6: ") && !why.contains('1'), "{why}");
         let text = text.replace("GRÜN", "EMPTY").replace("=1", "=");
-        let told = parse(&text).unwrap();
-        let told: Vec<_> = told.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        assert_eq!(told, [("PGPASSWORD", "hun=ter2 #1"), ("PGUSER", "mei "), ("EMPTY", "")]);
+        let variables = parse(&text).unwrap();
+        let variables: Vec<_> =
+            variables.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        assert_eq!(variables, [("PGPASSWORD", "hun=ter2 #1"), ("PGUSER", "mei "), ("EMPTY", "")]);
     }
 
     #[test]

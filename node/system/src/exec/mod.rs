@@ -79,7 +79,7 @@ pub struct StartedProgram {
 }
 
 impl StartedProgram {
-    fn quietly(ended: Option<ExitReceiver>) -> Self {
+    fn without_remarks(ended: Option<ExitReceiver>) -> Self {
         Self { ended, remarks: Vec::new() }
     }
 }
@@ -129,7 +129,7 @@ impl Launcher {
                 tracing::info!(group = %program.group, resource = %program.resource, "thawed");
                 cell.thaw().map_err(ExecError::io(cell_name(&cell)))?;
             }
-            return Ok(StartedProgram::quietly(self.watch_adopted(&program, process)));
+            return Ok(StartedProgram::without_remarks(self.watch_adopted(&program, process)));
         }
         // Remove the remains of an interrupted start.
         self.kill(&cell).await?;
@@ -137,7 +137,7 @@ impl Launcher {
         let started = self.start_in(&program, &cell).await;
         if started.is_err() {
             self.kill(&cell).await?;
-            self.forget(&program)?;
+            self.remove_record(&program)?;
         }
         started
     }
@@ -154,81 +154,85 @@ impl Launcher {
         limit: Duration,
     ) -> Result<(), ExecError> {
         let cell = self.cell(&program, Part::Main);
-        let run = Run { leaves: true, ..self.run(&program, command, &cell) };
+        let run = Run { leaves_processes: true, ..self.build_run(&program, command, &cell) };
         let (output, file) = self.output(&program)?;
         let waited = tokio::time::timeout(limit, async {
-            let mut executed = run.begin(file)?.executed().await?;
+            let mut executed = run.spawn(file)?.wait_for_exec().await?;
             let status = executed.child.wait().await.map_err(ExecError::io(run.masked_command_line()))?;
             if !status.success() {
-                return Err(failed(&run, status, &output));
+                return Err(exit_error(&run, status, &output));
             }
-            let left = executed.left().await.map_err(ExecError::io(run.masked_command_line()))?;
+            let left =
+                executed.read_escape_report().await.map_err(ExecError::io(run.masked_command_line()))?;
             match left.failure {
                 Some(why) => Err(ExecError::Elsewhere { what: run.masked_command_line(), why }),
                 None => Ok(()),
             }
         });
-        let too_long =
-            |_| ExecError::Timeout { what: told(&run.masked_command_line(), &cell, &output), limit };
+        let too_long = |_| ExecError::Timeout {
+            what: describe_timeout(&run.masked_command_line(), &cell, &output),
+            limit,
+        };
         waited.await.map_err(too_long)?
     }
 
     async fn start_in(&self, program: &Program<'_>, cell: &Cell) -> Result<StartedProgram, ExecError> {
         let config = program.config;
         let open_files = config.limits.open_files;
-        let run = Run { leaves: config.wait, open_files, ..self.run(program, &config.start, cell) };
-        let unlimited = hold_to(cell, &config.limits).map_err(ExecError::io(run.masked_command_line()))?;
-        self.record(program, Phase::Starting, None, None)?;
+        let run =
+            Run { leaves_processes: config.wait, open_files, ..self.build_run(program, &config.start, cell) };
+        let unlimited =
+            apply_limits(cell, &config.limits).map_err(ExecError::io(run.masked_command_line()))?;
+        self.write_record(program, Phase::Starting, None, None)?;
         let (output, file) = self.output(program)?;
-        let begun = run.begin(file)?;
+        let begun = run.spawn(file)?;
         let process = begun.id;
-        self.record(program, Phase::Starting, process, None)?;
+        self.write_record(program, Phase::Starting, process, None)?;
         if let Some(leader) = process {
             cell.know_leader(leader);
         }
         let limit = config.start_timeout;
         let deadline = tokio::time::Instant::now() + limit;
-        let too_long =
-            |_| ExecError::Timeout { what: told(&run.masked_command_line(), cell, &output), limit };
+        let too_long = |_| ExecError::Timeout {
+            what: describe_timeout(&run.masked_command_line(), cell, &output),
+            limit,
+        };
 
-        let mut executed = tokio::time::timeout_at(deadline, begun.executed()).await.map_err(too_long)??;
+        let mut executed =
+            tokio::time::timeout_at(deadline, begun.wait_for_exec()).await.map_err(too_long)??;
         if !config.wait {
             if let Ok(Some(status)) = executed.child.try_wait() {
-                return Err(failed(&run, status, &output));
+                return Err(exit_error(&run, status, &output));
             }
-            self.record(program, Phase::Up, process, None)?;
-            bring_back_later(cell, process);
+            self.write_record(program, Phase::Up, process, None)?;
+            recapture_later(cell, process);
             let ended = Some(watch_child(executed.child, output));
             return Ok(StartedProgram { ended, remarks: unlimited.into_iter().collect() });
         }
         let ended = tokio::time::timeout_at(deadline, executed.child.wait()).await.map_err(too_long)?;
         let status = ended.map_err(ExecError::io(run.masked_command_line()))?;
         if !status.success() {
-            return Err(failed(&run, status, &output));
+            return Err(exit_error(&run, status, &output));
         }
-        let left = executed.left().await.map_err(ExecError::io(run.masked_command_line()))?;
+        let left = executed.read_escape_report().await.map_err(ExecError::io(run.masked_command_line()))?;
         if let Some(why) = left.failure {
             return Err(ExecError::Elsewhere { what: run.masked_command_line(), why });
         }
         let runs = !cell.members().map_err(ExecError::io(run.masked_command_line()))?.is_empty();
         if !runs && !program.may_live_elsewhere {
-            self.refuse_what_lives_elsewhere(program, &run).await?;
+            self.reject_unconfined_service(program, &run).await?;
         }
-        self.record(program, Phase::Up, process, Some(runs))?;
+        self.write_record(program, Phase::Up, process, Some(runs))?;
         Ok(StartedProgram { ended: None, remarks: unlimited.into_iter().chain(left.remarks).collect() })
     }
 
     /// If a start left no process but its check succeeds, another service manager runs the service, and would
     /// keep it running after lease expiry. Stops it, and fails.
-    async fn refuse_what_lives_elsewhere(
-        &self,
-        program: &Program<'_>,
-        run: &Run<'_>,
-    ) -> Result<(), ExecError> {
+    async fn reject_unconfined_service(&self, program: &Program<'_>, run: &Run<'_>) -> Result<(), ExecError> {
         let config = program.config;
         let Some(check) = &config.check else { return Ok(()) };
         let environment = run.environment.clone();
-        let look = CheckProgram {
+        let check_program = CheckProgram {
             command: &check.command,
             user: config.user.as_deref(),
             directory: config.directory.as_deref(),
@@ -236,7 +240,7 @@ impl Launcher {
             limit: check.timeout,
             environment: &environment,
         };
-        if !self.run_look(look).await.is_ok_and(|seen| seen.code == 0) {
+        if !self.run_check_program(check_program).await.is_ok_and(|seen| seen.code == 0) {
             return Ok(());
         }
         let stopped = match &config.stop {
@@ -263,8 +267,8 @@ impl Launcher {
             None | Some(RecordedState::Left) => ProgramStatus::Stopped,
             Some(RecordedState::Up(process)) => ProgramStatus::Running(self.watch_adopted(&program, process)),
             Some(RecordedState::Broken(why)) => {
-                let (tell, ended) = oneshot::channel();
-                let _received = tell.send(why.to_owned());
+                let (exit_tx, ended) = oneshot::channel();
+                let _received = exit_tx.send(why.to_owned());
                 ProgramStatus::Running(Some(ended))
             }
         })
@@ -317,7 +321,7 @@ impl Launcher {
     /// If a killed process does not exit.
     pub async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
         let cell = self.confinement.cell(group, resource, Part::Main);
-        self.end(&cell, Duration::ZERO, clock::now() + KILL_EXIT_TIMEOUT).await?;
+        self.terminate(&cell, Duration::ZERO, clock::now() + KILL_EXIT_TIMEOUT).await?;
         self.kill(&self.confinement.cell(group, resource, Part::Stop)).await?;
         self.records.remove(group, resource).map_err(ExecError::io("record"))
     }
@@ -334,7 +338,7 @@ impl Launcher {
         since: WallTime,
     ) -> io::Result<Vec<Line>> {
         let (outputs, group, resource) = (self.outputs.clone(), group.clone(), resource.clone());
-        blocking(move || outputs.printed(&group, &resource, most, since)).await
+        blocking(move || outputs.last_lines(&group, &resource, most, since)).await
     }
 
     /// Resumes capturing the output of running programs, and bounds its size. Spawn it once, when the node
@@ -346,7 +350,7 @@ impl Launcher {
             let recorded = move |group: &GroupName, resource: &ResourceName| {
                 records.read(group, resource).is_ok_and(|record| record.is_some())
             };
-            let mut tended = blocking(move || outputs.go_on(recorded)).await;
+            let mut tended = blocking(move || outputs.resume(recorded)).await;
             let mut ticks = tokio::time::interval(TEND_EVERY);
             loop {
                 if let Err(error) = &tended {
@@ -354,7 +358,7 @@ impl Launcher {
                 }
                 ticks.tick().await;
                 let logs = launcher.layout.logs();
-                tended = blocking(move || output::cut_all(&logs)).await;
+                tended = blocking(move || output::rotate_oversized(&logs)).await;
             }
         }
     }
@@ -388,20 +392,20 @@ impl Launcher {
 
     fn watch_adopted(&self, program: &Program<'_>, process: Option<ProcessId>) -> Option<ExitReceiver> {
         let watched = process.filter(|_| !program.config.wait)?;
-        let (tell, ended) = oneshot::channel();
+        let (exit_tx, ended) = oneshot::channel();
         match watched.open() {
             Some(fd) => drop(tokio::spawn(async move {
-                match wait_for_end(fd).await {
-                    Ok(()) => drop(tell.send("it ended (adopted: its exit code is unknown)".to_owned())),
-                    Err(error) => drop(tell.send(format!("it could not be watched: {error}"))),
+                match wait_for_exit(fd).await {
+                    Ok(()) => drop(exit_tx.send("it ended (adopted: its exit code is unknown)".to_owned())),
+                    Err(error) => drop(exit_tx.send(format!("it could not be watched: {error}"))),
                 }
             })),
-            None => drop(tell.send("it ended".to_owned())),
+            None => drop(exit_tx.send("it ended".to_owned())),
         }
         Some(ended)
     }
 
-    fn run<'a>(&'a self, program: &Program<'a>, command: &'a [String], cell: &'a Cell) -> Run<'a> {
+    fn build_run<'a>(&'a self, program: &Program<'a>, command: &'a [String], cell: &'a Cell) -> Run<'a> {
         let config = program.config;
         let mut environment = program.environment.clone();
         config.tell(&mut environment);
@@ -411,8 +415,8 @@ impl Launcher {
             directory: config.directory.as_deref(),
             user: config.user.as_deref(),
             environment,
-            place: RunScope::Cell(cell),
-            leaves: false,
+            scope: RunScope::Cell(cell),
+            leaves_processes: false,
             open_files: None,
         }
     }
@@ -425,7 +429,7 @@ impl Launcher {
         self.outputs.open(program.group, program.resource).map_err(ExecError::io("captured output"))
     }
 
-    fn record(
+    fn write_record(
         &self,
         program: &Program<'_>,
         phase: Phase,
@@ -439,14 +443,14 @@ impl Launcher {
                 AtLeaseEnd::Stop
             }
             AtLeaseEnd::RunOn if self.confinement.is_marked() => AtLeaseEnd::Stop,
-            wish => wish,
+            configured => configured,
         };
         let content = ExecRecord { phase, wait: program.config.wait, process, left, at_lease_end };
         let written = self.records.write(program.group, program.resource, program.epoch, content);
         written.map_err(ExecError::io("record of what runs"))
     }
 
-    fn forget(&self, program: &Program<'_>) -> Result<(), ExecError> {
+    fn remove_record(&self, program: &Program<'_>) -> Result<(), ExecError> {
         let removed = self.records.remove(program.group, program.resource);
         removed.map_err(ExecError::io("record of what runs"))
     }
@@ -463,7 +467,7 @@ enum RecordedState {
 }
 
 /// Applies a program's limits. If that fails, the program runs without them, and this returns a warning.
-fn hold_to(cell: &Cell, limits: &ProgramLimits) -> io::Result<Option<String>> {
+fn apply_limits(cell: &Cell, limits: &ProgramLimits) -> io::Result<Option<String>> {
     if !limits.need_control_group() {
         return Ok(None);
     }
@@ -472,26 +476,26 @@ fn hold_to(cell: &Cell, limits: &ProgramLimits) -> io::Result<Option<String>> {
 }
 
 fn watch_child(mut child: Child, output: Output) -> ExitReceiver {
-    let (tell, ended) = oneshot::channel();
+    let (exit_tx, ended) = oneshot::channel();
     tokio::spawn(async move {
         let how = match child.wait().await {
             Ok(status) => describe(status),
             Err(error) => format!("it could not be waited for: {error}"),
         };
-        let _nobody_may_care = tell.send(format!("{how}{}", output.last()));
+        let _nobody_may_care = exit_tx.send(format!("{how}{}", output.last_output()));
     });
     ended
 }
 
 /// A login session (`su -`) moves a program to another cgroup shortly after its start.
-fn bring_back_later(cell: &Cell, process: Option<ProcessId>) {
+fn recapture_later(cell: &Cell, process: Option<ProcessId>) {
     let (Some(cgroup), Some(process)) = (cell.cgroup().map(Path::to_owned), process) else { return };
     tokio::spawn(async move {
         for pause in BRING_BACK_AFTER {
             tokio::time::sleep(pause).await;
             let cgroup = cgroup.clone();
             let back = move || match process.open() {
-                Some(_alive) => Ok(subreaper::bring_back(&cgroup, process.pid)),
+                Some(_alive) => Ok(subreaper::recapture(&cgroup, process.pid)),
                 None => Ok(Vec::new()),
             };
             for line in blocking(back).await.unwrap_or_default() {
@@ -501,7 +505,7 @@ fn bring_back_later(cell: &Cell, process: Option<ProcessId>) {
     });
 }
 
-async fn wait_for_end(process: OwnedFd) -> io::Result<()> {
+async fn wait_for_exit(process: OwnedFd) -> io::Result<()> {
     let process = readable(process)?;
     process.readable().await.map(|_| ())
 }
@@ -510,17 +514,17 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
     spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
-fn failed(run: &Run<'_>, status: std::process::ExitStatus, output: &Output) -> ExecError {
+fn exit_error(run: &Run<'_>, status: std::process::ExitStatus, output: &Output) -> ExecError {
     ExecError::Failed {
         what: run.masked_command_line(),
         how: describe(status),
         code: status.code(),
-        output: output.last(),
+        output: output.last_output(),
     }
 }
 
 /// Describes a command that timed out, with its processes and the end of its output.
-fn told(what: &str, cell: &Cell, output: &Output) -> String {
+fn describe_timeout(what: &str, cell: &Cell, output: &Output) -> String {
     let members = cell.members().unwrap_or_default();
     let commands: Vec<String> = members
         .iter()
@@ -530,12 +534,12 @@ fn told(what: &str, cell: &Cell, output: &Output) -> String {
             if line.starts_with(ours.as_bytes()) {
                 return None; // waits for the command
             }
-            let words: Vec<_> = line.split(|byte| *byte == 0).map(String::from_utf8_lossy).collect();
-            let command = harmless(&without_secrets(words.iter().map(|word| &**word)), false);
+            let args: Vec<_> = line.split(|byte| *byte == 0).map(String::from_utf8_lossy).collect();
+            let command = harmless(&without_secrets(args.iter().map(|arg| &**arg)), false);
             Some(format!("{} {}", member.pid, command.trim()))
         })
         .collect();
-    format!("{what} (running: {}{})", commands.join(", "), output.last())
+    format!("{what} (running: {}{})", commands.join(", "), output.last_output())
 }
 
 fn cell_name(cell: &Cell) -> String {

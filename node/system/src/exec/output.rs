@@ -56,17 +56,17 @@ pub(super) struct Outputs(Arc<Inner>);
 struct Inner {
     logs: PathBuf,
     pipes: PathBuf,
-    kept: OutputLog,
+    persistent_log: OutputLog,
     open: Mutex<OpenPipes>,
 }
 
 #[derive(Debug, Default)]
 struct OpenPipes {
     /// Set once the thread runs.
-    ready: Option<Arc<Epoll>>,
+    epoll: Option<Arc<Epoll>>,
     /// Indices into `all`.
     names: BTreeMap<String, usize>,
-    all: Vec<Stream>,
+    streams: Vec<Stream>,
 }
 
 type Stream = Arc<Mutex<PipeCopier>>;
@@ -77,24 +77,24 @@ struct PipeCopier {
     pipe: File,
     path: PathBuf,
     name: String,
-    kept: OutputLog,
+    persistent_log: OutputLog,
 }
 
 /// The output of one run of one command.
 #[derive(Clone, Debug)]
 pub(super) struct Output {
     stream: Stream,
-    from: u64,
+    start_offset: u64,
 }
 
 impl Outputs {
     /// `kept` is the directory of the persistent copy.
     pub(super) fn new(logs: PathBuf, pipes: PathBuf, kept: PathBuf) -> Self {
-        Self(Arc::new(Inner { logs, pipes, kept: OutputLog::new(kept), open: Mutex::default() }))
+        Self(Arc::new(Inner { logs, pipes, persistent_log: OutputLog::new(kept), open: Mutex::default() }))
     }
 
     /// At most `most` of a resource's last lines since `since`, oldest first. Reads the disk.
-    pub(super) fn printed(
+    pub(super) fn last_lines(
         &self,
         group: &GroupName,
         resource: &ResourceName,
@@ -104,12 +104,12 @@ impl Outputs {
         let name = records::file_name(group, resource);
         let stream = {
             let open = self.0.open.lock().unwrap_or_else(PoisonError::into_inner);
-            open.names.get(&name).and_then(|at| open.all.get(*at)).cloned()
+            open.names.get(&name).and_then(|at| open.streams.get(*at)).cloned()
         };
         if let Some(stream) = stream {
             locked(&stream).catch_up();
         }
-        self.0.kept.last(&name, most, since)
+        self.0.persistent_log.last_lines(&name, most, since)
     }
 
     /// Opens a resource's output for a new run, which excludes earlier output.
@@ -119,12 +119,12 @@ impl Outputs {
         let from = locked(&stream).catch_up();
         // Also for reading: without a reader, the program's next write would raise SIGPIPE.
         let file = OpenOptions::new().read(true).write(true).open(self.0.pipe(&name))?;
-        Ok((Output { stream, from }, file))
+        Ok((Output { stream, start_offset: from }, file))
     }
 
     /// Resumes reading the pipes of programs that a previous node left running, and removes other pipes.
-    pub(super) fn go_on(&self, runs: impl Fn(&GroupName, &ResourceName) -> bool) -> io::Result<()> {
-        let Some(pipes) = present(fs::read_dir(&self.0.pipes))? else { return Ok(()) };
+    pub(super) fn resume(&self, runs: impl Fn(&GroupName, &ResourceName) -> bool) -> io::Result<()> {
+        let Some(pipes) = if_exists(fs::read_dir(&self.0.pipes))? else { return Ok(()) };
         for entry in pipes {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
@@ -134,7 +134,7 @@ impl Outputs {
                     // Keep a pipe that was opened meanwhile.
                     let open = self.0.open.lock().unwrap_or_else(PoisonError::into_inner);
                     if !open.names.contains_key(&name) {
-                        present(fs::remove_file(entry.path()))?;
+                        if_exists(fs::remove_file(entry.path()))?;
                     }
                 }
             }
@@ -144,7 +144,7 @@ impl Outputs {
 
     fn stream(&self, name: &str) -> io::Result<Stream> {
         let mut open = self.0.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(stream) = open.names.get(name).and_then(|at| open.all.get(*at)) {
+        if let Some(stream) = open.names.get(name).and_then(|at| open.streams.get(*at)) {
             return Ok(stream.clone());
         }
         fs::create_dir_all(&self.0.pipes)?;
@@ -156,15 +156,16 @@ impl Outputs {
         let mut options = OpenOptions::new();
         let pipe = options.read(true).write(true).custom_flags(libc::O_NONBLOCK).open(&path)?;
         let _the_usual_size_does_too = rustix::pipe::fcntl_setpipe_size(&pipe, PIPE);
-        let ready = match &open.ready {
+        let ready = match &open.epoll {
             Some(ready) => ready.clone(),
-            None => open.ready.insert(self.start()?).clone(),
+            None => open.epoll.insert(self.start()?).clone(),
         };
-        let at = open.all.len();
+        let at = open.streams.len();
         ready.add(pipe.as_fd(), EpollEvent::new(EpollFlags::EPOLLIN, at as u64))?;
-        let (path, kept) = (self.0.logs.join(format!("{name}.log")), self.0.kept.clone());
-        let stream = Arc::new(Mutex::new(PipeCopier { pipe, path, name: name.to_owned(), kept }));
-        open.all.push(stream.clone());
+        let (path, kept) = (self.0.logs.join(format!("{name}.log")), self.0.persistent_log.clone());
+        let stream =
+            Arc::new(Mutex::new(PipeCopier { pipe, path, name: name.to_owned(), persistent_log: kept }));
+        open.streams.push(stream.clone());
         open.names.insert(name.to_owned(), at);
         Ok(stream)
     }
@@ -173,7 +174,7 @@ impl Outputs {
     fn start(&self) -> io::Result<Arc<Epoll>> {
         let ready = Arc::new(Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?);
         let (inner, events) = (Arc::downgrade(&self.0), ready.clone());
-        thread::Builder::new().name("output".to_owned()).spawn(move || move_all(&inner, &events))?;
+        thread::Builder::new().name("output".to_owned()).spawn(move || copy_loop(&inner, &events))?;
         Ok(ready)
     }
 }
@@ -189,7 +190,7 @@ fn locked(stream: &Stream) -> MutexGuard<'_, PipeCopier> {
 }
 
 /// The copying thread. Ends when the outputs are dropped.
-fn move_all(inner: &Weak<Inner>, ready: &Epoll) {
+fn copy_loop(inner: &Weak<Inner>, ready: &Epoll) {
     let mut events = [EpollEvent::empty(); 64];
     loop {
         let some = ready.wait(&mut events, STILL_NEEDED).unwrap_or(0);
@@ -197,7 +198,7 @@ fn move_all(inner: &Weak<Inner>, ready: &Epoll) {
         let streams: Vec<Stream> = {
             let open = inner.open.lock().unwrap_or_else(PoisonError::into_inner);
             let at = |event: &EpollEvent| usize::try_from(event.data()).ok();
-            events[..some].iter().filter_map(|event| open.all.get(at(event)?).cloned()).collect()
+            events[..some].iter().filter_map(|event| open.streams.get(at(event)?).cloned()).collect()
         };
         streams.iter().for_each(|stream| {
             locked(stream).catch_up();
@@ -215,8 +216,8 @@ impl PipeCopier {
             match self.pipe.read(&mut buffer) {
                 Ok(length @ 1..) => {
                     moved += length;
-                    self.kept.buffer_output(&self.name, &buffer[..length]);
-                    if let Err(error) = self.keep(&buffer[..length]) {
+                    self.persistent_log.buffer_output(&self.name, &buffer[..length]);
+                    if let Err(error) = self.append(&buffer[..length]) {
                         tracing::debug!(path = %self.path.display(), %error, "output was dropped");
                     }
                 }
@@ -227,10 +228,10 @@ impl PipeCopier {
         fs::metadata(&self.path).map_or(0, |file| file.len())
     }
 
-    fn keep(&self, bytes: &[u8]) -> io::Result<()> {
+    fn append(&self, bytes: &[u8]) -> io::Result<()> {
         let mut file = OpenOptions::new().create(true).append(true).open(&self.path)?;
         if file.metadata()?.len() + bytes.len() as u64 > LIMIT {
-            begin_anew(&self.path)?;
+            rotate(&self.path)?;
         }
         file.write_all(bytes)
     }
@@ -238,8 +239,8 @@ impl PipeCopier {
 
 impl Output {
     /// The last lines of this run, prefixed with `; last output: `. Empty if it printed nothing.
-    pub(super) fn last(&self) -> String {
-        let text = harmless(&self.read_end().unwrap_or_default(), false);
+    pub(super) fn last_output(&self) -> String {
+        let text = harmless(&self.read_tail().unwrap_or_default(), false);
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
         if lines.is_empty() {
             return String::new();
@@ -251,12 +252,12 @@ impl Output {
         format!("; last output: {}", last.join(" | "))
     }
 
-    fn read_end(&self) -> io::Result<String> {
+    fn read_tail(&self) -> io::Result<String> {
         let mut stream = locked(&self.stream);
         let length = stream.catch_up();
         let mut file = File::open(&stream.path)?;
         // After a rotation, the file is shorter than this run's start offset.
-        let from = if length < self.from { 0 } else { self.from };
+        let from = if length < self.start_offset { 0 } else { self.start_offset };
         file.seek(SeekFrom::Start(from.max(length.saturating_sub(LAST_BYTES))))?;
         let mut bytes = Vec::new();
         file.take(LAST_BYTES).read_to_end(&mut bytes)?;
@@ -273,19 +274,19 @@ pub(super) fn reason(printed: &str) -> Option<&str> {
 }
 
 /// Rotates oversized files. Programs that an older version started write to them directly.
-pub(super) fn cut_all(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+pub(super) fn rotate_oversized(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         let is_log = path.extension().is_some_and(|extension| extension == "log");
         if is_log && fs::metadata(&path).is_ok_and(|file| file.len() > LIMIT) {
-            begin_anew(&path)?;
+            rotate(&path)?;
         }
     }
     Ok(())
 }
 
 /// Rotates by copying and truncating, so that open descriptors stay valid.
-fn begin_anew(path: &Path) -> io::Result<()> {
+fn rotate(path: &Path) -> io::Result<()> {
     let older = path.with_extension("log.1");
     if let Err(error) = fs::copy(path, &older) {
         tracing::debug!(path = %path.display(), %error, "rotated output was dropped");
@@ -294,7 +295,7 @@ fn begin_anew(path: &Path) -> io::Result<()> {
     OpenOptions::new().write(true).open(path)?.set_len(0)
 }
 
-fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
@@ -308,7 +309,7 @@ mod tests {
     use super::*;
 
     struct Bench {
-        folder: tempfile::TempDir,
+        dir: tempfile::TempDir,
         outputs: Outputs,
         group: GroupName,
         resource: ResourceName,
@@ -316,19 +317,16 @@ mod tests {
 
     impl Bench {
         fn new() -> Self {
-            let folder = tempfile::tempdir().unwrap();
-            let outputs = Outputs::new(
-                folder.path().to_owned(),
-                folder.path().join("pipes"),
-                folder.path().join("kept"),
-            );
-            Self { folder, outputs, group: "g".into(), resource: "r".into() }
+            let dir = tempfile::tempdir().unwrap();
+            let outputs =
+                Outputs::new(dir.path().to_owned(), dir.path().join("pipes"), dir.path().join("kept"));
+            Self { dir, outputs, group: "g".into(), resource: "r".into() }
         }
 
         /// The outputs of a restarted node.
         fn next(&self) -> Outputs {
             let Inner { logs, pipes, .. } = &*self.outputs.0;
-            Outputs::new(logs.clone(), pipes.clone(), self.folder.path().join("kept"))
+            Outputs::new(logs.clone(), pipes.clone(), self.dir.path().join("kept"))
         }
 
         fn open(&self) -> (Output, File) {
@@ -336,7 +334,7 @@ mod tests {
         }
 
         fn length(&self, name: &str) -> u64 {
-            fs::metadata(self.folder.path().join(name)).map_or(0, |file| file.len())
+            fs::metadata(self.dir.path().join(name)).map_or(0, |file| file.len())
         }
     }
 
@@ -346,11 +344,11 @@ mod tests {
         let (_, mut file) = bench.open();
         writeln!(file, "of the run before").unwrap();
         let (output, mut file) = bench.open();
-        assert_eq!(output.last(), "");
+        assert_eq!(output.last_output(), "");
         for line in 1..=7 {
             writeln!(file, "line {line}").unwrap();
         }
-        assert_eq!(output.last(), "; last output: line 3 | line 4 | line 5 | line 6 | line 7");
+        assert_eq!(output.last_output(), "; last output: line 3 | line 4 | line 5 | line 6 | line 7");
     }
 
     #[test]
@@ -358,7 +356,7 @@ mod tests {
         let bench = Bench::new();
         let (output, mut file) = bench.open();
         writeln!(file, "\u{1b}[31mno route\u{1b}[0m\u{1b}[2J für Käse").unwrap();
-        assert_eq!(output.last(), "; last output: no route\\u{1b}[2J für Käse");
+        assert_eq!(output.last_output(), "; last output: no route\\u{1b}[2J für Käse");
     }
 
     #[test]
@@ -371,7 +369,7 @@ mod tests {
             assert!(bench.length("g.r.log") <= LIMIT && bench.length("g.r.log.1") <= LIMIT);
         }
         writeln!(file, "\nafterwards").unwrap();
-        assert!(output.last().ends_with("| afterwards"), "{}", output.last());
+        assert!(output.last_output().ends_with("| afterwards"), "{}", output.last_output());
     }
 
     #[test]
@@ -380,13 +378,13 @@ mod tests {
         let (_, mut file) = bench.open();
         bench.outputs = bench.next();
         writeln!(file, "meanwhile").unwrap();
-        bench.outputs.go_on(|_, _| true).unwrap();
+        bench.outputs.resume(|_, _| true).unwrap();
         while bench.length("g.r.log") == 0 {
             thread::yield_now();
         }
-        assert_eq!(fs::read_to_string(bench.folder.path().join("g.r.log")).unwrap(), "meanwhile\n");
+        assert_eq!(fs::read_to_string(bench.dir.path().join("g.r.log")).unwrap(), "meanwhile\n");
         let next = bench.next();
-        next.go_on(|_, _| false).unwrap();
+        next.resume(|_, _| false).unwrap();
         assert_eq!(fs::read_dir(&bench.outputs.0.pipes).unwrap().count(), 0);
     }
 
@@ -396,33 +394,33 @@ mod tests {
         let (_, mut file) = bench.open();
         writeln!(file, "before").unwrap();
         let printed = |outputs: &Outputs| -> Vec<String> {
-            let lines = outputs.printed(&bench.group, &bench.resource, 10, WallTime(0)).unwrap();
+            let lines = outputs.last_lines(&bench.group, &bench.resource, 10, WallTime(0)).unwrap();
             lines.into_iter().map(|line| line.text).collect()
         };
         assert_eq!(printed(&bench.outputs), ["before"]);
-        fs::remove_file(bench.folder.path().join("g.r.log")).unwrap();
-        fs::remove_dir_all(bench.folder.path().join("pipes")).unwrap();
+        fs::remove_file(bench.dir.path().join("g.r.log")).unwrap();
+        fs::remove_dir_all(bench.dir.path().join("pipes")).unwrap();
         assert_eq!(printed(&bench.next()), ["before"]);
     }
 
     #[test]
     fn unwritable_output_is_dropped() {
         let bench = Bench::new();
-        fs::create_dir(bench.folder.path().join("g.r.log")).unwrap();
+        fs::create_dir(bench.dir.path().join("g.r.log")).unwrap();
         let (output, mut file) = bench.open();
         for _ in 0..100 {
             file.write_all(&[b'x'; 100_000]).unwrap();
         }
-        assert_eq!(output.last(), "");
+        assert_eq!(output.last_output(), "");
     }
 
     #[test]
     fn a_file_that_an_older_version_writes_to_is_emptied_under_its_writer() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("g.r.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("g.r.log");
         let mut file = OpenOptions::new().create(true).append(true).open(&path).unwrap();
         file.write_all(&vec![b'x'; usize::try_from(LIMIT).unwrap() + 1]).unwrap();
-        cut_all(folder.path()).unwrap();
+        rotate_oversized(dir.path()).unwrap();
         writeln!(file, "afterwards").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "afterwards\n");
     }

@@ -47,8 +47,8 @@ pub(super) struct OutputLog(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    folder: PathBuf,
-    waiting: Mutex<BTreeMap<String, PendingOutput>>,
+    dir: PathBuf,
+    pending: Mutex<BTreeMap<String, PendingOutput>>,
     /// Held while files are written.
     files: Mutex<Files>,
     /// Set once the thread runs.
@@ -58,7 +58,7 @@ struct Inner {
 /// What one resource printed since the last round.
 #[derive(Debug, Default)]
 struct PendingOutput {
-    parts: VecDeque<(WallTime, Vec<u8>)>,
+    chunks: VecDeque<(WallTime, Vec<u8>)>,
     bytes: usize,
     lost: usize,
 }
@@ -66,24 +66,24 @@ struct PendingOutput {
 #[derive(Debug, Default)]
 struct Files {
     /// Per resource, whether its file ends in the middle of a line.
-    within: BTreeMap<String, bool>,
-    swept: Option<Instant>,
+    ends_mid_line: BTreeMap<String, bool>,
+    last_sweep: Option<Instant>,
 }
 
 impl OutputLog {
-    pub(super) fn new(folder: PathBuf) -> Self {
+    pub(super) fn new(dir: PathBuf) -> Self {
         let (waiting, files, wake) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { folder, waiting, files, wake }))
+        Self(Arc::new(Inner { dir, pending: waiting, files, wake }))
     }
 
     /// Buffers output. Never waits for the disk.
     pub(super) fn buffer_output(&self, name: &str, printed: &[u8]) {
-        let mut all = locked(&self.0.waiting);
+        let mut all = locked(&self.0.pending);
         let waiting = all.entry(name.to_owned()).or_default();
         waiting.bytes += printed.len();
-        waiting.parts.push_back((now(), printed.to_vec()));
-        while waiting.bytes > WAITING && waiting.parts.len() > 1 {
-            let dropped = waiting.parts.pop_front().map_or(0, |(_, part)| part.len());
+        waiting.chunks.push_back((now(), printed.to_vec()));
+        while waiting.bytes > WAITING && waiting.chunks.len() > 1 {
+            let dropped = waiting.chunks.pop_front().map_or(0, |(_, part)| part.len());
             waiting.bytes -= dropped;
             waiting.lost += dropped;
         }
@@ -94,11 +94,11 @@ impl OutputLog {
     fn wake(&self) {
         let mut wake = locked(&self.0.wake);
         if wake.is_none() {
-            let (tell, told) = sync_channel(1);
+            let (wake_tx, wake_rx) = sync_channel(1);
             let inner = Arc::downgrade(&self.0);
             let thread = thread::Builder::new().name("kept".to_owned());
-            match thread.spawn(move || write_all(&inner, &told)) {
-                Ok(_) => *wake = Some(tell),
+            match thread.spawn(move || write_loop(&inner, &wake_rx)) {
+                Ok(_) => *wake = Some(wake_tx),
                 Err(error) => tracing::debug!(%error, "cannot start the thread that saves program output"),
             }
         }
@@ -107,16 +107,16 @@ impl OutputLog {
     }
 
     /// At most `most` of a resource's last lines since `since`, oldest first.
-    pub(super) fn last(&self, name: &str, most: usize, since: WallTime) -> io::Result<Vec<Line>> {
+    pub(super) fn last_lines(&self, name: &str, most: usize, since: WallTime) -> io::Result<Vec<Line>> {
         // Flush the buffered output first.
-        self.0.write();
+        self.0.flush();
         let path = self.0.path(name);
         let mut bytes = read(&path.with_extension("log.1"))?;
         bytes.extend(read(&path)?);
         let mut lines = VecDeque::new();
         let mut last = WallTime::default();
         for line in bytes.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-            let line = parsed(line, last);
+            let line = parse_line(line, last);
             last = line.at;
             if line.at >= since {
                 lines.push_back(line);
@@ -130,10 +130,10 @@ impl OutputLog {
 }
 
 /// The writer thread. Ends when the log is dropped.
-fn write_all(inner: &Weak<Inner>, told: &Receiver<()>) {
-    while told.recv().is_ok() {
+fn write_loop(inner: &Weak<Inner>, wake_rx: &Receiver<()>) {
+    while wake_rx.recv().is_ok() {
         let Some(inner) = inner.upgrade() else { return };
-        inner.write();
+        inner.flush();
         drop(inner);
         thread::sleep(ROUND);
     }
@@ -141,21 +141,21 @@ fn write_all(inner: &Weak<Inner>, told: &Receiver<()>) {
 
 impl Inner {
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(format!("{name}.log"))
+        self.dir.join(format!("{name}.log"))
     }
 
-    fn write(&self) {
+    fn flush(&self) {
         let mut files = locked(&self.files);
-        let waiting = std::mem::take(&mut *locked(&self.waiting));
+        let waiting = std::mem::take(&mut *locked(&self.pending));
         for (name, waiting) in waiting {
             if let Err(error) = self.append(&mut files, &name, &waiting) {
                 tracing::debug!(name, %error, "cannot save program output");
-                files.within.remove(&name);
+                files.ends_mid_line.remove(&name);
             }
         }
-        if files.swept.is_none_or(|swept| swept.elapsed() >= SWEEP) {
-            files.swept = Some(Instant::now());
-            if let Err(error) = sweep(&self.folder, TOTAL) {
+        if files.last_sweep.is_none_or(|swept| swept.elapsed() >= SWEEP) {
+            files.last_sweep = Some(Instant::now());
+            if let Err(error) = sweep(&self.dir, TOTAL) {
                 tracing::debug!(%error, "cannot prune saved program output");
             }
         }
@@ -163,21 +163,21 @@ impl Inner {
 
     fn append(&self, files: &mut Files, name: &str, waiting: &PendingOutput) -> io::Result<()> {
         let path = self.path(name);
-        let mut file = open(&self.folder, &path)?;
-        let mut within = match files.within.get(name) {
+        let mut file = open(&self.dir, &path)?;
+        let mut within = match files.ends_mid_line.get(name) {
             Some(within) => *within,
             None => ends_within_a_line(&mut file)?,
         };
         let mut text = Vec::with_capacity(waiting.bytes + 64);
         if waiting.lost > 0 {
-            let at = waiting.parts.front().map_or_else(now, |(at, _)| *at);
+            let at = waiting.chunks.front().map_or_else(now, |(at, _)| *at);
             let end = if within { "\n" } else { "" };
             text.extend(
                 format!("{end}{:013} … {} bytes are missing here\n", at.0, waiting.lost).into_bytes(),
             );
             within = false;
         }
-        for (at, part) in &waiting.parts {
+        for (at, part) in &waiting.chunks {
             for line in part.split_inclusive(|byte| *byte == b'\n') {
                 if !within {
                     text.extend(format!("{:013} ", at.0).into_bytes());
@@ -188,21 +188,21 @@ impl Inner {
         }
         if file.metadata()?.len() + text.len() as u64 > LIMIT {
             fs::rename(&path, path.with_extension("log.1"))?;
-            file = open(&self.folder, &path)?;
+            file = open(&self.dir, &path)?;
         }
         file.write_all(&text)?;
-        files.within.insert(name.to_owned(), within);
+        files.ends_mid_line.insert(name.to_owned(), within);
         Ok(())
     }
 }
 
 /// Creates the directory with mode 0700, since output may be confidential.
-fn open(folder: &Path, path: &Path) -> io::Result<File> {
+fn open(dir: &Path, path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.create(true).append(true).read(true);
     match options.open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+            DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
             options.open(path)
         }
         other => other,
@@ -220,7 +220,7 @@ fn ends_within_a_line(file: &mut File) -> io::Result<bool> {
 }
 
 /// Parses a line. A fragment without a timestamp gets that of the previous line.
-fn parsed(line: &[u8], before: WallTime) -> Line {
+fn parse_line(line: &[u8], before: WallTime) -> Line {
     let text = String::from_utf8_lossy(line);
     let timed = text.split_once(' ').filter(|(at, _)| at.len() == TIME);
     let timed = timed.and_then(|(at, text)| Some((at.parse().ok()?, text)));
@@ -238,9 +238,9 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Removes the oldest files until all together are no longer than `most`.
-fn sweep(folder: &Path, most: u64) -> io::Result<()> {
+fn sweep(dir: &Path, most: u64) -> io::Result<()> {
     let mut all = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let about = entry.metadata()?;
         all.push((about.modified().unwrap_or(SystemTime::UNIX_EPOCH), about.len(), entry.path()));
@@ -273,31 +273,31 @@ mod tests {
     use super::*;
 
     fn texts(kept: &OutputLog, most: usize) -> Vec<String> {
-        kept.last("g.r", most, WallTime(0)).unwrap().into_iter().map(|line| line.text).collect()
+        kept.last_lines("g.r", most, WallTime(0)).unwrap().into_iter().map(|line| line.text).collect()
     }
 
     #[test]
     fn the_next_boot_finds_what_was_printed_with_its_time() {
-        let folder = tempfile::tempdir().unwrap();
-        let place = folder.path().join("output");
+        let dir = tempfile::tempdir().unwrap();
+        let log_dir = dir.path().join("output");
         let before = now();
-        let kept = OutputLog::new(place.clone());
+        let kept = OutputLog::new(log_dir.clone());
         kept.buffer_output("g.r", b"one\ntwo, \x1b[31mr");
         kept.buffer_output("g.r", b"ed\n\n12 monkeys\nand no end");
         assert_eq!(texts(&kept, 10), ["one", "two, \u{1b}[31mred", "", "12 monkeys", "and no end"]);
-        let next = OutputLog::new(place);
+        let next = OutputLog::new(log_dir);
         next.buffer_output("g.r", b" yet\nafter it\n");
         assert_eq!(texts(&next, 2), ["and no end yet", "after it"]);
-        let lines = next.last("g.r", 10, WallTime(0)).unwrap();
+        let lines = next.last_lines("g.r", 10, WallTime(0)).unwrap();
         assert!(lines.iter().all(|line| line.at >= before && line.at <= now()), "{lines:?}");
-        assert_eq!(next.last("g.r", 10, WallTime(now().0 + 60_000)).unwrap(), []);
-        assert_eq!(next.last("g.other", 10, WallTime(0)).unwrap(), []);
+        assert_eq!(next.last_lines("g.r", 10, WallTime(now().0 + 60_000)).unwrap(), []);
+        assert_eq!(next.last_lines("g.other", 10, WallTime(0)).unwrap(), []);
     }
 
     #[test]
     fn of_too_much_the_last_part_is_kept_and_the_rest_is_counted() {
-        let folder = tempfile::tempdir().unwrap();
-        let kept = OutputLog::new(folder.path().join("output"));
+        let dir = tempfile::tempdir().unwrap();
+        let kept = OutputLog::new(dir.path().join("output"));
         let part = [b"x".repeat(9_999), b"\n".to_vec()].concat();
         for _ in 0..1000 {
             kept.buffer_output("g.r", &part);
@@ -310,20 +310,20 @@ mod tests {
             kept.buffer_output("g.r", format!("{round}\n").as_bytes());
             assert_eq!(texts(&kept, 1), [round.to_string()]);
         }
-        for file in fs::read_dir(folder.path().join("output")).unwrap() {
+        for file in fs::read_dir(dir.path().join("output")).unwrap() {
             assert!(file.unwrap().metadata().unwrap().len() <= LIMIT + 4 * WAITING as u64);
         }
     }
 
     #[test]
     fn the_oldest_files_go_first() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         for (age, name) in ["old", "older", "oldest"].into_iter().enumerate() {
-            let mut file = File::create(folder.path().join(name)).unwrap();
+            let mut file = File::create(dir.path().join(name)).unwrap();
             file.write_all(&[0; 100]).unwrap();
             file.set_modified(SystemTime::now() - Duration::from_secs(60 * age as u64)).unwrap();
         }
-        sweep(folder.path(), 250).unwrap();
-        assert!(folder.path().join("older").exists() && !folder.path().join("oldest").exists());
+        sweep(dir.path(), 250).unwrap();
+        assert!(dir.path().join("older").exists() && !dir.path().join("oldest").exists());
     }
 }

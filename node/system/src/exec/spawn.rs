@@ -38,9 +38,9 @@ pub(super) struct Run<'a> {
     pub(super) directory: Option<&'a Path>,
     pub(super) user: Option<&'a str>,
     pub(super) environment: BTreeMap<String, String>,
-    pub(super) place: RunScope<'a>,
+    pub(super) scope: RunScope<'a>,
     /// The command exits by itself, and the processes that it leaves belong to its resource.
-    pub(super) leaves: bool,
+    pub(super) leaves_processes: bool,
     /// The limit on open files per process. By default, Tasuki's own.
     pub(super) open_files: Option<u32>,
 }
@@ -58,7 +58,7 @@ pub(super) enum RunScope<'a> {
 #[derive(Debug)]
 pub(super) struct RunningChild {
     pub(super) child: Child,
-    left: pipe::Receiver,
+    report: pipe::Receiver,
 }
 
 /// The report on the processes that a command left.
@@ -85,15 +85,15 @@ impl Run<'_> {
     }
 
     /// Finds the program and spawns it.
-    pub(super) fn begin(&self, output: fs::File) -> Result<SpawnedChild, ExecError> {
-        self.begin_as(&self.find_program()?, output)
+    pub(super) fn spawn(&self, output: fs::File) -> Result<SpawnedChild, ExecError> {
+        self.spawn_program(&self.find_program()?, output)
     }
 
     /// Spawns `program`.
-    pub(super) fn begin_as(&self, program: &Path, output: fs::File) -> Result<SpawnedChild, ExecError> {
+    pub(super) fn spawn_program(&self, program: &Path, output: fs::File) -> Result<SpawnedChild, ExecError> {
         let what = self.masked_command_line();
         let failed = |source| ExecError::Io { what: what.clone(), source };
-        if let RunScope::Cell(cell) = self.place {
+        if let RunScope::Cell(cell) = self.scope {
             cell.prepare().map_err(failed)?;
         }
         let (report, report_writer) = io::pipe().map_err(failed)?;
@@ -102,12 +102,12 @@ impl Run<'_> {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("tasuki").arg(TRAMPOLINE_COMMAND);
         command.arg("--parent").arg(std::process::id().to_string());
-        match self.place {
+        match self.scope {
             RunScope::Cell(cell) => {
                 if let Some(cgroup) = cell.cgroup() {
                     command.arg("--cgroup").arg(cgroup);
                 }
-                if self.leaves {
+                if self.leaves_processes {
                     command.arg("--left").arg("kept");
                 }
             }
@@ -123,9 +123,9 @@ impl Run<'_> {
         }
         command.arg("--dir").arg(self.directory.unwrap_or(Path::new("/")));
         command.arg("--").arg(program).args(self.command.iter().skip(1));
-        command.env_clear().env("PATH", self.path());
-        command.envs(machine()).envs(&self.environment);
-        if let RunScope::Cell(cell) = self.place {
+        command.env_clear().env("PATH", self.search_path());
+        command.envs(machine_variables()).envs(&self.environment);
+        if let RunScope::Cell(cell) = self.scope {
             let (mark, value) = cell.mark();
             command.env(mark, value);
         }
@@ -138,7 +138,7 @@ impl Run<'_> {
         Ok(SpawnedChild { child, id, report, what })
     }
 
-    fn path(&self) -> String {
+    fn search_path(&self) -> String {
         let given = self.environment.get("PATH").cloned();
         given.or_else(|| std::env::var("PATH").ok()).unwrap_or_else(|| DEFAULT_PATH.to_owned())
     }
@@ -147,12 +147,12 @@ impl Run<'_> {
     pub(super) fn find_program(&self) -> Result<PathBuf, ExecError> {
         let name = Path::new(self.command.first().map_or("", String::as_str));
         if name.components().count() == 1 && name.is_relative() && !name.starts_with(".") {
-            let path = self.path();
-            let found = path.split(':').map(|folder| Path::new(folder).join(name)).find(|p| executable(p));
+            let path = self.search_path();
+            let found = path.split(':').map(|dir| Path::new(dir).join(name)).find(|p| is_executable(p));
             return found.ok_or_else(|| ExecError::Missing { path: name.into() });
         }
         let path = self.base.join(name);
-        if executable(&path) {
+        if is_executable(&path) {
             Ok(path)
         } else if path.exists() {
             Err(ExecError::NotExecutable { path })
@@ -164,11 +164,11 @@ impl Run<'_> {
 
 impl SpawnedChild {
     /// Waits until the trampoline has executed the program.
-    pub(super) async fn executed(mut self) -> Result<RunningChild, ExecError> {
+    pub(super) async fn wait_for_exec(mut self) -> Result<RunningChild, ExecError> {
         let mut first = [0];
         let read = self.report.read(&mut first).await.map_err(ExecError::io(self.what.clone()))?;
         if read == 0 || first == [EXECUTED] {
-            return Ok(RunningChild { child: self.child, left: self.report });
+            return Ok(RunningChild { child: self.child, report: self.report });
         }
         let mut why = first.to_vec();
         self.report.read_to_end(&mut why).await.map_err(ExecError::io(self.what.clone()))?;
@@ -180,9 +180,9 @@ impl SpawnedChild {
 
 impl RunningChild {
     /// Reads the report, after the command has exited.
-    pub(super) async fn left(mut self) -> io::Result<EscapeReport> {
+    pub(super) async fn read_escape_report(mut self) -> io::Result<EscapeReport> {
         let mut text = String::new();
-        self.left.read_to_string(&mut text).await?;
+        self.report.read_to_string(&mut text).await?;
         let mut left = EscapeReport::default();
         for line in text.lines() {
             match line.strip_prefix(FAILURE) {
@@ -196,7 +196,7 @@ impl RunningChild {
 
 /// Variables about the machine: the installation prefix (Tasuki's programs are in `$CLP_PATH/bin`) and the
 /// kernel version.
-fn machine() -> impl Iterator<Item = (&'static str, &'static str)> {
+fn machine_variables() -> impl Iterator<Item = (&'static str, &'static str)> {
     static MACHINE: OnceLock<[(&str, Option<String>); 2]> = OnceLock::new();
     let known = MACHINE.get_or_init(|| {
         let program = std::env::current_exe().ok();
@@ -208,7 +208,7 @@ fn machine() -> impl Iterator<Item = (&'static str, &'static str)> {
     known.iter().filter_map(|(name, value)| Some((*name, value.as_deref()?)))
 }
 
-fn executable(path: &Path) -> bool {
+fn is_executable(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }
 

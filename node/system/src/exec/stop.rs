@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tasuki_core::time::Timestamp;
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{ExecError, Launcher, Program, blocking, cell_name, failed, told};
+use super::{ExecError, Launcher, Program, blocking, cell_name, describe_timeout, exit_error};
 use crate::{
     clock,
     confinement::{Cell, ConfinementError, Part},
@@ -41,35 +41,36 @@ impl Launcher {
             cell.know_leader(leader);
         }
         let deadline = clock::now() + program.config.stop_timeout;
-        let told = match &program.config.stop {
+        let stop_result = match &program.config.stop {
             Some(command) => Some(self.run_stop(&program, command).await),
             None => None,
         };
-        let grace = if matches!(told, Some(Ok(()))) { LEFTOVER_GRACE } else { Duration::ZERO };
-        self.end(&cell, grace, deadline).await?;
-        let complaint = match told {
+        let grace = if matches!(stop_result, Some(Ok(()))) { LEFTOVER_GRACE } else { Duration::ZERO };
+        self.terminate(&cell, grace, deadline).await?;
+        let complaint = match stop_result {
             Some(Err(error)) if record.is_some_and(|record| record.left == Some(false)) => return Err(error),
             Some(Err(error)) => Some(format!("its stop command failed, but nothing of it runs: {error}")),
             Some(Ok(())) | None => None,
         };
-        self.forget(&program)?;
+        self.remove_record(&program)?;
         Ok(complaint)
     }
 
     pub(super) async fn run_stop(&self, program: &Program<'_>, command: &[String]) -> Result<(), ExecError> {
         let cell = self.cell(program, Part::Stop);
-        let run = self.run(program, command, &cell);
+        let run = self.build_run(program, command, &cell);
         let (output, file) = self.output(program)?;
         let limit = program.config.stop_timeout;
         let waited = timeout(limit, async {
-            let mut child = run.begin(file)?.executed().await?.child;
+            let mut child = run.spawn(file)?.wait_for_exec().await?.child;
             child.wait().await.map_err(ExecError::io(run.masked_command_line()))
         });
         let result = match waited.await {
-            Err(_) => {
-                Err(ExecError::Timeout { what: told(&run.masked_command_line(), &cell, &output), limit })
-            }
-            Ok(Ok(status)) if !status.success() => Err(failed(&run, status, &output)),
+            Err(_) => Err(ExecError::Timeout {
+                what: describe_timeout(&run.masked_command_line(), &cell, &output),
+                limit,
+            }),
+            Ok(Ok(status)) if !status.success() => Err(exit_error(&run, status, &output)),
             Ok(other) => other.map(|_| ()),
         };
         self.kill(&cell).await?;
@@ -77,7 +78,7 @@ impl Launcher {
     }
 
     /// SIGTERM after `grace`, SIGKILL after `deadline`; returns when nothing is left.
-    pub(super) async fn end(
+    pub(super) async fn terminate(
         &self,
         cell: &Cell,
         grace: Duration,

@@ -49,12 +49,12 @@ pub(super) fn fork_under_subreaper(cgroup: &Path, report: &mut File) -> Result<(
         }
         ForkResult::Parent { child } => {
             drop(writer);
-            keep(child, executed, cgroup, report)
+            run_subreaper(child, executed, cgroup, report)
         }
     }
 }
 
-fn keep(command: Pid, mut executed: PipeReader, cgroup: &Path, report: &mut File) -> ! {
+fn run_subreaper(command: Pid, mut executed: PipeReader, cgroup: &Path, report: &mut File) -> ! {
     // The guard finds it in the cgroup, so it may outlive the node, like the command.
     let _it_ends_with_the_node_otherwise = set_pdeathsig(None);
     let mut why = Vec::new();
@@ -73,24 +73,24 @@ fn keep(command: Pid, mut executed: PipeReader, cgroup: &Path, report: &mut File
         }
     };
     let me = i32::try_from(std::process::id()).unwrap_or_default();
-    for line in bring_back(cgroup, me) {
+    for line in recapture(cgroup, me) {
         let _the_reader_may_be_gone = writeln!(report, "{line}");
     }
     match status {
         Ok(code) => std::process::exit(code),
-        Err(signal) => end_by(signal),
+        Err(signal) => exit_by_signal(signal),
     }
 }
 
 /// Dies of the same signal as the command, so that the waiter sees it.
-fn end_by(signal: Signal) -> ! {
+fn exit_by_signal(signal: Signal) -> ! {
     let _one_core_is_enough = set_dumpable(false);
     let _not_all_end_a_process = kill(Pid::this(), signal);
     std::process::exit(128 + signal as i32)
 }
 
 /// Moves `root` and its descendants back into `cgroup`. Returns a line for each process that had left.
-pub(super) fn bring_back(cgroup: &Path, root: i32) -> Vec<String> {
+pub(super) fn recapture(cgroup: &Path, root: i32) -> Vec<String> {
     let mut lines = Vec::new();
     for _ in 0..ROUNDS {
         // In this order, a process that is forked in between is not taken for an escaped one.

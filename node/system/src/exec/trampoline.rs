@@ -40,9 +40,9 @@ struct TrampolineArgs {
     nice: Option<i32>,
     open_files: Option<u64>,
     /// It belongs to no resource, and must not outlive the node.
-    with_node: bool,
+    dies_with_node: bool,
     /// It exits by itself, and the processes that it leaves are tracked.
-    leaves: bool,
+    leaves_processes: bool,
     command: Vec<OsString>,
 }
 
@@ -51,7 +51,7 @@ struct TrampolineArgs {
 pub fn trampoline(arguments: impl Iterator<Item = OsString>) -> ! {
     let why = match take_report() {
         Ok(mut report) => {
-            let why = match parse(arguments).and_then(|order| become_program(order, &mut report)) {
+            let why = match parse(arguments).and_then(|args| exec_program(args, &mut report)) {
                 Ok(never) => match never {},
                 Err(why) => why,
             };
@@ -71,47 +71,47 @@ fn take_report() -> std::io::Result<File> {
 }
 
 fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<TrampolineArgs, String> {
-    let mut order = TrampolineArgs::default();
+    let mut args = TrampolineArgs::default();
     while let Some(name) = arguments.next() {
         if name == "--" {
-            order.command = arguments.collect();
-            return Ok(order);
+            args.command = arguments.collect();
+            return Ok(args);
         }
         let value = arguments.next().ok_or_else(|| format!("{} has no value", name.display()))?;
         let text = || value.to_str().map(str::to_owned).ok_or("not UTF-8".to_owned());
         match name.to_str() {
-            Some("--parent") => order.parent = text()?.parse().map_err(|_| "--parent is not a number")?,
-            Some("--cgroup") => order.cgroup = Some(value.into()),
-            Some("--user") => order.user = Some(text()?),
-            Some("--dir") => order.directory = Some(value.into()),
-            Some("--nice") => order.nice = Some(text()?.parse().map_err(|_| "--nice is not a number")?),
+            Some("--parent") => args.parent = text()?.parse().map_err(|_| "--parent is not a number")?,
+            Some("--cgroup") => args.cgroup = Some(value.into()),
+            Some("--user") => args.user = Some(text()?),
+            Some("--dir") => args.directory = Some(value.into()),
+            Some("--nice") => args.nice = Some(text()?.parse().map_err(|_| "--nice is not a number")?),
             Some("--open-files") => {
-                order.open_files = Some(text()?.parse().map_err(|_| "--open-files is not a number")?);
+                args.open_files = Some(text()?.parse().map_err(|_| "--open-files is not a number")?);
             }
-            Some("--end") => order.with_node = text()? == "with-node",
-            Some("--left") => order.leaves = text()? == "kept",
+            Some("--end") => args.dies_with_node = text()? == "with-node",
+            Some("--left") => args.leaves_processes = text()? == "kept",
             _ => return Err(format!("unknown argument {}", name.display())),
         }
     }
     Err("no command".to_owned())
 }
 
-fn become_program(order: TrampolineArgs, report: &mut File) -> Result<Infallible, String> {
+fn exec_program(args: TrampolineArgs, report: &mut File) -> Result<Infallible, String> {
     let failed = |step: &str, error: &dyn std::fmt::Display| format!("{step}: {error}");
     // The guard cannot find this process until it is in its cgroup, so it must not outlive the node. The node
     // may have died before the signal was set, hence the check of the parent.
     set_pdeathsig(Signal::SIGKILL).map_err(|error| failed("parent death signal", &error))?;
-    if getppid().as_raw() != order.parent {
+    if getppid().as_raw() != args.parent {
         return Err("the node has ended".to_owned());
     }
-    if let Some(cgroup) = &order.cgroup {
+    if let Some(cgroup) = &args.cgroup {
         fs::write(cgroup.join("cgroup.procs"), "0")
             .map_err(|error| failed(&format!("entering {}", cgroup.display()), &error))?;
     }
     setsid().map_err(|error| failed("new session", &error))?;
     SigSet::empty().thread_set_mask().map_err(|error| failed("signal mask", &error))?;
 
-    if let Some(cgroup) = order.cgroup.as_deref().filter(|_| order.leaves) {
+    if let Some(cgroup) = args.cgroup.as_deref().filter(|_| args.leaves_processes) {
         subreaper::fork_under_subreaper(cgroup, report)?;
     }
 
@@ -125,45 +125,45 @@ fn become_program(order: TrampolineArgs, report: &mut File) -> Result<Infallible
     let usual = Rlimit { current: Some(usual), ..locked };
     setrlimit(Resource::Memlock, usual).map_err(|error| failed("locked memory", &error))?;
 
-    if let Some(nice) = order.nice {
+    if let Some(nice) = args.nice {
         setpriority_process(None, nice).map_err(|error| failed(&format!("nice value {nice}"), &error))?;
     }
 
-    if let Some(files) = order.open_files {
+    if let Some(files) = args.open_files {
         let limit = Rlimit { current: Some(files), maximum: Some(files) };
         setrlimit(Resource::Nofile, limit).map_err(|error| failed(&format!("{files} open files"), &error))?;
     }
 
-    let (program, arguments) = order.command.split_first().ok_or("no command")?;
+    let (program, arguments) = args.command.split_first().ok_or("no command")?;
     let mut command = Command::new(program);
     command.args(arguments);
     // The program's user need not be able to read it.
     if let Some(file) = std::env::var_os(ENVIRONMENT_FILE) {
         command.env_remove(ENVIRONMENT_FILE).envs(environment_file::read(Path::new(&file))?);
     }
-    if let Some(name) = &order.user {
+    if let Some(name) = &args.user {
         let user = become_user(name)?;
         command.env("HOME", user.dir).env("SHELL", user.shell).env("USER", name).env("LOGNAME", name);
     }
-    if let Some(directory) = &order.directory {
+    if let Some(directory) = &args.directory {
         std::env::set_current_dir(directory)
             .map_err(|error| failed(&format!("directory {}", directory.display()), &error))?;
     }
     // From here on it belongs to its resource and outlives the node. Or it dies with the node, and the signal
     // must be set again after a change of user.
-    let at_the_nodes_end = order.with_node.then_some(Signal::SIGKILL);
+    let at_the_nodes_end = args.dies_with_node.then_some(Signal::SIGKILL);
     set_pdeathsig(at_the_nodes_end).map_err(|error| failed("parent death signal", &error))?;
-    if order.with_node && getppid().as_raw() != order.parent {
+    if args.dies_with_node && getppid().as_raw() != args.parent {
         return Err("the node has ended".to_owned());
     }
-    hear_signals();
+    reset_signals();
     Err(command.exec().to_string())
 }
 
 /// Resets all signals to their defaults. The node may have inherited ignored ones, as from a shell's
 /// background job, and the program would too.
 #[allow(unsafe_code)] // changing a signal's disposition is unsafe
-fn hear_signals() {
+fn reset_signals() {
     for signal in Signal::iterator() {
         // SAFETY: no handler is installed, only taken out; what is ignored or handled so far is not needed
         // any more.

@@ -35,7 +35,7 @@ impl Agent<'_> {
             secrets: secrets.map(|(_, value)| value.as_str()).collect(),
             what: self.describe(action),
         };
-        run.to_its_end(limit).await
+        run.run_to_completion(limit).await
     }
 
     /// The agent's input. The last of two equal names wins. `port` is older agents' name for `plug`.

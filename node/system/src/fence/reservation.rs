@@ -17,7 +17,8 @@ use std::{
 
 use super::FenceError;
 use crate::scsi::{
-    Disk, RealDisk, ReserveOutAction, ScsiError, WRITE_EXCLUSIVE_REGISTRANTS_ONLY, keys, order, reservation,
+    Disk, RealDisk, ReserveOutAction, ScsiError, WRITE_EXCLUSIVE_REGISTRANTS_ONLY, keys, reservation,
+    reserve_out,
 };
 
 /// A server's reservation key: unique per server and cluster, and the same on all paths and across restarts.
@@ -37,7 +38,10 @@ pub fn key_of(lineage: &str, server: &str) -> u64 {
 /// # Errors
 /// For the first disk on which no path could be registered.
 pub async fn register(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), FenceError> {
-    on_each(disks, limit, OpenMode::ToWrite, move |ways| on_all(ways, |disk| let_in(disk, own))).await
+    on_each_disk(disks, limit, OpenMode::ToWrite, move |disk_paths| {
+        on_all_paths(disk_paths, |disk| register_and_reserve(disk, own))
+    })
+    .await
 }
 
 /// Registers paths that have returned, on disks where this server is still registered through another path.
@@ -47,11 +51,11 @@ pub async fn register(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<
 /// For the first disk that fails.
 pub async fn keep(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), FenceError> {
     let Some(turn) = CheckInProgress::try_acquire(&disks) else { return Ok(()) };
-    let look = move |ways: &mut [DiskPath<RealDisk>]| {
+    let repair = move |disk_paths: &mut [DiskPath<RealDisk>]| {
         let _until_it_is_over = &turn;
-        complete(ways, own)
+        register_missing_paths(disk_paths, own)
     };
-    on_each(disks, limit, OpenMode::ToLook, look).await
+    on_each_disk(disks, limit, OpenMode::ToLook, repair).await
 }
 
 /// The disks that are being checked, so that a hung disk blocks one thread instead of one per check.
@@ -63,19 +67,19 @@ struct CheckInProgress(Vec<PathBuf>);
 impl CheckInProgress {
     /// `None` if one of them is being checked already.
     fn try_acquire(disks: &[PathBuf]) -> Option<Self> {
-        let mut looked_at = BEING_CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
-        if disks.iter().any(|disk| looked_at.contains(disk)) {
+        let mut being_checked = BEING_CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
+        if disks.iter().any(|disk| being_checked.contains(disk)) {
             return None;
         }
-        looked_at.extend(disks.iter().cloned());
+        being_checked.extend(disks.iter().cloned());
         Some(Self(disks.to_vec()))
     }
 }
 
 impl Drop for CheckInProgress {
     fn drop(&mut self) {
-        let mut looked_at = BEING_CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
-        looked_at.retain(|disk| !self.0.contains(disk));
+        let mut being_checked = BEING_CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
+        being_checked.retain(|disk| !self.0.contains(disk));
     }
 }
 
@@ -84,8 +88,10 @@ impl Drop for CheckInProgress {
 /// # Errors
 /// For the first disk that fails.
 pub async fn cut_off(disks: Vec<PathBuf>, own: u64, target: u64, limit: Duration) -> Result<(), FenceError> {
-    on_each(disks, limit, OpenMode::ToWrite, move |ways| on_one(ways, |disk| shut_out(disk, own, target)))
-        .await
+    on_each_disk(disks, limit, OpenMode::ToWrite, move |disk_paths| {
+        on_any_path(disk_paths, |disk| preempt(disk, own, target))
+    })
+    .await
 }
 
 /// Checks that all disks respond, are reserved, and have this server registered on every working path.
@@ -93,7 +99,7 @@ pub async fn cut_off(disks: Vec<PathBuf>, own: u64, target: u64, limit: Duration
 /// # Errors
 /// For the first disk that fails.
 pub async fn monitor(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), FenceError> {
-    on_each(disks, limit, OpenMode::ToLook, move |ways| look(ways, own)).await
+    on_each_disk(disks, limit, OpenMode::ToLook, move |disk_paths| check_registration(disk_paths, own)).await
 }
 
 /// One path to a disk: its device, or why it cannot be opened.
@@ -110,7 +116,7 @@ impl<D: Disk> DiskPath<D> {
 }
 
 /// Runs `act` on each disk in turn, on a blocking thread, so that a hung disk delays nothing else.
-async fn on_each(
+async fn on_each_disk(
     disks: Vec<PathBuf>,
     limit: Duration,
     opened: OpenMode,
@@ -120,8 +126,8 @@ async fn on_each(
     let all = tokio::task::spawn_blocking(move || {
         for path in disks {
             let open = |name: PathBuf| DiskPath { disk: open(&name, opened, limit_ms), name };
-            let mut ways: Vec<DiskPath<RealDisk>> = paths::of(&path).into_iter().map(open).collect();
-            act(&mut ways).map_err(|why| FenceError::Disk { disk: path.clone(), why })?;
+            let mut disk_paths: Vec<DiskPath<RealDisk>> = paths::of(&path).into_iter().map(open).collect();
+            act(&mut disk_paths).map_err(|why| FenceError::Disk { disk: path.clone(), why })?;
         }
         Ok(())
     });
@@ -148,20 +154,20 @@ enum OpenMode {
 fn open(path: &Path, opened: OpenMode, limit_ms: u32) -> Result<RealDisk, String> {
     let file = OpenOptions::new().read(true).write(opened == OpenMode::ToWrite).open(path);
     let file = file.map_err(|error| format!("it cannot be opened: {error}"))?;
-    Ok(RealDisk { file, limit_ms })
+    Ok(RealDisk { file, timeout_ms: limit_ms })
 }
 
 /// Runs `act` on every path. Fails only if all do.
-fn on_all<D: Disk>(
-    ways: &mut [DiskPath<D>],
+fn on_all_paths<D: Disk>(
+    disk_paths: &mut [DiskPath<D>],
     act: impl Fn(&mut D) -> Result<(), String>,
 ) -> Result<(), String> {
     let mut done = false;
     let mut failed = Vec::new();
-    for way in ways {
-        match way.disk.as_mut().map_err(|why| why.clone()).and_then(&act) {
+    for disk_path in disk_paths {
+        match disk_path.disk.as_mut().map_err(|why| why.clone()).and_then(&act) {
             Ok(()) => done = true,
-            Err(why) => failed.push((way.name.display(), why)),
+            Err(why) => failed.push((disk_path.name.display(), why)),
         }
     }
     match &failed[..] {
@@ -175,13 +181,13 @@ fn on_all<D: Disk>(
 }
 
 /// Runs `act` on each path until one succeeds.
-fn on_one<D: Disk>(
-    ways: &mut [DiskPath<D>],
+fn on_any_path<D: Disk>(
+    disk_paths: &mut [DiskPath<D>],
     act: impl Fn(&mut D) -> Result<(), String>,
 ) -> Result<(), String> {
     let mut first = None;
-    for way in ways {
-        match way.disk.as_mut().map_err(|why| why.clone()).and_then(&act) {
+    for disk_path in disk_paths {
+        match disk_path.disk.as_mut().map_err(|why| why.clone()).and_then(&act) {
             Ok(()) => return Ok(()),
             Err(why) => first = first.or(Some(why)),
         }
@@ -190,71 +196,71 @@ fn on_one<D: Disk>(
 }
 
 /// The number of this server's registrations, and the number of working paths.
-fn count<D: Disk>(ways: &mut [DiskPath<D>], own: u64) -> Result<(usize, usize), String> {
-    let answers: Vec<Result<Vec<u64>, String>> = ways.iter_mut().map(DiskPath::keys).collect();
+fn count_registrations<D: Disk>(disk_paths: &mut [DiskPath<D>], own: u64) -> Result<(usize, usize), String> {
+    let answers: Vec<Result<Vec<u64>, String>> = disk_paths.iter_mut().map(DiskPath::keys).collect();
     let answering = answers.iter().filter(|answer| answer.is_ok()).count();
     let keys = answers.into_iter().reduce(|one, other| one.or(other));
     let keys = keys.unwrap_or_else(|| Err("it has no path".to_owned()))?;
     Ok((keys.iter().filter(|key| **key == own).count(), answering))
 }
 
-fn look<D: Disk>(ways: &mut [DiskPath<D>], own: u64) -> Result<(), String> {
-    match count(ways, own)? {
+fn check_registration<D: Disk>(disk_paths: &mut [DiskPath<D>], own: u64) -> Result<(), String> {
+    match count_registrations(disk_paths, own)? {
         (0, _) => Err("this server is not registered there".to_owned()),
         (registered, paths) if registered < paths => {
             Err(format!("this server is registered over {registered} of its {paths} paths"))
         }
-        _ => on_one(ways, protected),
+        _ => on_any_path(disk_paths, check_reservation),
     }
 }
 
-fn complete<D: Disk>(ways: &mut [DiskPath<D>], own: u64) -> Result<(), String> {
+fn register_missing_paths<D: Disk>(disk_paths: &mut [DiskPath<D>], own: u64) -> Result<(), String> {
     // The disk keeps the registration of a failed path.
-    let (before, _) = count(ways, own)?;
-    if before == 0 || before >= ways.len() {
+    let (before, _) = count_registrations(disk_paths, own)?;
+    if before == 0 || before >= disk_paths.len() {
         return Ok(());
     }
     let mut added = 0;
-    for way in ways.iter_mut() {
-        let Ok(disk) = &mut way.disk else { continue };
+    for disk_path in disk_paths.iter_mut() {
+        let Ok(disk) = &mut disk_path.disk else { continue };
         // A no-op on a registered path, and a conflict otherwise.
-        if !matches!(order(disk, ReserveOutAction::Register, own, own), Err(ScsiError::Conflict)) {
+        if !matches!(reserve_out(disk, ReserveOutAction::Register, own, own), Err(ScsiError::Conflict)) {
             continue;
         }
-        order(disk, ReserveOutAction::RegisterAndIgnoreExistingKey, own, 0)
+        reserve_out(disk, ReserveOutAction::RegisterAndIgnoreExistingKey, own, 0)
             .map_err(|error| format!("cannot register this server on another path: {error}"))?;
         added += 1;
-        let registered = way.keys()?.iter().filter(|key| **key == own).count();
+        let registered = disk_path.keys()?.iter().filter(|key| **key == own).count();
         if registered < before + added {
             // It was fenced just now: the earlier registrations are gone, and this one must not stay.
-            let Ok(disk) = &mut way.disk else { continue };
-            order(disk, ReserveOutAction::Register, own, 0).map_err(|error| {
+            let Ok(disk) = &mut disk_path.disk else { continue };
+            reserve_out(disk, ReserveOutAction::Register, own, 0).map_err(|error| {
                 format!("this server was fenced, but may still write through one path: {error}")
             })?;
             return Err("this server was fenced".to_owned());
         }
-        tracing::info!(path = %way.name.display(), "a path to a shared disk has returned and is registered");
+        tracing::info!(path = %disk_path.name.display(), "a path to a shared disk has returned and is registered");
     }
     Ok(())
 }
 
-fn let_in(disk: &mut impl Disk, own: u64) -> Result<(), String> {
-    order(disk, ReserveOutAction::RegisterAndIgnoreExistingKey, own, 0)
+fn register_and_reserve(disk: &mut impl Disk, own: u64) -> Result<(), String> {
+    reserve_out(disk, ReserveOutAction::RegisterAndIgnoreExistingKey, own, 0)
         .map_err(|error| format!("cannot register this server: {error}"))?;
     reserve(disk, own)
 }
 
 /// Ensures that only registered servers may write.
 fn reserve(disk: &mut impl Disk, own: u64) -> Result<(), String> {
-    match order(disk, ReserveOutAction::Reserve, own, 0) {
+    match reserve_out(disk, ReserveOutAction::Reserve, own, 0) {
         // Another server's reservation serves too, if it has the same type.
         Ok(()) | Err(ScsiError::Conflict) => {}
         Err(error) => return Err(format!("cannot reserve it: {error}")),
     }
-    protected(disk)
+    check_reservation(disk)
 }
 
-fn protected(disk: &mut impl Disk) -> Result<(), String> {
+fn check_reservation(disk: &mut impl Disk) -> Result<(), String> {
     match reservation(disk).map_err(|error| format!("cannot read its reservation: {error}"))? {
         Some(held) if held.kind == WRITE_EXCLUSIVE_REGISTRANTS_ONLY => Ok(()),
         Some(held) => Err(format!(
@@ -265,20 +271,20 @@ fn protected(disk: &mut impl Disk) -> Result<(), String> {
     }
 }
 
-fn shut_out(disk: &mut impl Disk, own: u64, target: u64) -> Result<(), String> {
+fn preempt(disk: &mut impl Disk, own: u64, target: u64) -> Result<(), String> {
     let read = |disk: &mut _| keys(disk).map_err(|error| format!("cannot read its keys: {error}"));
     // Our key may be registered only on another path, so register this one.
-    order(disk, ReserveOutAction::RegisterAndIgnoreExistingKey, own, 0)
+    reserve_out(disk, ReserveOutAction::RegisterAndIgnoreExistingKey, own, 0)
         .map_err(|error| format!("cannot register this server: {error}"))?;
     reserve(disk, own)?;
     if read(disk)?.contains(&target) {
-        order(disk, ReserveOutAction::PreemptAndAbort, own, target)
+        reserve_out(disk, ReserveOutAction::PreemptAndAbort, own, target)
             .map_err(|error| format!("cannot remove key {target:#018x}: {error}"))?;
     }
     if read(disk)?.contains(&target) {
         return Err(format!("key {target:#018x} is still registered"));
     }
-    protected(disk)
+    check_reservation(disk)
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ const SYSTEM_PROGRAMS: [&str; 6] =
 const KEPT: usize = 4096;
 const LAST_LINES: usize = 5;
 /// How long to wait for more output after the program exits: a child may hold the pipe open.
-const LAST_WORDS: Duration = Duration::from_millis(100);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// One run of a device's program.
 pub(super) struct Run<'a> {
@@ -65,8 +65,8 @@ pub fn find_program(program: &Path) -> Result<PathBuf, FenceError> {
         return Some(program.to_owned()).filter(runs).ok_or_else(missing);
     }
     let path = env::var_os("PATH").unwrap_or_default();
-    let folders = env::split_paths(&path).chain(SYSTEM_PROGRAMS.iter().map(PathBuf::from));
-    folders.map(|folder| folder.join(program)).find(runs).ok_or_else(missing)
+    let dirs = env::split_paths(&path).chain(SYSTEM_PROGRAMS.iter().map(PathBuf::from));
+    dirs.map(|dir| dir.join(program)).find(runs).ok_or_else(missing)
 }
 
 /// Kills the process group of a program that has not been waited for. Dropped before its child.
@@ -82,17 +82,17 @@ impl Drop for KillOnDrop {
 
 impl Run<'_> {
     /// Runs it to its end, for at most `limit`.
-    pub(super) async fn to_its_end(&self, limit: Duration) -> Result<ProgramExit, FenceError> {
+    pub(super) async fn run_to_completion(&self, limit: Duration) -> Result<ProgramExit, FenceError> {
         let mut printed = Vec::new();
         match timeout(limit, self.run(&mut printed)).await {
             Ok(ended) => {
                 let status =
                     ended.map_err(|source| FenceError::NotRun { what: self.what.clone(), source })?;
-                let output = self.shown(&printed);
+                let output = self.masked_tail(&printed);
                 Ok(ProgramExit { code: status.code(), how: describe(status), output })
             }
             Err(_) => {
-                let output = self.shown(&printed);
+                let output = self.masked_tail(&printed);
                 Err(FenceError::Timeout { what: self.what.clone(), limit, output })
             }
         }
@@ -112,7 +112,7 @@ impl Run<'_> {
         let mut leash = KillOnDrop(pid);
         let mut stdin = child.stdin.take();
         let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-        let mut told = Vec::new();
+        let mut stderr_bytes = Vec::new();
         let status = {
             let write = async {
                 if let Some(mut stdin) = stdin.take() {
@@ -120,24 +120,25 @@ impl Run<'_> {
                     let _ = stdin.write_all(self.input.as_bytes()).await;
                 }
             };
-            let talk = async { tokio::join!(write, read_all(stdout, printed), read_all(stderr, &mut told)) };
+            let talk =
+                async { tokio::join!(write, read_all(stdout, printed), read_all(stderr, &mut stderr_bytes)) };
             tokio::pin!(talk);
             tokio::select! {
                 status = child.wait() => {
                     // A child may hold the pipe open for ever.
-                    let _ = timeout(LAST_WORDS, talk).await;
+                    let _ = timeout(OUTPUT_DRAIN_TIMEOUT, talk).await;
                     status?
                 }
                 _ = &mut talk => child.wait().await?,
             }
         };
         leash.0 = None; // reaped: its pid may be reused
-        printed.extend_from_slice(&told);
+        printed.extend_from_slice(&stderr_bytes);
         Ok(status)
     }
 
     /// The last lines of output, with secrets masked.
-    fn shown(&self, printed: &[u8]) -> String {
+    fn masked_tail(&self, printed: &[u8]) -> String {
         let mut text = harmless(&String::from_utf8_lossy(printed), false);
         for secret in self.secrets.iter().filter(|secret| !secret.is_empty()) {
             text = text.replace(secret, "***");

@@ -40,7 +40,7 @@ impl Script<'_> {
             secrets: Vec::new(),
             what: self.describe(action),
         };
-        run.to_its_end(limit).await
+        run.run_to_completion(limit).await
     }
 
     pub(super) fn describe(&self, action: &str) -> String {

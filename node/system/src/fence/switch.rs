@@ -62,7 +62,7 @@ impl Switch<'_> {
         let ended = self.call(action, limit).await?;
         match power(&ended) {
             Some(_) => Ok(()),
-            None => Err(self.failed(action, ended)),
+            None => Err(self.exit_error(action, ended)),
         }
     }
 
@@ -71,7 +71,7 @@ impl Switch<'_> {
         let left = || end.saturating_duration_since(Instant::now());
         let ended = self.call(action, limit).await?;
         if ended.code != Some(0) {
-            return Err(self.failed(action, ended));
+            return Err(self.exit_error(action, ended));
         }
         loop {
             let ended = self.call("status", left().max(LEAST)).await?;
@@ -104,7 +104,7 @@ impl Switch<'_> {
         }
     }
 
-    fn failed(&self, action: &str, ended: ProgramExit) -> FenceError {
+    fn exit_error(&self, action: &str, ended: ProgramExit) -> FenceError {
         FenceError::Failed { what: self.describe(action), how: ended.how, output: ended.output }
     }
 }

@@ -93,7 +93,7 @@ impl Cleaner {
     }
 
     /// Whether something runs here that needs a lease. When that cannot be found out, the answer is yes.
-    pub(super) fn runs(&self, lease_has_ended: bool) -> bool {
+    pub(super) fn needs_lease(&self, lease_has_ended: bool) -> bool {
         let Ok(programs) = self.programs.all() else { return true };
         let (spared, others): (Vec<_>, Vec<_>) = programs.into_iter().partition(|record| {
             let cell = || self.confinement.cell(&record.group, &record.resource, confinement::Part::Main);
@@ -340,7 +340,7 @@ impl Cleaner {
     }
 
     /// The file was deleted.
-    pub(super) fn publish_again(&mut self) {
+    pub(super) fn republish(&mut self) {
         self.published = None;
         self.publish();
     }

@@ -88,27 +88,27 @@ struct Shared {
     state: Mutex<State>,
     next_id: AtomicU64,
     /// The guard held no lease when it started this process.
-    held_nothing: bool,
+    started_without_lease: bool,
     /// The timeout of the guard's watchdog.
     watchdog: Option<Duration>,
     /// Per part, the boot-clock times of its last heartbeat and of the last one sent to the guard.
-    alive: [HeartbeatTimes; WatchedComponent::ALL.len()],
+    heartbeats: [HeartbeatTimes; WatchedComponent::ALL.len()],
     /// Minimum interval between heartbeats to the guard, in nanoseconds.
-    alive_every: AtomicU64,
+    heartbeat_interval: AtomicU64,
     stop: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
 struct HeartbeatTimes {
-    given: AtomicU64,
-    told: AtomicU64,
+    last_heartbeat: AtomicU64,
+    last_sent: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct State {
     lease_end: Option<Timestamp>,
     /// Pending lease releases, by id. While there is one, no renewal is sent (R7).
-    ending: BTreeMap<u64, oneshot::Sender<()>>,
+    pending_releases: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
 impl GuardClient {
@@ -135,7 +135,7 @@ impl GuardClient {
     /// # Errors
     /// If no guard sends its welcome there.
     pub fn attach(socket: OwnedFd, when_gone: impl FnOnce() + Send + 'static) -> Result<Self, GuardError> {
-        let welcome = hear_welcome(&socket).map_err(GuardError::io("the guard's welcome"))?;
+        let welcome = receive_welcome(&socket).map_err(GuardError::io("the guard's welcome"))?;
         let (lease_end, watchdog_ms) = match welcome {
             Some(ToNode::Welcome { lease_end, watchdog_ms }) => (lease_end, watchdog_ms),
             _ => return Err(GuardError::NoGuard),
@@ -143,16 +143,16 @@ impl GuardClient {
         let failed = || GuardError::io("guard socket");
         let reading = socket.try_clone().map_err(failed())?;
         let reading = readable(reading).map_err(failed())?;
-        let state = Mutex::new(State { lease_end, ending: BTreeMap::new() });
+        let state = Mutex::new(State { lease_end, pending_releases: BTreeMap::new() });
         let (stop, _) = watch::channel(false);
         let shared = Arc::new(Shared {
             socket,
             state,
             next_id: AtomicU64::new(1),
-            held_nothing: lease_end.is_none(),
+            started_without_lease: lease_end.is_none(),
             watchdog: watchdog_ms.map(Duration::from_millis),
-            alive: Default::default(),
-            alive_every: AtomicU64::new(0),
+            heartbeats: Default::default(),
+            heartbeat_interval: AtomicU64::new(0),
             stop,
         });
         let listener = shared.clone();
@@ -172,28 +172,29 @@ impl GuardClient {
     /// Sends the cluster's configured timing to the guard.
     pub fn set_times(&self, lease: Duration, guard_budget: Duration, on_hang: OnHang) {
         let often = u64::try_from((lease / (LOOKS_A_LEASE + 1)).as_nanos()).unwrap_or(u64::MAX);
-        self.shared.alive_every.store(often, Ordering::Relaxed);
-        self.shared.insist(&ToGuard::Times { lease, guard_budget, on_hang });
+        self.shared.heartbeat_interval.store(often, Ordering::Relaxed);
+        self.shared.send_with_retry(&ToGuard::Times { lease, guard_budget, on_hang });
     }
 
     /// A liveness heartbeat from one part of this process. Cheap: at most five per lease reach the guard.
     pub fn alive(&self, part: WatchedComponent) {
-        let Some(signs) = self.shared.alive.get(part as usize) else { return };
+        let Some(signs) = self.shared.heartbeats.get(part as usize) else { return };
         let at = clock::now();
-        signs.given.store(at.0, Ordering::Relaxed);
-        let told = Timestamp(signs.told.load(Ordering::Relaxed));
-        let often = Duration::from_nanos(self.shared.alive_every.load(Ordering::Relaxed));
+        signs.last_heartbeat.store(at.0, Ordering::Relaxed);
+        let last_sent = Timestamp(signs.last_sent.load(Ordering::Relaxed));
+        let often = Duration::from_nanos(self.shared.heartbeat_interval.load(Ordering::Relaxed));
         // If the socket is full, this heartbeat is dropped and the next one replaces it.
-        if at.since(told) >= often && send_message(&self.shared.socket, &ToGuard::Alive { part, at }).is_ok()
+        if at.since(last_sent) >= often
+            && send_message(&self.shared.socket, &ToGuard::Alive { part, at }).is_ok()
         {
-            signs.told.store(at.0, Ordering::Relaxed);
+            signs.last_sent.store(at.0, Ordering::Relaxed);
         }
     }
 
     /// The time of a part's last heartbeat.
     #[must_use]
     pub fn last_alive(&self, part: WatchedComponent) -> Option<Timestamp> {
-        let given = self.shared.alive.get(part as usize)?.given.load(Ordering::Relaxed);
+        let given = self.shared.heartbeats.get(part as usize)?.last_heartbeat.load(Ordering::Relaxed);
         (given > 0).then_some(Timestamp(given))
     }
 
@@ -201,20 +202,20 @@ impl GuardClient {
     /// configured.
     pub fn hangs(&self, why: &str) {
         let why: String = why.chars().take(500).collect();
-        self.shared.insist(&ToGuard::Hangs { why });
+        self.shared.send_with_retry(&ToGuard::Hangs { why });
     }
 
     /// Whether the guard held no lease when it started this process: it had made sure that nothing
     /// of the nodes before it runs, apart from what its [`LeftoverFile`](super::LeftoverFile) lists.
     #[must_use]
     pub fn held_nothing(&self) -> bool {
-        self.shared.held_nothing
+        self.shared.started_without_lease
     }
 
     /// Extends the lease to `end`.
     pub fn renew(&self, end: Timestamp) {
         let mut state = self.shared.state();
-        if !state.ending.is_empty() {
+        if !state.pending_releases.is_empty() {
             return;
         }
         match send_message(&self.shared.socket, &ToGuard::Renew { end }) {
@@ -241,8 +242,8 @@ impl GuardClient {
         {
             let mut state = self.shared.state();
             state.lease_end = None;
-            state.ending.insert(id, acknowledge);
-            self.shared.insist(&ToGuard::EndLease { id });
+            state.pending_releases.insert(id, acknowledge);
+            self.shared.send_with_retry(&ToGuard::EndLease { id });
         }
         let gone = |_| GuardError::io("ending the lease")(io::ErrorKind::BrokenPipe.into());
         acknowledged.await.map_err(gone)
@@ -251,23 +252,23 @@ impl GuardClient {
     /// Asks the guard to self-fence: to stop all resources and this process.
     pub fn stand_down(&self, why: &str) {
         let why: String = why.chars().take(500).collect();
-        self.shared.insist(&ToGuard::StandDown { why });
+        self.shared.send_with_retry(&ToGuard::StandDown { why });
     }
 
     /// Asks for an immediate reset of the machine. If that is not permitted, acts as `stand_down`.
     pub fn reset(&self, why: &str) {
         let why: String = why.chars().take(500).collect();
-        self.shared.insist(&ToGuard::Reset { why });
+        self.shared.send_with_retry(&ToGuard::Reset { why });
     }
 
     /// Announces that this server is shutting down, and what follows. `None` cancels that.
     pub fn leaves(&self, after: Option<AfterStop>) {
-        self.shared.insist(&ToGuard::Leaves { after });
+        self.shared.send_with_retry(&ToGuard::Leaves { after });
     }
 
     /// The last message of a node that has stopped cleanly. It should exit soon afterwards.
     pub fn leave(&self, after: AfterStop) {
-        self.shared.insist(&ToGuard::Leave { after });
+        self.shared.send_with_retry(&ToGuard::Leave { after });
     }
 
     /// Returns when the guard asks for a clean stop.
@@ -284,7 +285,7 @@ impl Shared {
 
     /// Sends an essential message, or exits: a node that cannot reach its guard must not continue. A guard
     /// that does not read still self-fences at lease expiry.
-    fn insist(&self, message: &ToGuard) {
+    fn send_with_retry(&self, message: &ToGuard) {
         let deadline = clock::now() + SEND_TIMEOUT;
         loop {
             match send_message(&self.socket, message) {
@@ -306,7 +307,7 @@ impl Shared {
             let Ok(mut ready) = socket.readable().await else { return };
             match ready.try_io(|socket| receive_message::<ToNode>(socket.get_ref())) {
                 Ok(Ok(Some(ToNode::LeaseEnded { id }))) => {
-                    if let Some(waiting) = self.state().ending.remove(&id) {
+                    if let Some(waiting) = self.state().pending_releases.remove(&id) {
                         let _gave_up = waiting.send(());
                     }
                 }
@@ -324,7 +325,7 @@ impl Shared {
     }
 }
 
-fn hear_welcome(socket: &OwnedFd) -> io::Result<Option<ToNode>> {
+fn receive_welcome(socket: &OwnedFd) -> io::Result<Option<ToNode>> {
     let millis = u16::try_from(WELCOME_TIMEOUT.as_millis()).unwrap_or(u16::MAX);
     let mut waiting = [PollFd::new(socket.as_fd(), PollFlags::POLLIN)];
     poll(&mut waiting, PollTimeout::from(millis))?;

@@ -159,18 +159,18 @@ pub enum Action {
 pub struct Decider {
     budget: Duration,
     /// How long a part of the node may be silent (`misscount`).
-    patience: HangTimeout,
+    hang_timeout: HangTimeout,
     on_hang: OnHang,
-    signs: HangDetector,
+    hang_detector: HangDetector,
     lease_end: Option<Timestamp>,
     phase: Phase,
     node: Node,
     /// The guard was asked to exit.
-    ending: bool,
+    exit_requested: bool,
     /// The action after an announced shutdown, kept in case the node dies before it completes.
-    to_leave: Option<AfterStop>,
+    announced_after_stop: Option<AfterStop>,
     /// Consecutive nodes that exited soon after their start.
-    early_ends: u32,
+    early_exits: u32,
     /// A watchdog resets the machine if something outlasts the budget.
     has_watchdog: bool,
 }
@@ -224,15 +224,15 @@ impl Decider {
     pub fn new(budget: Duration, lease: Duration) -> Self {
         Self {
             budget,
-            patience: HangTimeout::new(lease),
+            hang_timeout: HangTimeout::new(lease),
             on_hang: OnHang::default(),
-            signs: HangDetector::default(),
+            hang_detector: HangDetector::default(),
             lease_end: None,
             phase: Phase::Serving,
             node: Node::Ended { start_at: Timestamp(u64::MAX) },
-            ending: false,
-            to_leave: None,
-            early_ends: 0,
+            exit_requested: false,
+            announced_after_stop: None,
+            early_exits: 0,
             has_watchdog: false,
         }
     }
@@ -246,10 +246,10 @@ impl Decider {
     /// Applies a change of the cluster's timing.
     pub fn set_times(&mut self, budget: Duration, lease: Duration, on_hang: OnHang, now: Timestamp) {
         self.budget = budget;
-        if self.signs.is_empty() {
-            self.patience = HangTimeout::new(lease); // no heartbeat uses the old interval yet
+        if self.hang_detector.is_empty() {
+            self.hang_timeout = HangTimeout::new(lease); // no heartbeat uses the old interval yet
         } else {
-            self.patience.set(lease, now);
+            self.hang_timeout.set(lease, now);
         }
         self.on_hang = on_hang;
     }
@@ -281,7 +281,7 @@ impl Decider {
         };
         let hang = match self.phase {
             Phase::Serving if matches!(self.node, Node::Runs { .. }) => {
-                self.signs.next_overdue(self.patience.at(now))
+                self.hang_detector.next_overdue(self.hang_timeout.at(now))
             }
             _ => None,
         };
@@ -303,49 +303,49 @@ impl Decider {
 
     pub fn on(&mut self, event: Event, now: Timestamp) -> Vec<Action> {
         match event {
-            Event::Started { remembered, runs, old_node } => self.started(remembered, runs, old_node, now),
-            Event::Renewed { end } => self.renewed(end, now),
-            Event::GivenBack { id } => self.given_back(id, now),
-            Event::AskedToStandDown { why } => self.stand_down(Cause::Asked(why), now + self.budget),
+            Event::Started { remembered, runs, old_node } => self.on_started(remembered, runs, old_node, now),
+            Event::Renewed { end } => self.on_renewed(end, now),
+            Event::GivenBack { id } => self.on_lease_released(id, now),
+            Event::AskedToStandDown { why } => self.self_fence(Cause::Asked(why), now + self.budget),
             Event::AskedToReset { why } => {
                 let mut actions = vec![Action::Reset { why: why.clone() }];
-                actions.extend(self.stand_down(Cause::Asked(why), now + self.budget));
+                actions.extend(self.self_fence(Cause::Asked(why), now + self.budget));
                 actions
             }
-            Event::Alive { part, at } => self.alive(part, at.min(now), now),
-            Event::Hangs { why } => self.hung(why, now),
-            Event::AllHeard => match self.signs.overdue(now, self.patience.at(now)) {
-                Some(hang) => self.hung(hang.to_string(), now),
+            Event::Alive { part, at } => self.on_heartbeat(part, at.min(now), now),
+            Event::Hangs { why } => self.on_hang_detected(why, now),
+            Event::AllHeard => match self.hang_detector.overdue(now, self.hang_timeout.at(now)) {
+                Some(hang) => self.on_hang_detected(hang.to_string(), now),
                 None => Vec::new(),
             },
             Event::ClockJumped if self.lease_end.is_some() => {
-                self.stand_down(Cause::ClockJumped, now + self.budget)
+                self.self_fence(Cause::ClockJumped, now + self.budget)
             }
             Event::ClockJumped => Vec::new(),
             Event::ToLeave { after } => {
-                self.to_leave = after;
+                self.announced_after_stop = after;
                 Vec::new()
             }
-            Event::Left { after } => self.left(after, now),
-            Event::NodeEnded => self.node_ended(Duration::ZERO, now),
-            Event::NodeNotStarted => self.node_ended(START_RETRY, now),
-            Event::AskedToEnd => self.asked_to_end(now),
-            Event::AllStopped => self.all_stopped(now),
-            Event::StillRunning => self.still_running(now),
-            Event::LeftOver { stuck } => self.left_over(stuck, now),
+            Event::Left { after } => self.on_left(after, now),
+            Event::NodeEnded => self.on_node_exit(Duration::ZERO, now),
+            Event::NodeNotStarted => self.on_node_exit(START_RETRY, now),
+            Event::AskedToEnd => self.on_exit_request(now),
+            Event::AllStopped => self.on_all_stopped(now),
+            Event::StillRunning => self.on_still_running(now),
+            Event::LeftOver { stuck } => self.on_leftovers(stuck, now),
             Event::Tick => self.tick(now),
         }
     }
 
-    fn alive(&mut self, part: WatchedComponent, at: Timestamp, now: Timestamp) -> Vec<Action> {
-        match self.signs.heard(part, at, self.patience.at(now)) {
-            Some(hang) => self.hung(hang.to_string(), now),
+    fn on_heartbeat(&mut self, part: WatchedComponent, at: Timestamp, now: Timestamp) -> Vec<Action> {
+        match self.hang_detector.heard(part, at, self.hang_timeout.at(now)) {
+            Some(hang) => self.on_hang_detected(hang.to_string(), now),
             None => Vec::new(),
         }
     }
 
     /// A part that hung was not monitoring either, so the resources' state cannot be trusted.
-    fn hung(&mut self, why: String, now: Timestamp) -> Vec<Action> {
+    fn on_hang_detected(&mut self, why: String, now: Timestamp) -> Vec<Action> {
         if self.phase != Phase::Serving || !matches!(self.node, Node::Runs { .. }) {
             return Vec::new();
         }
@@ -353,11 +353,11 @@ impl Decider {
         if self.on_hang == OnHang::Reset {
             actions.push(Action::Reset { why: why.clone() });
         }
-        actions.extend(self.stand_down(Cause::Hung(why), now + self.budget));
+        actions.extend(self.self_fence(Cause::Hung(why), now + self.budget));
         actions
     }
 
-    fn started(
+    fn on_started(
         &mut self,
         remembered: Option<Timestamp>,
         runs: bool,
@@ -371,13 +371,13 @@ impl Decider {
             self.node = Node::Ended { start_at: now };
         }
         if self.lease_end.is_none() && runs {
-            return self.stand_down(Cause::NoLeaseAtStart, now + self.budget);
+            return self.self_fence(Cause::NoLeaseAtStart, now + self.budget);
         }
         // Two nodes would both act, so the old one, which no guard watches, is killed first.
         if old_node { vec![Action::KillNode] } else { self.tick(now) }
     }
 
-    fn renewed(&mut self, end: Timestamp, now: Timestamp) -> Vec<Action> {
+    fn on_renewed(&mut self, end: Timestamp, now: Timestamp) -> Vec<Action> {
         // Ignore renewals during a stop (R7), and renewals that have expired already.
         if matches!(self.phase, Phase::Stopping { .. } | Phase::Done) || end <= now {
             return Vec::new();
@@ -389,14 +389,14 @@ impl Decider {
         vec![Action::Remember(Some(end))]
     }
 
-    fn given_back(&mut self, id: u64, now: Timestamp) -> Vec<Action> {
+    fn on_lease_released(&mut self, id: u64, now: Timestamp) -> Vec<Action> {
         if self.phase != Phase::Serving {
             return Vec::new();
         }
         self.stop_all(Cause::GivenBack, now + self.budget, AfterCleanup::Acknowledge { id })
     }
 
-    fn left(&mut self, after: AfterStop, now: Timestamp) -> Vec<Action> {
+    fn on_left(&mut self, after: AfterStop, now: Timestamp) -> Vec<Action> {
         match &mut self.phase {
             Phase::Stopping { then, .. } => {
                 *then = AfterCleanup::End { after };
@@ -410,11 +410,11 @@ impl Decider {
         }
     }
 
-    fn node_ended(&mut self, least_pause: Duration, now: Timestamp) -> Vec<Action> {
+    fn on_node_exit(&mut self, least_pause: Duration, now: Timestamp) -> Vec<Action> {
         let early = matches!(self.node, Node::Runs { since } if now.since(since) < EARLY);
-        self.early_ends = if early { self.early_ends + 1 } else { 0 };
+        self.early_exits = if early { self.early_exits + 1 } else { 0 };
         let leased = self.lease_end.is_some_and(|end| end > now);
-        let pause = match self.early_ends.checked_sub(STARTS_AT_ONCE + 1) {
+        let pause = match self.early_exits.checked_sub(STARTS_AT_ONCE + 1) {
             // No backoff under a lease: the resources need a node to renew it, and its expiry bounds the
             // restarts.
             _ if leased => Duration::ZERO,
@@ -422,7 +422,7 @@ impl Decider {
             Some(more) => (Duration::from_millis(100) * 2_u32.pow(more.min(6))).min(LONGEST_PAUSE),
         };
         self.node = Node::Ended { start_at: now + pause.max(least_pause) };
-        self.signs.forget();
+        self.hang_detector.forget();
         match self.phase {
             Phase::Leaving { after, .. } => {
                 self.stop_all(Cause::Leaving, now + self.budget, AfterCleanup::End { after })
@@ -431,21 +431,21 @@ impl Decider {
         }
     }
 
-    fn asked_to_end(&mut self, now: Timestamp) -> Vec<Action> {
-        let second = std::mem::replace(&mut self.ending, true);
+    fn on_exit_request(&mut self, now: Timestamp) -> Vec<Action> {
+        let second = std::mem::replace(&mut self.exit_requested, true);
         match &mut self.phase {
             Phase::Stopping { then: then @ AfterCleanup::Serve, .. } => {
                 *then = AfterCleanup::End { after: AfterStop::Nothing };
                 Vec::new()
             }
             Phase::Done => Vec::new(),
-            _ if second => self.stand_down(Cause::EndedAtOnce, now + self.budget),
+            _ if second => self.self_fence(Cause::EndedAtOnce, now + self.budget),
             _ if matches!(self.node, Node::Runs { .. }) => vec![Action::TellNodeToStop],
             _ => self.tick(now),
         }
     }
 
-    fn all_stopped(&mut self, now: Timestamp) -> Vec<Action> {
+    fn on_all_stopped(&mut self, now: Timestamp) -> Vec<Action> {
         let Phase::Stopping { then, .. } = std::mem::replace(&mut self.phase, Phase::Serving) else {
             return Vec::new();
         };
@@ -459,7 +459,7 @@ impl Decider {
             }
             AfterCleanup::Serve => {
                 // It was killed on purpose, which is not an early exit.
-                self.early_ends = 0;
+                self.early_exits = 0;
                 self.node = Node::Ended { start_at: now };
                 actions.extend(self.tick(now));
             }
@@ -471,7 +471,7 @@ impl Decider {
         actions
     }
 
-    fn still_running(&mut self, now: Timestamp) -> Vec<Action> {
+    fn on_still_running(&mut self, now: Timestamp) -> Vec<Action> {
         match &mut self.phase {
             Phase::Stopping { deadline, overdue, .. } if now >= *deadline && !*overdue => {
                 *overdue = true;
@@ -481,18 +481,18 @@ impl Decider {
         }
     }
 
-    fn left_over(&mut self, stuck: bool, now: Timestamp) -> Vec<Action> {
-        let mut actions = self.still_running(now);
+    fn on_leftovers(&mut self, stuck: bool, now: Timestamp) -> Vec<Action> {
+        let mut actions = self.on_still_running(now);
         let Phase::Stopping { deadline, then, .. } = &self.phase else { return actions };
         if now < *deadline + LEFTOVER_GRACE || self.has_watchdog || planted::is(Planted::LeftoverBlocksNode) {
             return actions;
         }
         actions.extend(match then {
-            AfterCleanup::Serve => self.all_stopped(now),
+            AfterCleanup::Serve => self.on_all_stopped(now),
             // No guard follows this one, so every agent gets one whole attempt.
-            AfterCleanup::End { .. } if stuck => self.all_stopped(now),
+            AfterCleanup::End { .. } if stuck => self.on_all_stopped(now),
             // R7: never acknowledged. The other servers wait for the lease to expire.
-            AfterCleanup::Acknowledge { .. } if stuck => self.stand_down(Cause::Leaving, now + self.budget),
+            AfterCleanup::Acknowledge { .. } if stuck => self.self_fence(Cause::Leaving, now + self.budget),
             AfterCleanup::End { .. } | AfterCleanup::Acknowledge { .. } => Vec::new(),
         });
         actions
@@ -504,7 +504,7 @@ impl Decider {
             _ if over && self.acts_on_expiry() => {
                 let end = self.lease_end.unwrap_or(now);
                 // A guard that wakes late, as in a thawed virtual machine, still needs time to stop things.
-                self.stand_down(Cause::LeaseEnded, (end + self.budget).max(now + self.budget / 2))
+                self.self_fence(Cause::LeaseEnded, (end + self.budget).max(now + self.budget / 2))
             }
             Phase::Stopping { cause, deadline, .. } => {
                 // Once the budget is used up, each attempt may wait for the node for one more.
@@ -519,13 +519,13 @@ impl Decider {
                 let then = AfterCleanup::End { after: *after };
                 self.stop_all(Cause::Leaving, now + self.budget, then)
             }
-            Phase::Serving => match (self.node, self.end()) {
+            Phase::Serving => match (self.node, self.exit_action()) {
                 (Node::Ended { .. }, Some(after)) => {
                     self.stop_all(Cause::Leaving, now + self.budget, AfterCleanup::End { after })
                 }
                 (Node::Ended { start_at }, None) if start_at <= now => {
                     self.node = Node::Runs { since: now };
-                    self.signs.forget();
+                    self.hang_detector.forget();
                     vec![Action::StartNode]
                 }
                 _ => Vec::new(),
@@ -535,18 +535,18 @@ impl Decider {
     }
 
     /// The action after the stop, if no new node is to start.
-    fn end(&self) -> Option<AfterStop> {
-        self.to_leave.or(self.ending.then_some(AfterStop::Nothing))
+    fn exit_action(&self) -> Option<AfterStop> {
+        self.announced_after_stop.or(self.exit_requested.then_some(AfterStop::Nothing))
     }
 
     /// Self-fences: stops everything, the node first. A new node then starts, unless the guard is to exit.
-    fn stand_down(&mut self, cause: Cause, deadline: Timestamp) -> Vec<Action> {
+    fn self_fence(&mut self, cause: Cause, deadline: Timestamp) -> Vec<Action> {
         let then = match &self.phase {
             Phase::Done => return Vec::new(),
             Phase::Leaving { after, .. } | Phase::Stopping { then: AfterCleanup::End { after }, .. } => {
                 AfterCleanup::End { after: *after }
             }
-            _ => self.end().map_or(AfterCleanup::Serve, |after| AfterCleanup::End { after }),
+            _ => self.exit_action().map_or(AfterCleanup::Serve, |after| AfterCleanup::End { after }),
         };
         self.stop_all(cause, deadline, then)
     }
@@ -554,7 +554,7 @@ impl Decider {
     fn stop_all(&mut self, cause: Cause, deadline: Timestamp, then: AfterCleanup) -> Vec<Action> {
         let mut actions = Vec::new();
         if cause != Cause::GivenBack {
-            self.signs.forget();
+            self.hang_detector.forget();
             actions.push(Action::KillNode);
         }
         if self.lease_end.is_some() && cause != Cause::GivenBack {

@@ -43,10 +43,10 @@ pub(super) struct GuardEffects {
     boot: BootId,
     node_command: Vec<OsString>,
     /// How many nodes were started.
-    starts: u32,
+    node_starts: u32,
     node: Option<NodeProcess>,
     /// The node's exit status, until it is collected.
-    node_ended: Option<String>,
+    node_exit_status: Option<String>,
     lease_file: File,
     cache: RecordCache,
     cleaner: Cleaner,
@@ -90,17 +90,18 @@ impl GuardEffects {
         node_command: Vec<OsString>,
     ) -> io::Result<Self> {
         let lease_file = open_lease_file(&layout)?;
-        let node = read_of_boot::<ProcessId>(&fs::read(layout.node_process()).unwrap_or_default(), &boot)
-            .and_then(|id| Some(NodeProcess { id, fd: id.open()?, socket: None }));
+        let node =
+            parse_boot_scoped::<ProcessId>(&fs::read(layout.node_process()).unwrap_or_default(), &boot)
+                .and_then(|id| Some(NodeProcess { id, fd: id.open()?, socket: None }));
         let (cache, cleaner) = (RecordCache::new(&layout), Cleaner::new(&layout, confinement.clone(), &boot));
         Ok(Self {
             layout,
             confinement,
             boot,
             node_command,
-            starts: 0,
+            node_starts: 0,
             node,
-            node_ended: None,
+            node_exit_status: None,
             lease_file,
             cache,
             cleaner,
@@ -109,21 +110,21 @@ impl GuardEffects {
     }
 
     /// The lease expiry that was recorded in this boot.
-    pub(super) fn remembered(&self) -> Option<Timestamp> {
+    pub(super) fn stored_lease_end(&self) -> Option<Timestamp> {
         let mut text = vec![0; LEASE_FILE_LENGTH];
         self.lease_file.read_exact_at(&mut text, 0).ok()?;
-        read_of_boot::<Option<Timestamp>>(&text, &self.boot)?
+        parse_boot_scoped::<Option<Timestamp>>(&text, &self.boot)?
     }
 
-    pub(super) fn remember(&self, end: Option<Timestamp>) -> io::Result<()> {
+    pub(super) fn store_lease_end(&self, end: Option<Timestamp>) -> io::Result<()> {
         let mut text = serde_json::to_vec(&BootScoped { boot: self.boot.clone(), content: end })?;
         text.resize(LEASE_FILE_LENGTH, b' ');
         self.lease_file.write_all_at(&text, 0)
     }
 
     /// Whether anything runs that needs a lease. True if that cannot be determined.
-    pub(super) fn runs(&self) -> bool {
-        self.cleaner.runs(self.remembered().is_none_or(|end| end <= clock::now()))
+    pub(super) fn anything_needs_lease(&self) -> bool {
+        self.cleaner.needs_lease(self.stored_lease_end().is_none_or(|end| end <= clock::now()))
     }
 
     /// Keeps a copy of the records, and restores the run directory if it was deleted.
@@ -138,14 +139,14 @@ impl GuardEffects {
         if self.cache.is_intact() && self.lease_file.metadata().is_ok_and(|file| file.nlink() > 0) {
             return false;
         }
-        let end = self.remembered();
+        let end = self.stored_lease_end();
         let restored = self.layout.create_directories().and_then(|()| {
             self.cache.restore()?;
             self.lease_file = open_lease_file(&self.layout)?;
-            self.remember(end)?;
+            self.store_lease_end(end)?;
             self.confinement.remember(&self.layout)
         });
-        self.cleaner.publish_again();
+        self.cleaner.republish();
         let path = self.layout.run_dir().display();
         match restored {
             Ok(()) => {
@@ -187,8 +188,8 @@ impl GuardEffects {
         command.args(arguments).stdin(theirs);
         command.env(SOCKET_VARIABLE, "0").env(GUARD_PID_VARIABLE, std::process::id().to_string());
         command.env(CONFINEMENT_VARIABLE, self.confinement.name()).env(ENDS_UNITS_VARIABLE, "1");
-        self.starts = self.starts.saturating_add(1);
-        command.env(STARTS_VARIABLE, self.starts.to_string());
+        self.node_starts = self.node_starts.saturating_add(1);
+        command.env(STARTS_VARIABLE, self.node_starts.to_string());
         let child = command.spawn()?;
         let missing = || io::Error::other("the node exited immediately");
         let id = i32::try_from(child.id()).ok().and_then(ProcessId::of).ok_or_else(missing)?;
@@ -211,8 +212,8 @@ impl GuardEffects {
         let Some(node) = &mut self.node else { return };
         let _ended_meanwhile = pidfd_send_signal(&node.fd, Signal::KILL);
         node.socket = None;
-        let patience = deadline.since(clock::now()) / 2;
-        let millis = u16::try_from(patience.as_millis()).unwrap_or(u16::MAX);
+        let timeout = deadline.since(clock::now()) / 2;
+        let millis = u16::try_from(timeout.as_millis()).unwrap_or(u16::MAX);
         if let Ok(fd) = node.fd.try_clone() {
             process::wait_for_an_end(&[fd], millis);
         }
@@ -267,7 +268,7 @@ impl GuardEffects {
         if with_node {
             self.reap();
         } else {
-            self.collect();
+            self.reap_children();
         }
     }
 
@@ -313,14 +314,14 @@ impl GuardEffects {
         Ok(found.len() - 1)
     }
 
-    fn collect(&mut self) {
+    fn reap_children(&mut self) {
         loop {
             match waitpid(None::<Pid>, Some(WaitPidFlag::WNOHANG)) {
                 Ok(WaitStatus::Exited(pid, code)) if self.is_node(pid) => {
-                    self.node_ended = Some(format!("exit code {code}"));
+                    self.node_exit_status = Some(format!("exit code {code}"));
                 }
                 Ok(WaitStatus::Signaled(pid, signal, _)) if self.is_node(pid) => {
-                    self.node_ended = Some(format!("killed by {signal}"));
+                    self.node_exit_status = Some(format!("killed by {signal}"));
                 }
                 Ok(WaitStatus::Exited(pid, code)) => self.cleaner.exited(pid, Some(code)),
                 Ok(WaitStatus::Signaled(pid, ..)) => self.cleaner.exited(pid, None),
@@ -332,11 +333,13 @@ impl GuardEffects {
 
     /// Reaps children. Returns the node's status if it has exited.
     pub(super) fn reap(&mut self) -> Option<String> {
-        self.collect();
+        self.reap_children();
         if self.node.as_ref().is_some_and(|node| process::has_ended(&node.fd)) {
             self.node = None;
             return Some(
-                self.node_ended.take().unwrap_or_else(|| "unknown: another guard started it".to_owned()),
+                self.node_exit_status
+                    .take()
+                    .unwrap_or_else(|| "unknown: another guard started it".to_owned()),
             );
         }
         None
@@ -355,7 +358,7 @@ impl GuardEffects {
     }
 
     /// Removes the guard's own state before it exits.
-    pub(super) fn leave(&self) {
+    pub(super) fn remove_own_state(&self) {
         let _another_boot_ignores_it = fs::remove_file(self.layout.node_process());
         self.confinement.remove();
     }
@@ -365,7 +368,7 @@ fn open_lease_file(layout: &Layout) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create(true).truncate(false).open(layout.lease())
 }
 
-pub(super) fn read_of_boot<T: for<'de> Deserialize<'de>>(text: &[u8], boot: &BootId) -> Option<T> {
+pub(super) fn parse_boot_scoped<T: for<'de> Deserialize<'de>>(text: &[u8], boot: &BootId) -> Option<T> {
     let file: BootScoped<T> = serde_json::from_slice(text).ok()?;
     (file.boot == *boot).then_some(file.content)
 }
@@ -373,7 +376,7 @@ pub(super) fn read_of_boot<T: for<'de> Deserialize<'de>>(text: &[u8], boot: &Boo
 /// Resets the machine without stopping anything or syncing. Returns only if neither SysRq nor `reboot(2)` is
 /// permitted.
 pub(super) fn reset() -> io::Error {
-    let asked = ask_for_reset(Path::new("/proc/sysrq-trigger"));
+    let asked = sysrq_reset(Path::new("/proc/sysrq-trigger"));
     match nix::sys::reboot::reboot(nix::sys::reboot::RebootMode::RB_AUTOBOOT) {
         Ok(never) => match never {},
         Err(error) => asked.err().unwrap_or_else(|| error.into()),
@@ -381,12 +384,12 @@ pub(super) fn reset() -> io::Error {
 }
 
 /// SysRq `b`, which waits for nothing, not even a hung disk.
-fn ask_for_reset(keyboard: &Path) -> io::Result<()> {
+fn sysrq_reset(keyboard: &Path) -> io::Result<()> {
     OpenOptions::new().write(true).open(keyboard)?.write_all(b"b")
 }
 
 /// Reboots or powers off through the service manager.
-pub(super) fn power(verb: &str) -> io::Result<ExitStatus> {
+pub(super) fn systemctl_power(verb: &str) -> io::Result<ExitStatus> {
     Command::new("systemctl").arg(verb).status()
 }
 
@@ -399,11 +402,11 @@ mod tests {
     /// Writes to a plain file, so the test machine is not reset.
     #[test]
     fn a_reset_is_asked_of_the_kernel_with_the_one_key_that_waits_for_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let keyboard = folder.path().join("sysrq-trigger");
-        assert!(ask_for_reset(&keyboard).is_err(), "a kernel without it is noticed");
+        let dir = tempfile::tempdir().unwrap();
+        let keyboard = dir.path().join("sysrq-trigger");
+        assert!(sysrq_reset(&keyboard).is_err(), "a kernel without it is noticed");
         fs::write(&keyboard, "").unwrap();
-        ask_for_reset(&keyboard).unwrap();
+        sysrq_reset(&keyboard).unwrap();
         assert_eq!(fs::read(&keyboard).unwrap(), b"b");
     }
 }

@@ -5,7 +5,7 @@ use std::{fs, io, path::PathBuf};
 
 use tasuki_core::{ids::BootId, registry::leftovers::Leftovers};
 
-use super::effects::{BootScoped, read_of_boot};
+use super::effects::{BootScoped, parse_boot_scoped};
 use crate::layout::Layout;
 
 /// One such file. It has a single writer.
@@ -31,7 +31,7 @@ impl LeftoverFile {
     /// `None` when the file is missing, unreadable or of another boot.
     #[must_use]
     pub fn read(&self) -> Option<Leftovers> {
-        read_of_boot(&fs::read(&self.path).ok()?, &self.boot)
+        parse_boot_scoped(&fs::read(&self.path).ok()?, &self.boot)
     }
 
     /// Replaces the file atomically.

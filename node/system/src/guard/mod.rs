@@ -123,14 +123,14 @@ pub fn run(options: GuardOptions) -> Result<ExitCode, GuardError> {
 struct Guard {
     options: GuardOptions,
     decider: Decider,
-    hands: GuardEffects,
+    effects: GuardEffects,
     clock_watch: ClockWatch,
     timer: TimerFd,
     signals: SignalFd,
     watchdog: Option<Watchdog>,
     last_pet: Timestamp,
     /// When the run directory is checked next.
-    directory_check: Timestamp,
+    next_directory_check: Timestamp,
     /// When the guard asks for real-time priority again, after the kernel found it spinning.
     demoted_until: Option<Timestamp>,
     /// Held for as long as the guard lives.
@@ -182,13 +182,13 @@ impl Guard {
         Ok(Self {
             decider: Decider::new(options.guard_budget, options.lease).with_watchdog(watchdog.is_some()),
             options,
-            hands,
+            effects: hands,
             clock_watch: ClockWatch::new(),
             timer,
             signals,
             watchdog,
             last_pet: Timestamp::default(),
-            directory_check: Timestamp::default(),
+            next_directory_check: Timestamp::default(),
             demoted_until: None,
             _lock: lock,
         })
@@ -202,28 +202,28 @@ impl Guard {
             tracing::debug!(%error, "cannot raise the session's CPU share");
         }
         tracing::info!(
-            confinement = self.hands.confinement.name(),
+            confinement = self.effects.confinement.name(),
             real_time = achieved.real_time,
             locked_memory = achieved.locked_memory,
             oom_protected,
             watchdog = self.watchdog.is_some(),
             "guard started"
         );
-        self.warn_of_watchdog();
-        self.hands.resume_leftovers();
+        self.warn_if_watchdog_weak();
+        self.effects.resume_leftovers();
         let started = Event::Started {
-            remembered: self.hands.remembered(),
-            runs: self.hands.runs(),
-            old_node: self.hands.has_node(),
+            remembered: self.effects.stored_lease_end(),
+            runs: self.effects.anything_needs_lease(),
+            old_node: self.effects.has_node(),
         };
         self.handle(started);
     }
 
     /// Warns if the watchdog gives less than was configured. It is used regardless, so that resources keep
     /// running.
-    fn warn_of_watchdog(&self) {
+    fn warn_if_watchdog_weak(&self) {
         let (Some(watchdog), Some(wanted)) = (&self.watchdog, &self.options.watchdog) else { return };
-        if watchdog.certain().is_none() {
+        if watchdog.guaranteed_timeout().is_none() {
             tracing::warn!(
                 "this watchdog stops when the guard is killed and does not reset the machine then, so it cannot serve as fencing"
             );
@@ -245,7 +245,7 @@ impl Guard {
             tracing::error!(%jump, "the clock jumped");
         }
         self.handle_packets();
-        if let Some(status) = self.hands.reap() {
+        if let Some(status) = self.effects.reap() {
             self.handle(Event::NodeEnded);
             tracing::warn!(status, "the node ended");
         }
@@ -256,13 +256,13 @@ impl Guard {
         }
         self.handle(Event::Tick);
         self.pet();
-        if !self.hands.is_stopping() {
-            self.hands.stop_leftovers();
+        if !self.effects.is_stopping() {
+            self.effects.stop_leftovers();
         }
         let now = clock::now();
-        if now >= self.directory_check {
-            self.directory_check = now + DIRECTORY_CHECK;
-            self.hands.watch_run_directory();
+        if now >= self.next_directory_check {
+            self.next_directory_check = now + DIRECTORY_CHECK;
+            self.effects.watch_run_directory();
         }
         self.regain_priority(now);
     }
@@ -287,7 +287,7 @@ impl Guard {
             // Often enough to pet close to the last moment at which that is allowed.
             wake = wake.min(now + (self.options.guard_budget / 4).max(Duration::from_millis(5)));
         }
-        let ticks = [self.decider.next_tick(now), self.hands.next_cleanup_step(now)];
+        let ticks = [self.decider.next_tick(now), self.effects.next_cleanup_step(now)];
         let wake = ticks.into_iter().flatten().fold(wake, Timestamp::min);
         // A boot-clock timer, because poll's timeout does not count a suspend.
         let at = TimeSpec::from_duration(Duration::from_nanos(wake.0.max(1)));
@@ -297,14 +297,14 @@ impl Guard {
             PollFd::new(self.timer.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.signals.as_fd(), PollFlags::POLLIN),
         ];
-        let node = self.hands.node_fd().into_iter().chain(self.hands.node_socket());
+        let node = self.effects.node_fd().into_iter().chain(self.effects.node_socket());
         waiting.extend(node.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
         let _all_are_looked_at_anyway = poll(&mut waiting, longest);
     }
 
     fn handle_packets(&mut self) {
         for _ in 0..PACKETS_AT_ONCE {
-            let Some(socket) = self.hands.node_socket() else { return };
+            let Some(socket) = self.effects.node_socket() else { return };
             let event = match protocol::receive_message(socket) {
                 Ok(Some(ToGuard::Times { lease, guard_budget, on_hang })) => {
                     self.options.lease = lease;
@@ -320,7 +320,7 @@ impl Guard {
                 Ok(Some(ToGuard::Hangs { why })) => Event::Hangs { why },
                 Ok(Some(ToGuard::Leaves { after })) => Event::ToLeave { after },
                 Ok(Some(ToGuard::Leave { after })) => Event::Left { after },
-                Ok(None) => return self.hands.close_socket(),
+                Ok(None) => return self.effects.close_socket(),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     return self.handle(Event::AllHeard);
                 }
@@ -352,10 +352,10 @@ impl Guard {
 
     fn perform(&mut self, action: Action, deadline: Option<Timestamp>, with_node: bool) -> Option<Event> {
         match action {
-            Action::StartNode => match self
-                .hands
-                .start_node(self.decider.lease_end(), self.watchdog.as_ref().and_then(Watchdog::certain))
-            {
+            Action::StartNode => match self.effects.start_node(
+                self.decider.lease_end(),
+                self.watchdog.as_ref().and_then(Watchdog::guaranteed_timeout),
+            ) {
                 Ok(pid) => tracing::info!(pid, "node started"),
                 Err(error) => {
                     tracing::error!(%error, "TSK-1505: the node could not be started");
@@ -366,14 +366,14 @@ impl Guard {
             Action::KillNode => {
                 let alone = deadline.is_none();
                 let deadline = deadline.unwrap_or_else(|| clock::now() + self.options.guard_budget);
-                self.hands.kill_node(deadline);
-                if alone && !self.hands.has_node() {
+                self.effects.kill_node(deadline);
+                if alone && !self.effects.has_node() {
                     return Some(Event::NodeEnded);
                 }
             }
             Action::StopAll { cause, deadline } => {
-                let (began, is_first) = (clock::now(), !self.hands.is_stopping());
-                let outcome = self.hands.stop_all(with_node, cause == Cause::LeaseEnded, deadline);
+                let (began, is_first) = (clock::now(), !self.effects.is_stopping());
+                let outcome = self.effects.stop_all(with_node, cause == Cause::LeaseEnded, deadline);
                 let (took, done) = (clock::now().since(began), outcome == Event::AllStopped);
                 if is_first || done {
                     tracing::warn!(%cause, ?took, done, "stopped what ran");
@@ -389,13 +389,13 @@ impl Guard {
                 }
             ),
             Action::Remember(end) => {
-                if let Err(error) = self.hands.remember(end) {
+                if let Err(error) = self.effects.store_lease_end(end) {
                     tracing::error!(%error, "cannot record the lease expiry");
                 }
             }
-            Action::Acknowledge { id } => self.hands.send_to_node(&ToNode::LeaseEnded { id }),
-            Action::TellNodeToStop => self.hands.send_to_node(&ToNode::Stop),
-            Action::End { after } => self.end(after),
+            Action::Acknowledge { id } => self.effects.send_to_node(&ToNode::LeaseEnded { id }),
+            Action::TellNodeToStop => self.effects.send_to_node(&ToNode::Stop),
+            Action::End { after } => self.shut_down(after),
         }
         None
     }
@@ -410,7 +410,7 @@ impl Guard {
         if now.since(self.last_pet) < budget / 8 {
             return;
         }
-        let runs = lease_end.is_none() && self.hands.runs();
+        let runs = lease_end.is_none() && self.effects.anything_needs_lease();
         if rule.may_pet(now, lease_end, runs) {
             self.last_pet = now;
             if let Err(error) = watchdog.pet() {
@@ -431,13 +431,13 @@ impl Guard {
         }
     }
 
-    fn end(&mut self, after: AfterStop) {
-        if self.hands.has_leftovers() {
+    fn shut_down(&mut self, after: AfterStop) {
+        if self.effects.has_leftovers() {
             tracing::error!(
                 "TSK-1506: the guard ends with leftover resources; the next guard retries their stop"
             );
         }
-        self.hands.leave();
+        self.effects.remove_own_state();
         if let Some(watchdog) = self.watchdog.take()
             && let Err(error) = watchdog.close()
         {
@@ -451,7 +451,7 @@ impl Guard {
         };
         match self.options.power {
             PowerPolicy::None => tracing::warn!(verb, "the machine is left as it is"),
-            PowerPolicy::System => match effects::power(verb) {
+            PowerPolicy::System => match effects::systemctl_power(verb) {
                 Ok(status) => tracing::info!(verb, %status, "guard ends"),
                 Err(error) => tracing::error!(verb, %error, "systemctl could not be run"),
             },

@@ -36,35 +36,35 @@ const KNOWN_AS: &CStr = c"tasuki";
 /// Runs the guard, in the smaller executable if possible. `tasuki` is the path of the running executable.
 #[must_use]
 pub fn work(options: GuardOptions, tasuki: &Path) -> ExitCode {
-    let why = match turn(&options, tasuki) {
+    let why = match exec_guard(&options, tasuki) {
         Ok(never) => match never {},
         Err(why) => why,
     };
     tracing::warn!("the guard keeps all of {} in memory: {why}", tasuki.display());
-    end(options)
+    run_guard(options)
 }
 
 /// The `main` of `tasuki-guard`: runs the guard with the options that `tasuki` passed.
 #[must_use]
 pub fn main() -> ExitCode {
-    let mut words = std::env::args_os();
-    let name = words.next().unwrap_or_default();
-    if words.next().is_some_and(|word| word == "--version") {
-        println!("{}", build());
+    let mut args = std::env::args_os();
+    let name = args.next().unwrap_or_default();
+    if args.next().is_some_and(|arg| arg == "--version") {
+        println!("{}", build_version());
         return ExitCode::SUCCESS;
     }
     // When `tasuki` executes it, `argv[0]` is `tasuki`.
     let typed = Path::new(&name).file_name() == Some(OsStr::new(FILE));
-    let Some(options) = (!typed).then(take_options).and_then(Result::ok) else {
+    let Some(options) = (!typed).then(read_options).and_then(Result::ok) else {
         eprintln!("{FILE} is not meant to be run directly: run `tasuki guard`");
         return ExitCode::from(2);
     };
     let _a_name_only = prctl::set_name(KNOWN_AS);
     log::without_waiting();
-    end(options)
+    run_guard(options)
 }
 
-fn end(options: GuardOptions) -> ExitCode {
+fn run_guard(options: GuardOptions) -> ExitCode {
     run(options).unwrap_or_else(|error| {
         eprintln!("{error}");
         ExitCode::FAILURE
@@ -72,37 +72,40 @@ fn end(options: GuardOptions) -> ExitCode {
 }
 
 /// The version string, which is equal only within one build.
-fn build() -> String {
+fn build_version() -> String {
     format!("{FILE} {} ({})", env!("CARGO_PKG_VERSION"), env!("TASUKI_SOURCES"))
 }
 
 /// Executes `tasuki-guard`. Returns only on failure.
-fn turn(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, String> {
-    let (path, file) = find(tasuki)?;
+fn exec_guard(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, String> {
+    let (path, file) = find_executable(tasuki)?;
     let failed = |error: io::Error| format!("{}: {error}", path.display());
     // Through the descriptor, so that the file that is checked is the one that runs, even during an upgrade.
     let program = format!("/proc/self/fd/{}", file.as_raw_fd());
     // Also detects an executable that cannot run, while the fallback is still possible.
-    let said = Command::new(&program).arg("--version").stdin(Stdio::null()).output().map_err(failed)?;
-    let said = String::from_utf8_lossy(&said.stdout);
-    let said = said.lines().next().unwrap_or_default();
-    if said != build() {
-        return Err(format!("{} says {said:?}, and not {:?}; install both", path.display(), build()));
+    let output = Command::new(&program).arg("--version").stdin(Stdio::null()).output().map_err(failed)?;
+    let output = String::from_utf8_lossy(&output.stdout);
+    let output = output.lines().next().unwrap_or_default();
+    if output != build_version() {
+        return Err(format!(
+            "{} says {output:?}, and not {:?}; install both",
+            path.display(),
+            build_version()
+        ));
     }
-    let words: Result<Vec<CString>, _> =
-        std::env::args_os().map(|word| CString::new(word.into_vec())).collect();
-    let (words, program) =
-        (words.map_err(|e| e.to_string())?, CString::new(program).map_err(|e| e.to_string())?);
+    let args: Result<Vec<CString>, _> = std::env::args_os().map(|arg| CString::new(arg.into_vec())).collect();
+    let (args, program) =
+        (args.map_err(|e| e.to_string())?, CString::new(program).map_err(|e| e.to_string())?);
     let before = io::stdin().as_fd().try_clone_to_owned().map_err(failed)?;
-    dup2_stdin(leave_options(options).map_err(failed)?).map_err(|error| failed(error.into()))?;
-    let Err(error) = execv(&program, &words);
+    dup2_stdin(write_options(options).map_err(failed)?).map_err(|error| failed(error.into()))?;
+    let Err(error) = execv(&program, &args);
     let _it_is_not_read = dup2_stdin(before);
     Err(failed(error.into()))
 }
 
-fn find(tasuki: &Path) -> Result<(PathBuf, File), String> {
-    let folder = tasuki.parent().unwrap_or(Path::new("/"));
-    for path in [folder.join(FILE), folder.join(PACKAGED).join(FILE)] {
+fn find_executable(tasuki: &Path) -> Result<(PathBuf, File), String> {
+    let dir = tasuki.parent().unwrap_or(Path::new("/"));
+    for path in [dir.join(FILE), dir.join(PACKAGED).join(FILE)] {
         match File::open(&path) {
             Ok(file) => return Ok((path, file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -113,14 +116,14 @@ fn find(tasuki: &Path) -> Result<(PathBuf, File), String> {
 }
 
 /// A memfd with the options, as standard input for the next executable.
-fn leave_options(options: &GuardOptions) -> io::Result<File> {
+fn write_options(options: &GuardOptions) -> io::Result<File> {
     let mut file = File::from(memfd_create("options", MemfdFlags::CLOEXEC)?);
     file.write_all(&serde_json::to_vec(options)?)?;
     file.rewind()?;
     Ok(file)
 }
 
-fn take_options() -> io::Result<GuardOptions> {
+fn read_options() -> io::Result<GuardOptions> {
     let mut text = Vec::new();
     io::stdin().lock().read_to_end(&mut text)?;
     dup2_stdin(File::open("/dev/null")?)?;
@@ -154,7 +157,7 @@ mod tests {
     #[test]
     fn the_options_arrive_as_they_were_given() {
         let mut text = Vec::new();
-        leave_options(&options()).unwrap().read_to_end(&mut text).unwrap();
+        write_options(&options()).unwrap().read_to_end(&mut text).unwrap();
         let arrived: GuardOptions = serde_json::from_slice(&text).unwrap();
         assert_eq!(format!("{arrived:?}"), format!("{:?}", options()));
     }
@@ -162,23 +165,23 @@ mod tests {
     /// None of these files is executed in place of the test.
     #[test]
     fn a_program_that_is_missing_or_of_another_build_is_left_alone_with_the_reason() {
-        let folder = tempfile::tempdir().unwrap();
-        let (programs, packaged) = (folder.path().join("bin"), folder.path().join("lib/tasuki"));
+        let dir = tempfile::tempdir().unwrap();
+        let (programs, packaged) = (dir.path().join("bin"), dir.path().join("lib/tasuki"));
         fs::create_dir_all(&programs).unwrap();
         fs::create_dir_all(&packaged).unwrap();
-        let why = || turn(&options(), &programs.join("tasuki")).unwrap_err();
+        let why = || exec_guard(&options(), &programs.join("tasuki")).unwrap_err();
         assert_eq!(why(), "there is no tasuki-guard beside it; install both");
 
         symlink("/bin/echo", packaged.join(FILE)).unwrap();
-        let said = why();
-        assert!(said.contains("lib/tasuki/tasuki-guard says \""), "{said}");
-        assert!(said.ends_with(&format!("and not {:?}; install both", build())), "{said}");
+        let error = why();
+        assert!(error.contains("lib/tasuki/tasuki-guard says \""), "{error}");
+        assert!(error.ends_with(&format!("and not {:?}; install both", build_version())), "{error}");
 
         fs::write(programs.join(FILE), "no program").unwrap();
-        let said = why();
+        let error = why();
         assert!(
-            said.contains("bin/tasuki-guard: Permission denied"),
-            "the one beside it comes first: {said}"
+            error.contains("bin/tasuki-guard: Permission denied"),
+            "the one beside it comes first: {error}"
         );
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Watchdog {
     device: File,
     timeout: Duration,
     /// It supports magic close: it keeps running if the guard is killed.
-    outlives_its_guard: bool,
+    has_magic_close: bool,
 }
 
 impl Watchdog {
@@ -27,12 +27,12 @@ impl Watchdog {
         let mut device = OpenOptions::new().write(true).open(path)?;
         let fd = device.as_raw_fd();
         let asked = i32::try_from(wanted.as_millis().div_ceil(1000)).unwrap_or(i32::MAX).max(1);
-        match nearest(asked, |seconds| kernel::set_timeout(fd, seconds)) {
+        match set_nearest_timeout(asked, |seconds| kernel::set_timeout(fd, seconds)) {
             Ok(seconds) => {
                 let timeout = Duration::from_secs(u64::try_from(seconds).unwrap_or(u64::MAX));
                 // Assume magic close if the device does not report its options: most have it.
-                let outlives_its_guard = kernel::closes_by_letter(fd).unwrap_or(true);
-                Ok(Self { device, timeout, outlives_its_guard })
+                let outlives_its_guard = kernel::supports_magic_close(fd).unwrap_or(true);
+                Ok(Self { device, timeout, has_magic_close: outlives_its_guard })
             }
             Err(error) => {
                 close(&mut device)?;
@@ -46,8 +46,8 @@ impl Watchdog {
     }
 
     /// The timeout, if the machine is certain to be reset when the guard dies.
-    pub(super) fn certain(&self) -> Option<Duration> {
-        self.outlives_its_guard.then_some(self.timeout)
+    pub(super) fn guaranteed_timeout(&self) -> Option<Duration> {
+        self.has_magic_close.then_some(self.timeout)
     }
 
     pub(super) fn pet(&mut self) -> io::Result<()> {
@@ -65,7 +65,7 @@ fn close(device: &mut File) -> io::Result<()> {
 }
 
 /// Sets the requested timeout, or the next longer one that the device accepts. In seconds.
-fn nearest(asked: i32, mut set: impl FnMut(i32) -> io::Result<i32>) -> io::Result<i32> {
+fn set_nearest_timeout(asked: i32, mut set: impl FnMut(i32) -> io::Result<i32>) -> io::Result<i32> {
     let first = match set(asked) {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => error,
         // Some devices adjust the value themselves.
@@ -105,7 +105,7 @@ mod kernel {
         Ok(seconds)
     }
 
-    pub(super) fn closes_by_letter(device: RawFd) -> io::Result<bool> {
+    pub(super) fn supports_magic_close(device: RawFd) -> io::Result<bool> {
         let mut info = Info::default();
         // SAFETY: the pointer is to such a structure, as this ioctl wants, and valid for the call.
         unsafe { watchdog_support(device, &raw mut info) }?;
@@ -131,18 +131,18 @@ mod tests {
     fn the_nearest_time_that_a_device_takes_is_found() {
         for (least, most, asked, found) in [(1, 60, 2, Some(2)), (4, 613, 2, Some(4)), (1, 1, 2, None)] {
             assert_eq!(
-                nearest(asked, device(least, most)).ok(),
+                set_nearest_timeout(asked, device(least, most)).ok(),
                 found,
                 "{least} to {most}, asked for {asked}"
             );
         }
-        assert_eq!(nearest(2, |_| Ok(10)).unwrap(), 10, "it says what it took");
+        assert_eq!(set_nearest_timeout(2, |_| Ok(10)).unwrap(), 10, "it says what it took");
     }
 
     #[test]
     fn a_device_that_takes_no_time_is_closed_in_order() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("watchdog");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("watchdog");
         fs::write(&file, "").unwrap();
         let refused = Watchdog::open(&file, Duration::from_secs(2)).unwrap_err();
         assert_eq!(refused.raw_os_error(), Some(nix::libc::ENOTTY), "{refused}");

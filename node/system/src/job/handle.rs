@@ -31,7 +31,7 @@ pub struct Job {
     supervisor: ProcessId,
     control: PipeWriter,
     /// Children that this process had before the job, such as the `tee` of a shell's `> >(tee log)`.
-    bystanders: Vec<ProcessId>,
+    prior_children: Vec<ProcessId>,
 }
 
 impl Job {
@@ -43,7 +43,7 @@ impl Job {
     pub fn prepare(command: &[OsString], environment: &[(&str, &str)]) -> io::Result<Self> {
         // If the supervisor is killed, its descendants come to this process.
         set_child_subreaper(true)?;
-        let bystanders = process::below(&process::all()?, getpid().as_raw());
+        let bystanders = process::strict_descendants(&process::all()?, getpid().as_raw());
         let (theirs, control) = io::pipe()?;
         fcntl_setfd(&theirs, FdFlags::empty())?;
         // A stopped supervisor must not block this process.
@@ -56,7 +56,7 @@ impl Job {
             .spawn()?;
         let supervisor = child.id().and_then(|pid| ProcessId::of(i32::try_from(pid).ok()?));
         let supervisor = supervisor.ok_or_else(|| io::Error::other("its supervisor is not in /proc"))?;
-        Ok(Self { child, supervisor, control, bystanders })
+        Ok(Self { child, supervisor, control, prior_children: bystanders })
     }
 
     /// The supervisor's pid.
@@ -97,9 +97,9 @@ impl Job {
         let mut left = kill_tree(self.supervisor, deadline)?;
         if left.is_empty() {
             left = process::kill_all(deadline, |all| {
-                let spared = self.bystanders.iter().flat_map(|one| process::descendants(all, one.pid));
+                let spared = self.prior_children.iter().flat_map(|one| process::descendants(all, one.pid));
                 let spared: Vec<ProcessId> = spared.collect();
-                let mut orphans = process::below(all, getpid().as_raw());
+                let mut orphans = process::strict_descendants(all, getpid().as_raw());
                 orphans.retain(|process| !spared.contains(process));
                 orphans
             })?;

@@ -183,7 +183,7 @@ fn reap(command: Pid, status: &mut Option<u8>) -> bool {
 }
 
 fn signal_descendants(signals: &[Signal]) -> Vec<ProcessId> {
-    let found = process::below(&process::all().unwrap_or_default(), getpid().as_raw());
+    let found = process::strict_descendants(&process::all().unwrap_or_default(), getpid().as_raw());
     for signal in signals {
         found.iter().for_each(|process| process.signal(*signal));
     }

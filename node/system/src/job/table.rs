@@ -45,7 +45,7 @@ impl JobTable {
     pub fn add(&self, claim: &str, token: Epoch, parent: i32, pid: u32) -> io::Result<bool> {
         let (name, cell) = (ResourceName::from(claim), self.cell(claim));
         let children = process::all()?.into_iter().filter(|stat| stat.parent == parent);
-        let root = children.map(|stat| stat.id).find(|child| own_pid(child.pid) == Some(pid));
+        let root = children.map(|stat| stat.id).find(|child| namespace_pid(child.pid) == Some(pid));
         let root =
             root.ok_or_else(|| io::Error::other(format!("process {pid} is not a child of the caller")))?;
         if self.supervisors.read(&self.group, &name)?.is_some() {
@@ -107,7 +107,7 @@ impl JobTable {
 }
 
 /// The number that a process has in its own pid namespace.
-fn own_pid(pid: i32) -> Option<u32> {
+fn namespace_pid(pid: i32) -> Option<u32> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
     // A kernel without pid namespaces has no such line.

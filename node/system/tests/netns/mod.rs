@@ -25,8 +25,8 @@ pub fn impossible() -> Option<&'static str> {
     let Some(probe) = Namespace::new("probe") else {
         return Some("this machine does not permit network namespaces");
     };
-    let words = ["-n", &probe.name, "link", "add", "br0", "type", "bridge"];
-    let bridge = Command::new("ip").args(words).output();
+    let args = ["-n", &probe.name, "link", "add", "br0", "type", "bridge"];
+    let bridge = Command::new("ip").args(args).output();
     let made = bridge.is_ok_and(|done| done.status.success());
     (!made).then_some("this machine's kernel has no bridges")
 }
@@ -60,9 +60,9 @@ impl Namespace {
     }
 
     /// Runs `ip` with these arguments in the namespace, and returns its output. It must succeed.
-    pub fn ip(&self, words: &str) -> String {
-        let done = Command::new("ip").args(["-n", &self.name]).args(words.split(' ')).output().unwrap();
-        assert!(done.status.success(), "ip {words}: {}", String::from_utf8_lossy(&done.stderr));
+    pub fn ip(&self, args: &str) -> String {
+        let done = Command::new("ip").args(["-n", &self.name]).args(args.split(' ')).output().unwrap();
+        assert!(done.status.success(), "ip {args}: {}", String::from_utf8_lossy(&done.stderr));
         String::from_utf8(done.stdout).unwrap()
     }
 
@@ -153,9 +153,9 @@ impl Switch {
     /// The hardware address of host `n`, as text.
     pub fn mac(&self, n: usize) -> String {
         let text = self.host(n).ip("-o link show eth0");
-        let mut words = text.split_whitespace();
-        words.find(|word| *word == "link/ether").unwrap();
-        words.next().unwrap().to_owned()
+        let mut fields = text.split_whitespace();
+        fields.find(|field| *field == "link/ether").unwrap();
+        fields.next().unwrap().to_owned()
     }
 }
 

@@ -107,21 +107,21 @@ pub struct Guard {
 }
 
 impl Guard {
-    pub fn start(place: ServerDirs) -> Self {
-        let child = Self::spawn(&place, Stdio::inherit());
-        Self { child, place }
+    pub fn start(dirs: ServerDirs) -> Self {
+        let child = Self::spawn(&dirs, Stdio::inherit());
+        Self { child, place: dirs }
     }
 
-    fn spawn(place: &ServerDirs, errors: Stdio) -> Child {
-        Self::spawn_by(Command::new(std::env::current_exe().unwrap()), place, errors)
+    fn spawn(dirs: &ServerDirs, errors: Stdio) -> Child {
+        Self::spawn_by(Command::new(std::env::current_exe().unwrap()), dirs, errors)
     }
 
-    fn spawn_by(mut command: Command, place: &ServerDirs, errors: Stdio) -> Child {
-        let layout = &place.layout;
+    fn spawn_by(mut command: Command, dirs: &ServerDirs, errors: Stdio) -> Child {
+        let layout = &dirs.layout;
         command
             .arg("__guard")
             .args([layout.data_dir(), layout.run_dir()])
-            .arg(if place.marked { "marked" } else { "best" })
+            .arg(if dirs.marked { "marked" } else { "best" })
             .stderr(errors)
             .spawn()
             .unwrap()
@@ -165,8 +165,8 @@ impl Guard {
     pub fn kill(mut self) -> ServerDirs {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        let place = ServerDirs::new(self.place.marked);
-        std::mem::replace(&mut self.place, place)
+        let dirs = ServerDirs::new(self.place.marked);
+        std::mem::replace(&mut self.place, dirs)
     }
 }
 
@@ -181,8 +181,8 @@ pub fn send(pid: i32, signal: Signal) {
     kill(Pid::from_raw(pid), signal).unwrap();
 }
 
-pub fn has_ended(process: &OwnedFd, patience: PollTimeout) -> bool {
-    poll(&mut [PollFd::new(process.as_fd(), PollFlags::POLLIN)], patience).unwrap() == 1
+pub fn has_ended(process: &OwnedFd, timeout: PollTimeout) -> bool {
+    poll(&mut [PollFd::new(process.as_fd(), PollFlags::POLLIN)], timeout).unwrap() == 1
 }
 
 fn lease_end(disturb: impl Fn(i32)) {
@@ -291,10 +291,10 @@ fn guard_replaced_late() {
         let guard = Guard::start(ServerDirs::new(marked));
         guard.renew(20_000);
         let before = guard.start_program();
-        let place = guard.kill();
+        let dirs = guard.kill();
         // An empty lease file: the lease is unknown, and counts as expired.
-        std::fs::write(place.layout.lease(), "").unwrap();
-        let guard = Guard::start(place);
+        std::fs::write(dirs.layout.lease(), "").unwrap();
+        let guard = Guard::start(dirs);
         assert_eq!(guard.ask("lease"), "None");
         assert!(before.iter().all(|process| process.open().is_none()));
         assert_eq!(guard.probe(), "stopped");
@@ -334,14 +334,14 @@ impl Drop for Network {
 /// Includes stop commands that exceed the budget, or fail at first.
 fn undone() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
+        let dirs = ServerDirs::new(marked);
         let text = r#"echo "$WHAT" >> "$LOG"
             case $WHAT in
             slow) sleep 1 ;;
             again) [ "$(grep -c again "$LOG")" -gt 1 ] ;;
             esac"#;
-        let (script, log) = (place.script("stop.sh", text), place.path().join("log"));
-        let guard = Guard::start(place);
+        let (script, log) = (dirs.script("stop.sh", text), dirs.path().join("log"));
+        let guard = Guard::start(dirs);
         let end = guard.renew(1000);
         let records = Records::new(guard.place.layout.records_of("ocf"), clock::boot_id().unwrap());
         for what in ["address", "slow", "again"] {
@@ -357,11 +357,11 @@ fn undone() {
             };
             records.write(&"g".into(), &what.into(), Epoch(1), undo).unwrap();
         }
-        let said = || std::fs::read_to_string(&log).unwrap_or_default();
-        eventually("it was undone", || said().contains("address").then_some(()));
+        let read_log = || std::fs::read_to_string(&log).unwrap_or_default();
+        eventually("it was undone", || read_log().contains("address").then_some(()));
         assert!(clock::now() >= end, "nothing is undone before the lease's end");
         eventually("all of it was undone", || records.all().unwrap().is_empty().then_some(()));
-        let mut all: Vec<String> = said().lines().map(str::to_owned).collect();
+        let mut all: Vec<String> = read_log().lines().map(str::to_owned).collect();
         all.sort();
         assert_eq!(all, ["address", "again", "again", "slow"], "marked: {marked}");
         eventually("a fresh node", || (guard.ask("lease") == "None").then_some(()));
@@ -375,11 +375,11 @@ fn addresses() {
     };
     network.ip("addr add 10.77.0.1/24 dev d0").unwrap();
     network.ip("addr add 10.77.0.9/24 dev d0").unwrap();
-    let place = ServerDirs::new(false);
+    let dirs = ServerDirs::new(false);
     let mut command = Command::new("nsenter");
     command.arg(format!("--net=/run/netns/{}", network.0)).arg(std::env::current_exe().unwrap());
-    let child = Guard::spawn_by(command, &place, Stdio::inherit());
-    let guard = Guard { child, place };
+    let child = Guard::spawn_by(command, &dirs, Stdio::inherit());
+    let guard = Guard { child, place: dirs };
     let end = guard.renew(1000);
     let records = Records::new(guard.place.layout.address_records(), clock::boot_id().unwrap());
     let address = [10, 77, 0, 9].into();
@@ -449,11 +449,11 @@ fn session_share() {
     if own.is_none() || !permitted.is_ok_and(|status| status.success()) {
         return println!("skipped, because this kernel has no sched_autogroup, or does not permit to use it");
     }
-    let place = ServerDirs::new(false);
+    let dirs = ServerDirs::new(false);
     let mut leader = Command::new("setsid");
     leader.arg(std::env::current_exe().unwrap());
-    let child = Guard::spawn_by(leader, &place, Stdio::inherit());
-    let guard = Guard { child, place };
+    let child = Guard::spawn_by(leader, &dirs, Stdio::inherit());
+    let guard = Guard { child, place: dirs };
     guard.node();
     assert_eq!(session_nice(guard.child.id()), Some(-15));
     guard.renew(60_000);

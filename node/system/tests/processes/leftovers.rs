@@ -33,26 +33,26 @@ pub const TESTS: &[Test] = &[
 ];
 
 /// Records an agent as a node does. Each call is logged as `resource action`, and then runs `script`.
-fn agent(place: &ServerDirs, group: &str, resource: &str, script: &str, variables: &[(&str, &str)]) {
-    let text = format!("cd {}\necho {resource} $1 >>calls\n{script}", place.path().display());
-    let command = vec![place.script(resource, &text).display().to_string(), "stop".to_owned()];
+fn agent(dirs: &ServerDirs, group: &str, resource: &str, script: &str, variables: &[(&str, &str)]) {
+    let text = format!("cd {}\necho {resource} $1 >>calls\n{script}", dirs.path().display());
+    let command = vec![dirs.script(resource, &text).display().to_string(), "stop".to_owned()];
     let variables = variables.iter().chain(&[("PATH", "/usr/bin:/bin")]);
     let environment = variables.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let undo = Undo { command, environment, only_programs: false };
-    records(place).write(&group.into(), &resource.into(), Epoch(1), undo).unwrap();
+    records(dirs).write(&group.into(), &resource.into(), Epoch(1), undo).unwrap();
 }
 
-fn records(place: &ServerDirs) -> Records<Undo> {
-    Records::new(place.layout.records_of("ocf"), clock::boot_id().unwrap())
+fn records(dirs: &ServerDirs) -> Records<Undo> {
+    Records::new(dirs.layout.records_of("ocf"), clock::boot_id().unwrap())
 }
 
-fn calls(place: &ServerDirs) -> Vec<String> {
-    fs::read_to_string(place.path().join("calls")).unwrap_or_default().lines().map(str::to_owned).collect()
+fn calls(dirs: &ServerDirs) -> Vec<String> {
+    fs::read_to_string(dirs.path().join("calls")).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
 /// The groups that the guard lists as left over.
-fn leftovers(place: &ServerDirs) -> Vec<String> {
-    let left = LeftoverFile::of_guard(&place.layout, clock::boot_id().unwrap()).read().unwrap();
+fn leftovers(dirs: &ServerDirs) -> Vec<String> {
+    let left = LeftoverFile::of_guard(&dirs.layout, clock::boot_id().unwrap()).read().unwrap();
     left.keys().map(ToString::to_string).collect()
 }
 
@@ -119,8 +119,8 @@ fn in_order() {
 /// A frozen file system: a process that writes to it cannot be killed.
 struct FrozenDisk(PathBuf);
 
-fn succeeds(words: &[&str], path: &Path) -> bool {
-    Command::new(words[0]).args(&words[1..]).arg(path).output().is_ok_and(|done| done.status.success())
+fn succeeds(args: &[&str], path: &Path) -> bool {
+    Command::new(args[0]).args(&args[1..]).arg(path).output().is_ok_and(|done| done.status.success())
 }
 
 impl FrozenDisk {

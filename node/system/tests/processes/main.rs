@@ -33,14 +33,14 @@ fn run_tests() -> ExitCode {
         .chain(quorum_loss::TESTS)
         .copied()
         .collect();
-    let words: Vec<OsString> = std::env::args_os().skip(1).collect();
-    let has = |flag: &str| words.iter().any(|word| word == flag);
+    let args: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let has = |flag: &str| args.iter().any(|arg| arg == flag);
     if has("--list") {
         tests.iter().for_each(|(name, _)| println!("{name}: test"));
         return ExitCode::SUCCESS;
     }
     let filters: Vec<&str> =
-        words.iter().filter_map(|word| word.to_str()).filter(|word| !word.starts_with('-')).collect();
+        args.iter().filter_map(|arg| arg.to_str()).filter(|arg| !arg.starts_with('-')).collect();
     let wanted = |name: &str| {
         filters.is_empty()
             || filters

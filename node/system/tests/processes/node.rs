@@ -50,21 +50,21 @@ pub fn play(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
         let mut connection = connection.unwrap();
         let mut line = String::new();
         BufReader::new(connection.try_clone().unwrap()).read_line(&mut line).unwrap();
-        let words: Vec<&str> = line.split_whitespace().collect();
+        let args: Vec<&str> = line.split_whitespace().collect();
         // The guard may kill this process before it runs again, so these are answered first.
-        if let ["stand-down" | "reset"] = words[..] {
+        if let ["stand-down" | "reset"] = args[..] {
             writeln!(connection, "asked").unwrap();
-            runtime.block_on(obey(&words, &guard, &launcher));
+            runtime.block_on(obey(&args, &guard, &launcher));
             continue;
         }
-        let answer = runtime.block_on(obey(&words, &guard, &launcher));
+        let answer = runtime.block_on(obey(&args, &guard, &launcher));
         writeln!(connection, "{answer}").unwrap();
     }
     ExitCode::SUCCESS
 }
 
-async fn obey(words: &[&str], guard: &GuardClient, launcher: &Launcher) -> String {
-    match words {
+async fn obey(args: &[&str], guard: &GuardClient, launcher: &Launcher) -> String {
+    match args {
         ["pid"] => std::process::id().to_string(),
         ["renew", millis] => {
             let end = clock::now() + Duration::from_millis(millis.parse().unwrap());

@@ -44,10 +44,10 @@ pub const TESTS: &[Test] = &[
     ("missing_and_not_executable_scripts_are_named", bad_scripts),
     ("programs_run_as_their_user_with_their_environment", user),
     ("programs_are_held_to_their_limits_or_it_is_said", limits),
-    ("a_look_has_an_exit_code_and_a_first_line", look),
-    ("a_look_that_takes_too_long_is_killed_with_what_it_started", look_timeout),
-    ("an_abandoned_probe_ends", look_abandoned),
-    ("a_look_has_its_user_folder_and_nice_value", look_settings),
+    ("a_look_has_an_exit_code_and_a_first_line", probe_output),
+    ("a_look_that_takes_too_long_is_killed_with_what_it_started", probe_timeout),
+    ("an_abandoned_probe_ends", probe_abandoned),
+    ("a_look_has_its_user_folder_and_nice_value", probe_settings),
 ];
 
 struct Resource {
@@ -79,8 +79,8 @@ impl Resource {
         block_on(launcher.start(self.program())).map(|started| started.ended)
     }
 
-    fn members(&self, place: &ServerDirs) -> Vec<i32> {
-        let cell = place.confinement().cell(&self.group, &self.resource, Part::Main);
+    fn members(&self, dirs: &ServerDirs) -> Vec<i32> {
+        let cell = dirs.confinement().cell(&self.group, &self.resource, Part::Main);
         let mut pids: Vec<i32> = cell.members().unwrap().iter().map(|member| member.pid).collect();
         pids.sort_unstable();
         pids
@@ -96,14 +96,14 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 fn synchronous() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
-        let text = format!("echo started $CLP_EVENT $COLOUR; touch {}/done", place.path().display());
-        let resource = Resource::new(config(&place.script("start.sh", &text), true));
-        assert!(resource.start(&place.launcher()).unwrap().is_none());
-        assert!(place.path().join("done").exists());
-        let log = fs::read_to_string(place.layout.logs().join("g.r.log")).unwrap();
+        let dirs = ServerDirs::new(marked);
+        let text = format!("echo started $CLP_EVENT $COLOUR; touch {}/done", dirs.path().display());
+        let resource = Resource::new(config(&dirs.script("start.sh", &text), true));
+        assert!(resource.start(&dirs.launcher()).unwrap().is_none());
+        assert!(dirs.path().join("done").exists());
+        let log = fs::read_to_string(dirs.layout.logs().join("g.r.log")).unwrap();
         assert_eq!(log, "started START green\n");
-        let again = place.launcher();
+        let again = dirs.launcher();
         assert!(matches!(again.probe(resource.program()), Ok(ProgramStatus::Running(None))));
         assert_eq!(again.running().unwrap().len(), 1);
         block_on(again.stop(resource.program())).unwrap();
@@ -113,37 +113,37 @@ fn synchronous() {
 
 fn failed_start() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
-        let script = place.script("start.sh", "sleep 100 & echo no licence found; exit 3");
+        let dirs = ServerDirs::new(marked);
+        let script = dirs.script("start.sh", "sleep 100 & echo no licence found; exit 3");
         let resource = Resource::new(config(&script, true));
-        let error = resource.start(&place.launcher()).unwrap_err().to_string();
+        let error = resource.start(&dirs.launcher()).unwrap_err().to_string();
         assert!(error.contains("start.sh: exit code 3; last output: no licence found"), "{error}");
-        assert!(resource.members(&place).is_empty());
-        assert!(place.launcher().running().unwrap().is_empty());
+        assert!(resource.members(&dirs).is_empty());
+        assert!(dirs.launcher().running().unwrap().is_empty());
     });
 }
 
 fn start_timeout() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
-        let mut config = config(&place.script("start.sh", "echo waiting for the disk; sleep 4321"), true);
+        let dirs = ServerDirs::new(marked);
+        let mut config = config(&dirs.script("start.sh", "echo waiting for the disk; sleep 4321"), true);
         config.start_timeout = Duration::from_millis(700);
         let resource = Resource::new(config);
-        let error = resource.start(&place.launcher()).unwrap_err();
+        let error = resource.start(&dirs.launcher()).unwrap_err();
         assert!(matches!(error, ExecError::Timeout { .. }), "{error}");
         let text = error.to_string();
         assert!(text.contains("sleep 4321") && text.contains("waiting for the disk"), "{text}");
-        assert!(resource.members(&place).is_empty());
+        assert!(resource.members(&dirs).is_empty());
     });
 }
 
 fn end_is_noticed() {
-    let place = ServerDirs::new(false);
-    let fifo = place.path().join("fifo");
+    let dirs = ServerDirs::new(false);
+    let fifo = dirs.path().join("fifo");
     nix::unistd::mkfifo(&fifo, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let text = format!("echo serving; read word < {}; echo $word >&2; exit 1", fifo.display());
-    let resource = Resource::new(config(&place.script("serve.sh", &text), false));
-    let launcher = place.launcher();
+    let resource = Resource::new(config(&dirs.script("serve.sh", &text), false));
+    let launcher = dirs.launcher();
     let ended = resource.start(&launcher).unwrap().unwrap();
     let began = Instant::now();
     fs::write(&fifo, "bye\n").unwrap();
@@ -151,7 +151,7 @@ fn end_is_noticed() {
     println!("the end of a program was noticed within {:?}", began.elapsed());
 
     let ended = resource.start(&launcher).unwrap().unwrap();
-    for pid in resource.members(&place) {
+    for pid in resource.members(&dirs) {
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::SIGKILL).unwrap();
     }
     assert!(block_on(ended).unwrap().starts_with("killed by SIGKILL"));
@@ -159,26 +159,26 @@ fn end_is_noticed() {
 
 fn daemons() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
+        let dirs = ServerDirs::new(marked);
         let text = "(setsid sh -c 'sleep 1111 & sleep 2222 & wait' >/dev/null 2>&1 &)\nexit 0";
-        let resource = Resource::new(config(&place.script("start.sh", text), true));
-        resource.start(&place.launcher()).unwrap();
-        eventually("the daemon and its two children", || (resource.members(&place).len() == 3).then_some(()));
-        block_on(place.launcher().clean(&resource.group, &resource.resource)).unwrap();
-        assert!(resource.members(&place).is_empty());
+        let resource = Resource::new(config(&dirs.script("start.sh", text), true));
+        resource.start(&dirs.launcher()).unwrap();
+        eventually("the daemon and its two children", || (resource.members(&dirs).len() == 3).then_some(()));
+        block_on(dirs.launcher().clean(&resource.group, &resource.resource)).unwrap();
+        assert!(resource.members(&dirs).is_empty());
     });
 }
 
 fn wiped_environment() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
+        let dirs = ServerDirs::new(marked);
         // One child clears its environment; another also leaves the session while its parent lives.
         let text = "env -i sleep 1111 &\nenv -i setsid sleep 2222 &\nsleep 3333 &\nwait";
-        let resource = Resource::new(config(&place.script("start.sh", text), false));
-        resource.start(&place.launcher()).unwrap();
-        eventually("four processes", || (resource.members(&place).len() == 4).then_some(()));
-        let pids = resource.members(&place);
-        block_on(place.launcher().stop(resource.program())).unwrap();
+        let resource = Resource::new(config(&dirs.script("start.sh", text), false));
+        resource.start(&dirs.launcher()).unwrap();
+        eventually("four processes", || (resource.members(&dirs).len() == 4).then_some(()));
+        let pids = resource.members(&dirs);
+        block_on(dirs.launcher().stop(resource.program())).unwrap();
         for pid in pids {
             assert!(tasuki_system::process::stat(pid).is_none_or(|stat| stat.ended), "{pid} is left");
         }
@@ -187,20 +187,20 @@ fn wiped_environment() {
 
 fn adoption() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
-        let resource = Resource::new(config(&place.script("serve.sh", "sleep 1111 &\nwait"), false));
-        drop(resource.start(&place.launcher()).unwrap());
-        eventually("both processes", || (resource.members(&place).len() == 2).then_some(()));
-        let before = resource.members(&place);
+        let dirs = ServerDirs::new(marked);
+        let resource = Resource::new(config(&dirs.script("serve.sh", "sleep 1111 &\nwait"), false));
+        drop(resource.start(&dirs.launcher()).unwrap());
+        eventually("both processes", || (resource.members(&dirs).len() == 2).then_some(()));
+        let before = resource.members(&dirs);
 
-        let next = place.launcher();
+        let next = dirs.launcher();
         let Ok(ProgramStatus::Running(Some(ended))) = block_on(async { next.probe(resource.program()) })
         else {
             panic!("not adopted")
         };
         // Starting a running program changes nothing.
         drop(resource.start(&next).unwrap());
-        assert_eq!(resource.members(&place), before);
+        assert_eq!(resource.members(&dirs), before);
         block_on(next.stop(resource.program())).unwrap();
         assert!(block_on(ended).unwrap().starts_with("it ended"));
         assert!(matches!(next.probe(resource.program()), Ok(ProgramStatus::Stopped)));
@@ -208,15 +208,15 @@ fn adoption() {
 }
 
 fn interrupted() {
-    let place = ServerDirs::new(false);
-    let resource = Resource::new(config(&place.script("start.sh", "sleep 1111"), true));
-    let launcher = place.launcher();
+    let dirs = ServerDirs::new(false);
+    let resource = Resource::new(config(&dirs.script("start.sh", "sleep 1111"), true));
+    let launcher = dirs.launcher();
     // The node "dies" while the start command runs.
     block_on(async {
         let start = tokio::time::timeout(Duration::from_millis(300), launcher.start(resource.program()));
         assert!(start.await.is_err());
     });
-    let Ok(ProgramStatus::Running(Some(ended))) = place.launcher().probe(resource.program()) else {
+    let Ok(ProgramStatus::Running(Some(ended))) = dirs.launcher().probe(resource.program()) else {
         panic!("something of it runs")
     };
     assert_eq!(block_on(ended).unwrap(), "its start was interrupted");
@@ -224,87 +224,87 @@ fn interrupted() {
 
 fn stop_command() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
-        let pid_file = place.path().join("pid");
-        let start = place.script("start.sh", &format!("sleep 1111 & echo $! > {}", pid_file.display()));
+        let dirs = ServerDirs::new(marked);
+        let pid_file = dirs.path().join("pid");
+        let start = dirs.script("start.sh", &format!("sleep 1111 & echo $! > {}", pid_file.display()));
         let mut config = config(&start, true);
-        let stop = place.script("stop.sh", &format!("kill $(cat {})", pid_file.display()));
+        let stop = dirs.script("stop.sh", &format!("kill $(cat {})", pid_file.display()));
         config.stop = Some(vec![stop.display().to_string()]);
         let resource = Resource::new(config);
-        resource.start(&place.launcher()).unwrap();
-        assert_eq!(resource.members(&place).len(), 1);
-        block_on(place.launcher().stop(resource.program())).unwrap();
-        assert!(resource.members(&place).is_empty());
-        assert!(place.launcher().running().unwrap().is_empty());
+        resource.start(&dirs.launcher()).unwrap();
+        assert_eq!(resource.members(&dirs).len(), 1);
+        block_on(dirs.launcher().stop(resource.program())).unwrap();
+        assert!(resource.members(&dirs).is_empty());
+        assert!(dirs.launcher().running().unwrap().is_empty());
     });
 }
 
 fn stopped_all_the_same() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
-        let start = place.script("start.sh", "sleep 1111 &");
-        let fails = place.script("fails.sh", "echo it is dead already; exit 1");
-        let hangs = place.script("hangs.sh", "sleep 2222");
+        let dirs = ServerDirs::new(marked);
+        let start = dirs.script("start.sh", "sleep 1111 &");
+        let fails = dirs.script("fails.sh", "echo it is dead already; exit 1");
+        let hangs = dirs.script("hangs.sh", "sleep 2222");
         let wrong = [
             (fails, None, "fails.sh: exit code 1; last output: it is dead already"),
             (hangs, None, "hangs.sh"),
-            (place.path().join("gone.sh"), None, "gone.sh does not exist"),
-            (place.script("fine.sh", ""), Some("no-such-user"), "there is no user no-such-user"),
+            (dirs.path().join("gone.sh"), None, "gone.sh does not exist"),
+            (dirs.script("fine.sh", ""), Some("no-such-user"), "there is no user no-such-user"),
         ];
-        for (stop, deleted_user, says) in wrong {
+        for (stop, deleted_user, expected) in wrong {
             let mut config = config(&start, true);
             config.stop = Some(vec![stop.display().to_string()]);
             config.stop_timeout = Duration::from_millis(500);
             let mut resource = Resource::new(config);
-            resource.start(&place.launcher()).unwrap();
+            resource.start(&dirs.launcher()).unwrap();
             resource.config.user = deleted_user.map(str::to_owned);
-            let complaint = block_on(place.launcher().stop(resource.program())).unwrap().unwrap();
-            assert!(complaint.contains(says), "{complaint}");
-            assert!(resource.members(&place).is_empty());
-            assert!(place.launcher().running().unwrap().is_empty());
+            let complaint = block_on(dirs.launcher().stop(resource.program())).unwrap().unwrap();
+            assert!(complaint.contains(expected), "{complaint}");
+            assert!(resource.members(&dirs).is_empty());
+            assert!(dirs.launcher().running().unwrap().is_empty());
         }
     });
 }
 
 fn stop_of_what_only_configures() {
-    let place = ServerDirs::new(false);
-    let set = place.path().join("set");
-    let mut config = config(&place.script("set.sh", &format!("touch {}", set.display())), true);
-    let unset = place.script("unset.sh", &format!("rm {}", set.display()));
+    let dirs = ServerDirs::new(false);
+    let set = dirs.path().join("set");
+    let mut config = config(&dirs.script("set.sh", &format!("touch {}", set.display())), true);
+    let unset = dirs.script("unset.sh", &format!("rm {}", set.display()));
     config.stop = Some(vec![unset.display().to_string()]);
     let resource = Resource::new(config);
-    resource.start(&place.launcher()).unwrap();
+    resource.start(&dirs.launcher()).unwrap();
     fs::remove_file(&set).unwrap();
     // Only the stop command can confirm the stop.
-    let error = block_on(place.launcher().stop(resource.program())).unwrap_err().to_string();
+    let error = block_on(dirs.launcher().stop(resource.program())).unwrap_err().to_string();
     assert!(error.contains("unset.sh: exit code 1"), "{error}");
     fs::write(&set, "").unwrap();
-    assert_eq!(block_on(place.launcher().stop(resource.program())).unwrap(), None);
+    assert_eq!(block_on(dirs.launcher().stop(resource.program())).unwrap(), None);
 }
 
 fn restart_of_a_daemon() {
-    let place = ServerDirs::new(false);
-    if place.confinement().is_marked() {
+    let dirs = ServerDirs::new(false);
+    if dirs.confinement().is_marked() {
         println!("skipped, because no control groups can be made here");
         return;
     }
-    let resource = Resource::new(config(&place.script("start.sh", "sleep 1111 &"), true));
-    resource.start(&place.launcher()).unwrap();
-    let before = resource.members(&place);
-    resource.start(&place.launcher()).unwrap();
-    assert_eq!(resource.members(&place), before, "it is up");
+    let resource = Resource::new(config(&dirs.script("start.sh", "sleep 1111 &"), true));
+    resource.start(&dirs.launcher()).unwrap();
+    let before = resource.members(&dirs);
+    resource.start(&dirs.launcher()).unwrap();
+    assert_eq!(resource.members(&dirs), before, "it is up");
     for pid in before {
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).unwrap();
     }
-    eventually("its end", || resource.members(&place).is_empty().then_some(()));
-    assert!(matches!(place.launcher().probe(resource.program()), Ok(ProgramStatus::Stopped)));
-    resource.start(&place.launcher()).unwrap();
-    assert_eq!(resource.members(&place).len(), 1);
+    eventually("its end", || resource.members(&dirs).is_empty().then_some(()));
+    assert!(matches!(dirs.launcher().probe(resource.program()), Ok(ProgramStatus::Stopped)));
+    resource.start(&dirs.launcher()).unwrap();
+    assert_eq!(resource.members(&dirs).len(), 1);
 }
 
 fn brought_back() {
-    let place = ServerDirs::new(false);
-    let cell = place.confinement().cell(&"g".into(), &"r".into(), Part::Main);
+    let dirs = ServerDirs::new(false);
+    let cell = dirs.confinement().cell(&"g".into(), &"r".into(), Part::Main);
     let Some(cgroup) = cell.cgroup() else {
         println!("skipped, because no control groups can be made here");
         return;
@@ -317,109 +317,108 @@ fn brought_back() {
         "env -i PATH=$PATH setsid sh -c 'echo 0 >{procs}; exec sleep 1111' &\n\
          until [ -n \"$(cat {procs})\" ]; do sleep 0.01; done"
     );
-    let resource = Resource::new(config(&place.script("start.sh", &text), true));
-    let started = block_on(place.launcher().start(resource.program())).unwrap();
+    let resource = Resource::new(config(&dirs.script("start.sh", &text), true));
+    let started = block_on(dirs.launcher().start(resource.program())).unwrap();
     assert!(matches!(&started.remarks[..], [one] if one.contains("elsewhere")), "{:?}", started.remarks);
-    assert_eq!(resource.members(&place).len(), 1);
-    block_on(place.launcher().stop(resource.program())).unwrap();
-    assert!(resource.members(&place).is_empty());
+    assert_eq!(resource.members(&dirs).len(), 1);
+    block_on(dirs.launcher().stop(resource.program())).unwrap();
+    assert!(resource.members(&dirs).is_empty());
     assert_eq!(fs::read_to_string(elsewhere.join("cgroup.procs")).unwrap(), "");
 
     // A foreground program that escapes just after its start.
     let text = format!("echo 0 >{procs}; exec sleep 1111");
-    let resource = Resource::new(config(&place.script("serve.sh", &text), false));
-    let _ended = resource.start(&place.launcher()).unwrap();
-    eventually("its way out", || resource.members(&place).is_empty().then_some(()));
-    eventually("its way back", || (resource.members(&place).len() == 1).then_some(()));
-    block_on(place.launcher().stop(resource.program())).unwrap();
+    let resource = Resource::new(config(&dirs.script("serve.sh", &text), false));
+    let _ended = resource.start(&dirs.launcher()).unwrap();
+    eventually("its way out", || resource.members(&dirs).is_empty().then_some(()));
+    eventually("its way back", || (resource.members(&dirs).len() == 1).then_some(()));
+    block_on(dirs.launcher().stop(resource.program())).unwrap();
     assert_eq!(fs::read_to_string(elsewhere.join("cgroup.procs")).unwrap(), "");
     fs::remove_dir(elsewhere).unwrap();
 }
 
 fn lives_elsewhere() {
-    let place = ServerDirs::new(false);
-    let runs = place.path().join("runs");
+    let dirs = ServerDirs::new(false);
+    let runs = dirs.path().join("runs");
     // The file stands for another service manager's daemon: the launcher tracks neither.
-    let mut config = config(&place.script("start.sh", &format!("touch {}", runs.display())), true);
-    config.stop =
-        Some(vec![place.script("stop.sh", &format!("rm {}", runs.display())).display().to_string()]);
+    let mut config = config(&dirs.script("start.sh", &format!("touch {}", runs.display())), true);
+    config.stop = Some(vec![dirs.script("stop.sh", &format!("rm {}", runs.display())).display().to_string()]);
     config.check = Some(CheckConfig {
         command: vec!["test".into(), "-e".into(), runs.display().to_string()],
         interval: Duration::from_secs(60),
         timeout: LONG,
     });
     let resource = Resource::new(config);
-    let error = resource.start(&place.launcher()).unwrap_err();
+    let error = resource.start(&dirs.launcher()).unwrap_err();
     assert!(matches!(error, ExecError::Elsewhere { .. }), "{error}");
     assert!(!runs.exists(), "it was stopped again");
-    assert!(place.launcher().running().unwrap().is_empty());
+    assert!(dirs.launcher().running().unwrap().is_empty());
 
     let meant = Program { may_live_elsewhere: true, ..resource.program() };
-    block_on(place.launcher().start(meant)).unwrap();
+    block_on(dirs.launcher().start(meant)).unwrap();
     assert!(runs.exists());
-    assert!(matches!(place.launcher().probe(meant), Ok(ProgramStatus::Running(None))));
+    assert!(matches!(dirs.launcher().probe(meant), Ok(ProgramStatus::Running(None))));
 }
 
 fn postgres_without_its_disk() {
-    let place = ServerDirs::new(false);
+    let dirs = ServerDirs::new(false);
     let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/scripts/postgres/stop.sh");
-    let ended = place.path().join("ended-by-quit");
+    let ended = dirs.path().join("ended-by-quit");
     // A `pg_ctl` that exits with 4, as for an unreadable data directory, although the server is running.
-    place.script("pg_ctl", "[ \"$3\" = status ] && exit 4; exit 1");
+    dirs.script("pg_ctl", "[ \"$3\" = status ] && exit 4; exit 1");
     let server =
         format!("trap 'touch {}; exit' QUIT\ntouch ready\nwhile :; do sleep 0.05; done", ended.display());
-    let server = place.script("postgres", &server);
+    let server = dirs.script("postgres", &server);
     // Not with `&`: a shell's background jobs ignore SIGQUIT.
     let start = format!("setsid -f {}; until [ -e ready ]; do sleep 0.01; done", server.display());
-    let start = place.script("start.sh", &start);
+    let start = dirs.script("start.sh", &start);
     let mut config = config(&start, true);
     config.stop = Some(vec![shipped.to_owned()]);
-    config.directory = Some(place.path().to_owned());
-    let folder = |name: &str| (name.to_owned(), place.path().display().to_string());
-    config.environment = [folder("PGDATA"), folder("PGBIN")].into();
+    config.directory = Some(dirs.path().to_owned());
+    let dir = |name: &str| (name.to_owned(), dirs.path().display().to_string());
+    config.environment = [dir("PGDATA"), dir("PGBIN")].into();
     let mut resource = Resource::new(config);
-    let told = [("CLP_DISK", "SUCCESS"), ("CLP_SERVER", "HOME"), ("TASUKI_SERVER", "kiki")];
-    resource.environment.extend(told.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    resource.start(&place.launcher()).unwrap();
-    assert_eq!(block_on(place.launcher().stop(resource.program())).unwrap(), None);
-    let log = fs::read_to_string(place.layout.logs().join("g.r.log")).unwrap();
+    let variables = [("CLP_DISK", "SUCCESS"), ("CLP_SERVER", "HOME"), ("TASUKI_SERVER", "kiki")];
+    resource.environment.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    resource.start(&dirs.launcher()).unwrap();
+    assert_eq!(block_on(dirs.launcher().stop(resource.program())).unwrap(), None);
+    let log = fs::read_to_string(dirs.layout.logs().join("g.r.log")).unwrap();
     assert!(ended.exists(), "by the script, and not by force: {log}");
-    assert!(resource.members(&place).is_empty());
+    assert!(resource.members(&dirs).is_empty());
 }
 
 fn stubborn() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
-        let ready = place.path().join("ready");
+        let dirs = ServerDirs::new(marked);
+        let ready = dirs.path().join("ready");
         let text = format!("trap '' TERM\ntouch {}\nwhile true; do sleep 1; done", ready.display());
-        let mut config = config(&place.script("serve.sh", &text), false);
+        let mut config = config(&dirs.script("serve.sh", &text), false);
         config.stop_timeout = Duration::from_millis(300);
         let resource = Resource::new(config);
-        resource.start(&place.launcher()).unwrap();
+        resource.start(&dirs.launcher()).unwrap();
         eventually("the trap", || ready.exists().then_some(()));
         let began = Instant::now();
-        block_on(place.launcher().stop(resource.program())).unwrap();
+        block_on(dirs.launcher().stop(resource.program())).unwrap();
         assert!(began.elapsed() >= Duration::from_millis(300));
-        assert!(resource.members(&place).is_empty());
+        assert!(resource.members(&dirs).is_empty());
     });
 }
 
 fn bad_scripts() {
-    let place = ServerDirs::new(false);
-    let missing = Resource::new(config(&place.path().join("nowhere.sh"), true));
-    let error = missing.start(&place.launcher()).unwrap_err().to_string();
+    let dirs = ServerDirs::new(false);
+    let missing = Resource::new(config(&dirs.path().join("nowhere.sh"), true));
+    let error = missing.start(&dirs.launcher()).unwrap_err().to_string();
     assert!(error.starts_with("TSK-1301") && error.contains("nowhere.sh"), "{error}");
 
-    fs::write(place.path().join("plain.sh"), "exit 0").unwrap();
-    let plain = Resource::new(config(&place.path().join("plain.sh"), true));
-    let error = plain.start(&place.launcher()).unwrap_err().to_string();
+    fs::write(dirs.path().join("plain.sh"), "exit 0").unwrap();
+    let plain = Resource::new(config(&dirs.path().join("plain.sh"), true));
+    let error = plain.start(&dirs.launcher()).unwrap_err().to_string();
     assert!(error.starts_with("TSK-1302") && error.contains("plain.sh"), "{error}");
 
-    let mut nobody = config(&place.script("fine.sh", "exit 0"), true);
-    nobody.user = Some("no-such-user".to_owned());
-    let error = Resource::new(nobody).start(&place.launcher()).unwrap_err().to_string();
+    let mut bad_user = config(&dirs.script("fine.sh", "exit 0"), true);
+    bad_user.user = Some("no-such-user".to_owned());
+    let error = Resource::new(bad_user).start(&dirs.launcher()).unwrap_err().to_string();
     assert!(error.starts_with("TSK-1303") && error.contains("no user no-such-user"), "{error}");
-    assert!(place.launcher().running().unwrap().is_empty());
+    assert!(dirs.launcher().running().unwrap().is_empty());
 }
 
 fn user() {
@@ -427,17 +426,17 @@ fn user() {
         println!("skipped, because only root can become another user");
         return;
     }
-    let place = ServerDirs::new(false);
-    let mut config = config(&place.script("who.sh", "echo $(id -un) $USER $(pwd); exit 1"), true);
+    let dirs = ServerDirs::new(false);
+    let mut config = config(&dirs.script("who.sh", "echo $(id -un) $USER $(pwd); exit 1"), true);
     config.user = Some("nobody".to_owned());
     config.directory = Some("/usr".into());
-    let error = Resource::new(config).start(&place.launcher()).unwrap_err().to_string();
+    let error = Resource::new(config).start(&dirs.launcher()).unwrap_err().to_string();
     assert!(error.ends_with("last output: nobody nobody /usr"), "{error}");
 }
 
 fn limits() {
     each_confinement(|marked| {
-        let place = ServerDirs::new(marked);
+        let dirs = ServerDirs::new(marked);
         // As under the shipped unit, whose guard locks its memory.
         let locked = getrlimit(Limit::Memlock);
         let unlimited = Rlimit { current: None, maximum: None };
@@ -446,27 +445,27 @@ fn limits() {
         let _as_permitted = setrlimit(Limit::Rtprio, Rlimit { current: Some(9), maximum: Some(9) });
         let text = "awk '/^Max realtime priority/ { print $4, $5 }' /proc/self/limits; ulimit -l; ulimit -n; \
                     ulimit -H -n; test -d \"$CLP_PATH\" && uname -r | grep -Fx \"$CLP_OSVER\"";
-        let mut config = config(&place.script("start.sh", text), true);
+        let mut config = config(&dirs.script("start.sh", text), true);
         let memory = Some(64 << 20);
         config.limits = ProgramLimits { open_files: Some(77), memory, cpu_percent: Some(50) };
         let resource = Resource::new(config.clone());
-        let started = block_on(place.launcher().start(resource.program())).unwrap();
-        let log = fs::read_to_string(place.layout.logs().join("g.r.log")).unwrap();
+        let started = block_on(dirs.launcher().start(resource.program())).unwrap();
+        let log = fs::read_to_string(dirs.layout.logs().join("g.r.log")).unwrap();
         let version = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
         let usual =
             if may_lock { 8192 } else { locked.current.map_or(8192, |bytes| bytes.min(8 << 20) / 1024) };
         assert_eq!(log, format!("0 0\n{usual}\n77\n77\n{version}"));
-        let cell = place.confinement().cell(&"g".into(), &"r".into(), Part::Main);
+        let cell = dirs.confinement().cell(&"g".into(), &"r".into(), Part::Main);
         match cell.cgroup().map(|cgroup| fs::read_to_string(cgroup.join("memory.max"))) {
             Some(Ok(held)) => assert_eq!((held.trim(), &started.remarks[..]), ("67108864", &[][..])),
             // Without a cgroup that controls memory, the program runs with a warning.
             _ => assert!(started.remarks.iter().any(|said| said.contains("TSK-1084")), "{started:?}"),
         }
-        block_on(place.launcher().stop(resource.program())).unwrap();
+        block_on(dirs.launcher().stop(resource.program())).unwrap();
 
         // Above the kernel's maximum.
         config.limits = ProgramLimits { open_files: Some(u32::MAX), ..ProgramLimits::default() };
-        let error = Resource::new(config).start(&place.launcher()).unwrap_err().to_string();
+        let error = Resource::new(config).start(&dirs.launcher()).unwrap_err().to_string();
         assert!(error.contains("4294967295 open files"), "{error}");
     });
 }
@@ -484,57 +483,57 @@ fn command(script: &Path) -> Vec<String> {
     vec![script.display().to_string()]
 }
 
-/// Whether a running process has `word` in its command line.
-fn runs(word: &str) -> bool {
+/// Whether a running process has `pattern` in its command line.
+fn runs(pattern: &str) -> bool {
     let lines =
         fs::read_dir("/proc").unwrap().filter_map(|entry| fs::read(entry.ok()?.path().join("cmdline")).ok());
-    lines.into_iter().any(|line| String::from_utf8_lossy(&line).contains(word))
+    lines.into_iter().any(|line| String::from_utf8_lossy(&line).contains(pattern))
 }
 
 const LONG: Duration = Duration::from_secs(10);
 
-fn look() {
-    let place = ServerDirs::new(false);
+fn probe_output() {
+    let dirs = ServerDirs::new(false);
     let environment = [("CLP_EVENT".to_owned(), "START".to_owned())].into();
     // A background child keeps the output open, but the check ends when the program exits.
     let text = "echo; echo \"  half of $CLP_EVENT\"; echo more; sleep 7654 & exit 4";
-    let script = command(&place.script("check.sh", text));
+    let script = command(&dirs.script("check.sh", text));
     let began = Instant::now();
-    let seen = block_on(run_check(looking(&script, &environment, LONG), place.path(), ())).unwrap();
+    let seen = block_on(run_check(looking(&script, &environment, LONG), dirs.path(), ())).unwrap();
     assert_eq!(seen, CheckOutput { code: 4, first_line: "half of START".into() });
     assert!(began.elapsed() < LONG / 2);
     eventually("what it left is gone", || (!runs("sleep\u{0}7654")).then_some(()));
 
     // More than a pipe holds.
     let script =
-        command(&place.script("much.sh", "i=0; while [ $i -lt 20000 ]; do echo line $i; i=$((i+1)); done"));
-    let seen = block_on(run_check(looking(&script, &environment, LONG), place.path(), ())).unwrap();
+        command(&dirs.script("much.sh", "i=0; while [ $i -lt 20000 ]; do echo line $i; i=$((i+1)); done"));
+    let seen = block_on(run_check(looking(&script, &environment, LONG), dirs.path(), ())).unwrap();
     assert_eq!(seen, CheckOutput { code: 0, first_line: "line 0".into() });
 
-    let script = command(&place.script("dies.sh", "echo alas; kill -9 $$"));
+    let script = command(&dirs.script("dies.sh", "echo alas; kill -9 $$"));
     let error =
-        block_on(run_check(looking(&script, &environment, LONG), place.path(), ())).unwrap_err().to_string();
+        block_on(run_check(looking(&script, &environment, LONG), dirs.path(), ())).unwrap_err().to_string();
     assert!(error.contains("killed by SIGKILL; it printed: alas"), "{error}");
     let nothing = vec!["/nowhere/check.sh".to_owned()];
-    let error = block_on(run_check(looking(&nothing, &environment, LONG), place.path(), ())).unwrap_err();
+    let error = block_on(run_check(looking(&nothing, &environment, LONG), dirs.path(), ())).unwrap_err();
     assert!(matches!(error, ExecError::Missing { .. }), "{error}");
 }
 
-fn look_timeout() {
-    let place = ServerDirs::new(false);
-    let script = command(&place.script("check.sh", "echo asking; sleep 8765 & sleep 8764"));
+fn probe_timeout() {
+    let dirs = ServerDirs::new(false);
+    let script = command(&dirs.script("check.sh", "echo asking; sleep 8765 & sleep 8764"));
     let environment = BTreeMap::new();
     let limit = Duration::from_millis(500);
     let error =
-        block_on(run_check(looking(&script, &environment, limit), place.path(), ())).unwrap_err().to_string();
+        block_on(run_check(looking(&script, &environment, limit), dirs.path(), ())).unwrap_err().to_string();
     assert!(error.contains("check.sh; it printed: asking ran longer than 500ms"), "{error}");
     eventually("all of it is killed", || (!runs("sleep\u{0}876")).then_some(()));
 }
 
-fn look_abandoned() {
-    let place = ServerDirs::new(false);
-    let begun = place.path().join("begun");
-    let script = command(&place.script("check.sh", &format!("touch {}; sleep 5432", begun.display())));
+fn probe_abandoned() {
+    let dirs = ServerDirs::new(false);
+    let begun = dirs.path().join("begun");
+    let script = command(&dirs.script("check.sh", &format!("touch {}; sleep 5432", begun.display())));
     let (end, ended) = oneshot::channel::<()>();
     block_on(async move {
         let task = tokio::spawn(async move {
@@ -551,17 +550,17 @@ fn look_abandoned() {
     eventually("it is killed", || (!runs("sleep\u{0}5432")).then_some(()));
 }
 
-fn look_settings() {
+fn probe_settings() {
     if !nix::unistd::geteuid().is_root() {
         println!("skipped, because only root can become another user");
         return;
     }
-    let place = ServerDirs::new(false);
-    let script = command(&place.script("who.sh", "echo $(id -un) $(pwd) $(nice)"));
+    let dirs = ServerDirs::new(false);
+    let script = command(&dirs.script("who.sh", "echo $(id -un) $(pwd) $(nice)"));
     let environment = BTreeMap::new();
     let directory = Some(Path::new("/usr"));
-    let look =
+    let probe =
         CheckProgram { user: Some("nobody"), directory, nice: 7, ..looking(&script, &environment, LONG) };
-    let seen = block_on(run_check(look, place.path(), ())).unwrap();
+    let seen = block_on(run_check(probe, dirs.path(), ())).unwrap();
     assert_eq!(seen.first_line, "nobody /usr 7");
 }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 pub const TESTS: &[Test] = &[
-    ("r10_frozen_at_the_leases_end_it_goes_on_under_the_same_ownership", goes_on),
+    ("r10_frozen_at_the_leases_end_it_goes_on_under_the_same_ownership", same_ownership),
     ("r10_frozen_under_another_ownership_it_is_killed", other_ownership),
     ("what_was_left_ends_only_for_the_ownership_that_is_named", end_left),
     ("what_only_reads_runs_on_without_a_lease_and_the_rest_does_not", run_on),
@@ -64,7 +64,7 @@ impl Counter {
         self.cell(guard).members().unwrap()
     }
 
-    fn stands_still(&self) -> bool {
+    fn is_stalled(&self) -> bool {
         let before = self.count();
         sleep(Duration::from_millis(200));
         self.count() == before
@@ -77,12 +77,12 @@ impl Counter {
 
 /// A guard that can freeze groups; `None` if this machine cannot.
 fn guard() -> Option<Guard> {
-    let place = ServerDirs::new(false);
-    if !place.confinement().can_freeze() {
+    let dirs = ServerDirs::new(false);
+    if !dirs.confinement().can_freeze() {
         println!("skipped, because there is no freezer of control groups (version 2) here");
         return None;
     }
-    Some(Guard::start(place))
+    Some(Guard::start(dirs))
 }
 
 /// Lets the lease expire with a counter that is to be frozen, and waits for the next node.
@@ -97,19 +97,19 @@ fn frozen(guard: &Guard) -> (Counter, Vec<ProcessId>) {
     assert!(now >= end, "nothing stands still before the lease's end");
     assert!(now.since(end) <= BUDGET, "{:?} after the lease's end", now.since(end));
     eventually("another node", || (guard.node() != node).then_some(()));
-    assert!(counter.stands_still());
+    assert!(counter.is_stalled());
     assert_eq!(counter.probe(guard), "stopped", "nobody may take it for running");
     assert!(first.open().is_some(), "it is there");
     println!("it stood still {:?} after the lease's end", now.since(end));
     (counter, vec![first])
 }
 
-fn goes_on() {
+fn same_ownership() {
     let Some(guard) = guard() else { return };
     let (counter, before) = frozen(&guard);
     assert_eq!(guard.ask("left"), "g/r 7");
     guard.renew(20_000);
-    assert!(counter.stands_still(), "a lease alone thaws nothing");
+    assert!(counter.is_stalled(), "a lease alone thaws nothing");
     counter.start(&guard, "freeze", 7);
     assert!(before.iter().all(|process| process.open().is_some()), "the same processes");
     assert_eq!(counter.probe(&guard), "running");
@@ -144,13 +144,13 @@ fn run_on() {
     let node = guard.node();
     assert!(writing.iter().all(|process| has_ended(process, PollTimeout::from(10_000_u16))));
     eventually("another node", || (guard.node() != node).then_some(()));
-    assert!(writes.stands_still());
-    assert!(!reads.stands_still(), "it runs on");
+    assert!(writes.is_stalled());
+    assert!(!reads.is_stalled(), "it runs on");
     assert_eq!(guard.ask("left"), "g/reads 7");
     // A restarted guard does not mistake it for a program that runs without a lease.
     let guard = Guard::start(guard.kill());
     assert_eq!(guard.ask("lease"), "None");
-    assert!(!reads.stands_still());
+    assert!(!reads.is_stalled());
     assert_eq!(reads.probe(&guard), "running");
 }
 
@@ -159,7 +159,7 @@ fn guard_replaced() {
     let (counter, before) = frozen(&guard);
     let guard = Guard::start(guard.kill());
     assert_eq!(guard.ask("lease"), "None");
-    assert!(counter.stands_still());
+    assert!(counter.is_stalled());
     assert!(before.iter().all(|process| process.open().is_some()));
     guard.renew(20_000);
     counter.start(&guard, "freeze", 7);
@@ -181,7 +181,7 @@ fn marked() {
     counter.start(&guard, "freeze", 7);
     let open: Vec<_> = counter.members(&guard).iter().filter_map(ProcessId::open).collect();
     assert!(open.iter().all(|process| has_ended(process, PollTimeout::from(10_000_u16))));
-    assert!(counter.stands_still());
+    assert!(counter.is_stalled());
 }
 
 fn stop() {

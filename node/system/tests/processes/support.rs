@@ -12,7 +12,7 @@ use tasuki_system::{clock, confinement::Confinement, exec::Launcher, layout::Lay
 
 /// A server's directories. Dropping them also kills the processes that still run there.
 pub struct ServerDirs {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     pub layout: Layout,
     pub marked: bool,
 }
@@ -20,10 +20,10 @@ pub struct ServerDirs {
 impl ServerDirs {
     pub fn new(marked: bool) -> Self {
         // In memory, like a real server's runtime directory.
-        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-        let (data, run) = (folder.path().join("data"), folder.path().join("run"));
+        let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let (data, run) = (dir.path().join("data"), dir.path().join("run"));
         let layout = Layout::open(&data, &run).unwrap();
-        Self { folder, layout, marked }
+        Self { dir, layout, marked }
     }
 
     pub fn confinement(&self) -> Confinement {
@@ -35,16 +35,16 @@ impl ServerDirs {
     }
 
     pub fn script(&self, name: &str, text: &str) -> PathBuf {
-        let path = self.folder.path().join(name);
+        let path = self.dir.path().join(name);
         fs::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         // Readable by the users that programs run as.
-        fs::set_permissions(self.folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        fs::set_permissions(self.dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         path
     }
 
     pub fn path(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 }
 
@@ -61,8 +61,8 @@ impl Drop for ServerDirs {
 
 /// Runs the test with each kind of confinement that is available.
 pub fn each_confinement(test: impl Fn(bool)) {
-    let place = ServerDirs::new(false);
-    if place.confinement().is_marked() {
+    let dirs = ServerDirs::new(false);
+    if dirs.confinement().is_marked() {
         println!("control groups: skipped, because none can be made here");
     } else {
         test(false);
@@ -70,11 +70,11 @@ pub fn each_confinement(test: impl Fn(bool)) {
     test(true);
 }
 
-/// Polls until `look` returns a value.
-pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+/// Polls until `poll` returns a value.
+pub fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
         assert!(began.elapsed() < Duration::from_secs(15), "never: {what}");

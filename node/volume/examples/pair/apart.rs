@@ -55,14 +55,14 @@ pub struct ReplicaPaths<'a> {
     pub peer: &'a str,
 }
 
-fn say(what: &str) {
+fn print_line(what: &str) {
     println!("{what}");
     io::stdout().flush().unwrap();
 }
 
-pub fn options(patience: u64, rate: u64) -> Options {
+pub fn options(timeout_secs: u64, rate: u64) -> Options {
     Options {
-        peer_timeout: Duration::from_secs(patience),
+        peer_timeout: Duration::from_secs(timeout_secs),
         resync_floor: rate,
         resync_ceiling: rate,
         ..Options::default()
@@ -100,14 +100,14 @@ pub fn run(here: &ReplicaPaths<'_>, at: SocketAddr, options: Options) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
         let (volume, events) = begin(here, options, PORT).await;
-        let (tell, mut orders) = mpsc::unbounded_channel();
-        thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| tell.send(line)));
-        say("MARK up");
+        let (tx, mut commands) = mpsc::unbounded_channel();
+        thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| tx.send(line)));
+        print_line("MARK up");
         // Without a command, it stays a secondary.
-        let Some(order) = orders.recv().await else { return std::future::pending().await };
-        let words: Vec<&str> = order.split(' ').collect();
-        let number = |word: &str| word.trim().parse::<u64>().unwrap();
-        let ["open", epoch, from, seed, with @ ..] = words.as_slice() else { panic!("{order:?}") };
+        let Some(command) = commands.recv().await else { return std::future::pending().await };
+        let args: Vec<&str> = command.split(' ').collect();
+        let number = |arg: &str| arg.trim().parse::<u64>().unwrap();
+        let ["open", epoch, from, seed, with @ ..] = args.as_slice() else { panic!("{command:?}") };
         let (epoch, from, seed) = (number(epoch), number(from), number(seed));
         let upto = match with {
             ["alone", upto] => Some(number(upto)),
@@ -123,24 +123,24 @@ pub fn run(here: &ReplicaPaths<'_>, at: SocketAddr, options: Options) {
             good: watch::channel(false).0,
             again: false,
         };
-        let door = volume.door();
+        let handle = volume.door();
         let good = driver.good.subscribe();
         driver.open(events, if upto.is_some() { Peer::Out } else { Peer::Blank }).await;
         if let Some(upto) = upto {
-            match look(&door, seed, upto).await {
-                Ok(blocks) => say(&format!("MARK found {blocks} blocks")),
-                Err(why) => say(&format!("MARK missing {why}")),
+            match verify_blocks(&handle, seed, upto).await {
+                Ok(blocks) => print_line(&format!("MARK found {blocks} blocks")),
+                Err(why) => print_line(&format!("MARK missing {why}")),
             }
         }
         let (stop, stopped) = watch::channel(false);
         tokio::spawn(async move {
-            while let Some(order) = orders.recv().await {
-                if order.trim() == "stop" {
+            while let Some(command) = commands.recv().await {
+                if command.trim() == "stop" {
                     let _nobody_writes = stop.send(true);
                 }
             }
         });
-        load((&volume, &door), seed, from, stopped, good).await;
+        load((&volume, &handle), seed, from, stopped, good).await;
         // The test cuts the power from outside.
         std::future::pending::<()>().await;
     });
@@ -194,12 +194,12 @@ impl Driver {
                     }
                     // The connection is retried.
                     VolumeEvent::PeerLost { .. } => {}
-                    other => say(&format!("{other:?}")),
+                    other => print_line(&format!("{other:?}")),
                 }
             }
         }
         self.volume.become_primary(epoch).await.unwrap();
-        say("MARK open");
+        print_line("MARK open");
         if peer == Peer::Out {
             self.volume.connect(&self.peer, &[self.at], epoch);
         }
@@ -213,7 +213,7 @@ impl Driver {
     async fn on(&mut self, event: VolumeEvent) {
         match event {
             VolumeEvent::PeerMet { .. } => {
-                say("MARK resync");
+                print_line("MARK resync");
                 self.volume.set_peer(&self.peer, PeerMode::Syncing).await;
                 self.volume.start_resync(&self.peer, false, false);
             }
@@ -223,7 +223,7 @@ impl Driver {
             }
             VolumeEvent::PeerLost { why, .. } => {
                 if self.good.send_replace(false) {
-                    say(&format!("MARK out: {why}"));
+                    print_line(&format!("MARK out: {why}"));
                     self.generation += 1;
                     self.volume.store_step(Generation(self.generation), &self.me).await.unwrap();
                 }
@@ -236,7 +236,7 @@ impl Driver {
                 let in_step = self.volume.set_peer(&self.peer, PeerMode::Required).await;
                 if in_step {
                     self.good.send_replace(true);
-                    say("MARK back");
+                    print_line("MARK back");
                 }
             }
             VolumeEvent::DiskFailed { .. } | VolumeEvent::Ended { .. } => panic!("{event:?}"),
@@ -246,7 +246,7 @@ impl Driver {
 }
 
 async fn load(
-    (volume, door): (&Volume, &VolumeHandle),
+    (volume, handle): (&Volume, &VolumeHandle),
     seed: u64,
     from: u64,
     mut stopped: watch::Receiver<bool>,
@@ -257,50 +257,50 @@ async fn load(
         let end = next + 1 + mixed(seed ^ next << 32) % 8;
         let mut answers = Vec::new();
         for number in next..end {
-            answers.push(write(door, seed, number).await);
+            answers.push(write(handle, seed, number).await);
         }
         for answer in answers {
             answer.await.unwrap().unwrap();
         }
         next = end;
         rounds += 1;
-        say(&format!("MARK answered {}", next - 1));
+        print_line(&format!("MARK answered {}", next - 1));
         if rounds.is_multiple_of(4) {
-            flush(door).await;
-            say(&format!("MARK flushed {}", next - 1));
+            flush(handle).await;
+            print_line(&format!("MARK flushed {}", next - 1));
             // The target was marked inconsistent before anything was copied.
             let progress = volume.view().peers.first().and_then(|peer| peer.progress);
             if let Some(it) = progress.filter(|it| it.done > 0 && it.done < it.total) {
-                say(&format!("MARK amid {} of {}", it.done, it.total));
+                print_line(&format!("MARK amid {} of {}", it.done, it.total));
             }
         }
     }
     good.wait_for(|good| *good).await.unwrap();
-    flush(door).await;
-    say(&format!("MARK stopped {}", next - 1));
+    flush(handle).await;
+    print_line(&format!("MARK stopped {}", next - 1));
 }
 
-async fn flush(door: &VolumeHandle) {
+async fn flush(handle: &VolumeHandle) {
     let (answer, done) = oneshot::channel();
-    door.requests.send(Request::Flush { answer }).await.unwrap();
+    handle.requests.send(Request::Flush { answer }).await.unwrap();
     done.await.unwrap().unwrap();
 }
 
 /// Reads and checks every block that may have been written. Returns their number.
-async fn look(door: &VolumeHandle, seed: u64, upto: u64) -> Result<usize, String> {
+async fn verify_blocks(handle: &VolumeHandle, seed: u64, upto: u64) -> Result<usize, String> {
     let written = Written::upto(seed, upto + AHEAD);
     for (block, numbers) in &written.blocks {
         let (answer, read) = oneshot::channel();
         let request = Request::Read { offset: block * BLOCK, length: BLOCK as u32, answer };
-        door.requests.send(request).await.unwrap();
+        handle.requests.send(request).await.unwrap();
         let bytes: Bytes = read.await.unwrap().unwrap();
-        judge(&bytes, *block, numbers, upto)?;
+        check_block(&bytes, *block, numbers, upto)?;
     }
     Ok(written.blocks.len())
 }
 
 /// Checks that a block has the last write up to `upto`, or a later one.
-fn judge(bytes: &[u8], block: u64, numbers: &[u64], upto: u64) -> Result<(), String> {
+fn check_block(bytes: &[u8], block: u64, numbers: &[u64], upto: u64) -> Result<(), String> {
     let required = numbers.iter().copied().filter(|number| *number <= upto).max().unwrap_or(0);
     for number in numbers_of(bytes, block) {
         match number {
@@ -340,7 +340,7 @@ pub fn compare(seed: u64, copies: [&ReplicaPaths<'_>; 2], spans: &[(u64, u64)]) 
         if one != other {
             return Err(format!("the copies differ in block {block}"));
         }
-        judge(&one, *block, numbers, promised(numbers))?;
+        check_block(&one, *block, numbers, promised(numbers))?;
     }
     Ok(format!("{} blocks are as they should be on both", written.blocks.len()))
 }

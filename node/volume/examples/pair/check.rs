@@ -64,8 +64,8 @@ impl Area for Part {
 }
 
 fn part(disk: &Arc<dyn Area>, index: usize) -> Arc<dyn Area> {
-    let place = places()[index];
-    Arc::new(Part { disk: disk.clone(), offset: place.offset, size: place.size })
+    let span = places()[index];
+    Arc::new(Part { disk: disk.clone(), offset: span.offset, size: span.size })
 }
 
 /// The numbers of the writes to each block.
@@ -117,7 +117,7 @@ fn due(index: usize, first: &Management, second: &Management, line: &Line) -> Op
 }
 
 /// Checks both replicas.
-fn look(disk: &Arc<dyn Area>, written: &Written, line: &Line) -> Result<DiskFindings, String> {
+fn check_replicas(disk: &Arc<dyn Area>, written: &Written, line: &Line) -> Result<DiskFindings, String> {
     let open = |index: usize, server: &str| {
         Management::open(part(disk, index), &owner(server)).map_err(|error| error.to_string())
     };
@@ -235,7 +235,7 @@ pub fn image(path: &Path, seed: u64, flushed: u64) {
     if line.flushed < flushed {
         fail(&format!("the ledger says {line:?}, but {flushed} was flushed"));
     }
-    let found = look(&disk, &written, &line).unwrap_or_else(|why| fail(&why));
+    let found = check_replicas(&disk, &written, &line).unwrap_or_else(|why| fail(&why));
     let half = if found.half { "inconsistent" } else { "whole" };
     println!(
         "{} blocks differ, {} extents are named, the log names {} regions, the second copy is {half}",
@@ -303,7 +303,7 @@ const AHEAD: u64 = 4096;
 impl Replay {
     /// Simulates a power loss, optionally with a write in flight. Any subset of the sectors that are not
     /// durable survives.
-    fn lose(&mut self, on_its_way: Option<(&[u8], u64)>) {
+    fn lose(&mut self, in_flight: Option<(&[u8], u64)>) {
         let line = newest_line(&self.disk);
         if line.sequence == 0 {
             return;
@@ -316,7 +316,7 @@ impl Replay {
         self.losses += 1;
         let state = self.moments;
         let lost = self.disk.snapshot();
-        if let Some((bytes, offset)) = on_its_way {
+        if let Some((bytes, offset)) = in_flight {
             lost.write_at(bytes, offset).unwrap();
         }
         lost.power_loss(|at| survives(state, at.write, at.sector));
@@ -325,7 +325,7 @@ impl Replay {
             self.upto = line.flushed + 2 * AHEAD;
             self.written = Written::upto(self.seed, self.upto);
         }
-        let found = look(&lost, &self.written, &line)
+        let found = check_replicas(&lost, &self.written, &line)
             .unwrap_or_else(|why| fail(&format!("power loss {state}, at entry {}: {why}", self.entries)));
         self.out += u64::from(line.both == 0);
         self.differ += found.differ.len();

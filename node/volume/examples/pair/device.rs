@@ -12,8 +12,8 @@ use crate::{
     write::GENERATIONS,
 };
 
-pub fn run(way: &str, (meta, data): (&Path, &Path), epoch: u64) {
-    let backend = match way {
+pub fn run(backend_name: &str, (meta, data): (&Path, &Path), epoch: u64) {
+    let backend = match backend_name {
         "ublk" => DeviceBackend::Ublk,
         "nbd" => DeviceBackend::Nbd,
         other => panic!("{other} is not a device backend"),
@@ -34,7 +34,7 @@ pub fn run(way: &str, (meta, data): (&Path, &Path), epoch: u64) {
         };
         let mut good = driver.good.subscribe();
         driver.open(events, if epoch == 1 { Peer::Blank } else { Peer::Good }).await;
-        let order = DeviceSpec {
+        let spec = DeviceSpec {
             name: "data".to_owned(),
             backend: Some(backend),
             door: volume.door(),
@@ -42,12 +42,12 @@ pub fn run(way: &str, (meta, data): (&Path, &Path), epoch: u64) {
             folder: "/dev/tasuki".into(),
             run: "/run/tasuki".into(),
         };
-        let mut device = Device::attach(order).await.unwrap();
+        let mut device = Device::attach(spec).await.unwrap();
         println!("MARK {} is {}", device.path().display(), device.node().display());
-        let (tell, mut orders) = mpsc::unbounded_channel();
-        thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| tell.send(line)));
-        while let Some(order) = orders.recv().await {
-            match order.as_str() {
+        let (tx, mut commands) = mpsc::unbounded_channel();
+        thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| tx.send(line)));
+        while let Some(spec) = commands.recv().await {
+            match spec.as_str() {
                 "detach" => match device.detach().await {
                     Ok(()) => {
                         good.wait_for(|good| *good).await.unwrap();

@@ -33,15 +33,15 @@ pub fn places() -> [DiskSpan; 5] {
         ("ledger", LEDGER),
     ]
     .map(|(name, size)| {
-        let place = DiskSpan { name, offset, size };
+        let span = DiskSpan { name, offset, size };
         offset += size;
-        place
+        span
     })
 }
 
 pub fn table() {
-    for place in places() {
-        println!("{} {} {}", place.name, place.offset / SECTOR, place.size / SECTOR);
+    for span in places() {
+        println!("{} {} {}", span.name, span.offset / SECTOR, span.size / SECTOR);
     }
 }
 

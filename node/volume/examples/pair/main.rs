@@ -33,23 +33,23 @@ use std::path::Path;
 use apart::ReplicaPaths;
 
 fn main() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let number = |word: &str| word.parse::<u64>().unwrap();
-    match words.as_slice() {
-        ["write", folder, seed, writes, rule] => {
-            write::run(Path::new(folder), number(seed), number(writes), write::without(rule));
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let number = |arg: &str| arg.parse::<u64>().unwrap();
+    match args.as_slice() {
+        ["write", dir, seed, writes, rule] => {
+            write::run(Path::new(dir), number(seed), number(writes), write::without(rule));
         }
         ["check", image, seed, flushed] => check::image(Path::new(image), number(seed), number(flushed)),
         ["replay", log, seed] => check::replay(Path::new(log), number(seed)),
         ["table"] => load::table(),
         ["sizes"] => println!("{} {}", load::places()[0].size, load::VOLUME),
-        ["server", meta, data, server, peer, at, patience, rate] => {
+        ["server", meta, data, server, peer, at, timeout_secs, rate] => {
             let here = ReplicaPaths { meta: Path::new(meta), data: Path::new(data), server, peer };
-            apart::run(&here, at.parse().unwrap(), apart::options(number(patience), number(rate)));
+            apart::run(&here, at.parse().unwrap(), apart::options(number(timeout_secs), number(rate)));
         }
-        ["device", way, meta, data, epoch] => {
-            device::run(way, (Path::new(meta), Path::new(data)), number(epoch));
+        ["device", backend, meta, data, epoch] => {
+            device::run(backend, (Path::new(meta), Path::new(data)), number(epoch));
         }
         ["compare", seed, meta1, data1, meta2, data2, spans @ ..] => {
             let copy = |meta, data, server| ReplicaPaths {
@@ -62,7 +62,7 @@ fn main() {
             let spans: Vec<(u64, u64)> =
                 spans.chunks(2).map(|span| (number(span[0]), number(span[1]))).collect();
             match apart::compare(number(seed), [&copies[0], &copies[1]], &spans) {
-                Ok(said) => println!("{said}"),
+                Ok(summary) => println!("{summary}"),
                 Err(why) => check::fail(&why),
             }
         }

@@ -94,11 +94,11 @@ impl Watched {
     }
 
     /// Called before the write, so that a reset can interrupt it.
-    fn tell(&self, bytes: &[u8]) {
+    fn print_mark(&self, bytes: &[u8]) {
         let mut course = self.course.lock().unwrap();
         let (course, before) = &mut *course;
         let Some(block) = course.saw(bytes) else { return };
-        let said = match block {
+        let mark = match block {
             Block::Log { left } if left > 0 => Some(format!("MARK evicted {left} in log {}", course.logs)),
             Block::Log { .. } if course.logs % RING == 0 => Some(format!("MARK round {}", course.rounds())),
             // Once per batch of map pages.
@@ -108,8 +108,8 @@ impl Watched {
             _ => None,
         };
         *before = Some(block);
-        if let Some(said) = said {
-            println!("{said}");
+        if let Some(mark) = mark {
+            println!("{mark}");
             io::stdout().flush().unwrap();
         }
     }
@@ -133,12 +133,12 @@ impl Area for Watched {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.tell(bytes);
+        self.print_mark(bytes);
         self.area.write_at(bytes, offset)
     }
 
     fn write_durable(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.tell(bytes);
+        self.print_mark(bytes);
         self.area.write_durable(bytes, offset)
     }
 

@@ -91,11 +91,10 @@ pub fn without(rule: &str) -> Option<Planted> {
     planted
 }
 
-pub fn run(folder: &Path, seed: u64, writes: u64, planted: Option<Planted>) {
+pub fn run(dir: &Path, seed: u64, writes: u64, planted: Option<Planted>) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let area =
-            |name: &str| -> Arc<dyn Area> { Arc::new(FileArea::data(&folder.join(name), None).unwrap()) };
+        let area = |name: &str| -> Arc<dyn Area> { Arc::new(FileArea::data(&dir.join(name), None).unwrap()) };
         let reception = Arc::new(StreamAcceptor::default());
         // A replay covers every point, so its resync need not be slow.
         let ceiling = if writes == u64::MAX { PACE } else { 0 };
@@ -127,8 +126,8 @@ struct Ledger {
 impl Ledger {
     fn write(&mut self, line: Line) {
         let line = Line { sequence: self.last.sequence + 1, ..line };
-        let places = self.area.size() / BLOCK;
-        self.area.write_durable(&line.bytes(), line.sequence % places * BLOCK).unwrap();
+        let slots = self.area.size() / BLOCK;
+        self.area.write_durable(&line.bytes(), line.sequence % slots * BLOCK).unwrap();
         self.last = line;
     }
 }
@@ -144,8 +143,8 @@ enum Peer {
 }
 
 async fn load(mut first: Opened, mut ledger: Ledger, seed: u64, writes: u64) {
-    let door = first.volume.door();
-    assert_eq!(door.size.get(), VOLUME);
+    let handle = first.volume.door();
+    assert_eq!(handle.size.get(), VOLUME);
     let (mut next, mut peer, mut generation) = (1, Peer::In, GENERATIONS);
     let mut left: Vec<Answer> = Vec::new();
     while next <= writes {
@@ -154,7 +153,7 @@ async fn load(mut first: Opened, mut ledger: Ledger, seed: u64, writes: u64) {
         let room = WINDOW - answers.len() as u64;
         let end = next + 1 + chance % room.min(8);
         for number in next..end {
-            answers.push(write(&door, seed, number).await);
+            answers.push(write(&handle, seed, number).await);
         }
         next = end;
         // It leaves and returns while writes are in flight.
@@ -191,10 +190,10 @@ async fn load(mut first: Opened, mut ledger: Ledger, seed: u64, writes: u64) {
         // Writes that are concurrent with a flush may or may not be durable.
         let flushed = next - 1;
         let (answer, done) = oneshot::channel();
-        door.requests.send(Request::Flush { answer }).await.unwrap();
+        handle.requests.send(Request::Flush { answer }).await.unwrap();
         let end = next + (chance >> 24 & 3);
         for number in next..end {
-            left.push(write(&door, seed, number).await);
+            left.push(write(&handle, seed, number).await);
         }
         next = end;
         done.await.unwrap().unwrap();
@@ -233,11 +232,11 @@ fn is_synced(first: &mut Opened) -> bool {
     }
 }
 
-pub async fn write(door: &VolumeHandle, seed: u64, number: u64) -> Answer {
+pub async fn write(handle: &VolumeHandle, seed: u64, number: u64) -> Answer {
     let block = block_of(seed, number);
     let (answer, written) = oneshot::channel();
     let data = Bytes::from(content(block, number));
     let request = Request::Write { offset: block * BLOCK, data, durable: false, answer };
-    door.requests.send(request).await.unwrap();
+    handle.requests.send(request).await.unwrap();
     written
 }

@@ -9,10 +9,10 @@ const PR_SET_IO_FLUSHER: i32 = 57;
 
 /// Sets `PR_SET_IO_FLUSHER` (Linux 5.6), so that this thread's allocations do not wait for the writeback that
 /// it serves. Needs CAP_SYS_RESOURCE. Without it, a server whose memory is full of dirty pages can stall.
-pub(crate) fn this_thread_writes_back() {
+pub(crate) fn set_io_flusher() {
     // SAFETY: this option takes one number and touches no memory of ours.
-    let told = unsafe { nix::libc::prctl(PR_SET_IO_FLUSHER, 1_u64, 0_u64, 0_u64, 0_u64) };
-    if told != 0 {
+    let result = unsafe { nix::libc::prctl(PR_SET_IO_FLUSHER, 1_u64, 0_u64, 0_u64, 0_u64) };
+    if result != 0 {
         let error = std::io::Error::last_os_error();
         tracing::debug!(%error, "cannot set PR_SET_IO_FLUSHER");
     }

@@ -30,13 +30,13 @@ pub fn run_isolated<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     let keep: Vec<RawFd> = keep.iter().map(AsRawFd::as_raw_fd).collect();
-    let body = move || leave_files(&keep).map(|()| work());
+    let body = move || unshare_files(&keep).map(|()| work());
     let thread = thread::Builder::new().name(NAME.to_owned()).spawn(body)?;
     thread.join().map_err(|_| io::Error::other("the thread that waits for the device has panicked"))?
 }
 
 /// Unshares the file table, and closes all but the standard streams and `keep`.
-fn leave_files(keep: &[RawFd]) -> io::Result<()> {
+fn unshare_files(keep: &[RawFd]) -> io::Result<()> {
     unshare(CloneFlags::CLONE_FILES)?;
     let numbers = |entry: io::Result<fs::DirEntry>| entry.ok()?.file_name().to_str()?.parse::<RawFd>().ok();
     // Collect first: the directory is itself an open file.
@@ -65,8 +65,8 @@ mod tests {
 
     #[test]
     fn other_threads_keep_their_files_and_this_one_what_it_is_given() {
-        let folder = tempfile::tempdir().unwrap();
-        let (kept, left) = (folder.path().join("kept"), folder.path().join("left"));
+        let dir = tempfile::tempdir().unwrap();
+        let (kept, left) = (dir.path().join("kept"), dir.path().join("left"));
         fs::write(&kept, "kept").unwrap();
         let kept = File::open(kept).unwrap();
         let left = File::create_new(left).unwrap();

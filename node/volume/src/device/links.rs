@@ -41,8 +41,8 @@ impl Links {
             let path = path.to_owned();
             move |why| DeviceError::Failed { what: format!("create the link {}", path.display()), why }
         };
-        if let Some(folder) = self.own.parent() {
-            fs::create_dir_all(folder).map_err(failed(folder))?;
+        if let Some(dir) = self.own.parent() {
+            fs::create_dir_all(dir).map_err(failed(dir))?;
         }
         replace(&self.own, node).map_err(failed(&self.own))?;
         if let Some(configured) = &self.configured {

@@ -160,7 +160,7 @@ impl LoopDevice {
     }
 
     /// Makes the device adopt the file's current size.
-    pub(super) fn read_size(&self) -> io::Result<()> {
+    pub(super) fn refresh_size(&self) -> io::Result<()> {
         let (node, name) = (self.node.clone(), self.name.clone());
         run_isolated(&[], move || {
             let device = open(&node)?;
@@ -175,7 +175,7 @@ impl LoopDevice {
     }
 
     /// Syncs and detaches the device. If it is in use, it goes with its last user.
-    pub(super) fn let_go(&self) -> io::Result<()> {
+    pub(super) fn sync_and_detach(&self) -> io::Result<()> {
         let node = self.node.clone();
         let written = run_isolated(&[], move || open(&node).and_then(|device| device.sync_all()))?;
         if let Err(error) = written {
@@ -218,7 +218,7 @@ fn detach(device: &File) -> io::Result<()> {
 }
 
 /// Detaches a device that an earlier process left, if it is still ours. Returns whether it was.
-pub(super) fn detach_left(node: &Path, volume: &str) -> io::Result<bool> {
+pub(super) fn detach_leftover(node: &Path, volume: &str) -> io::Result<bool> {
     detach_named(node, &name_of(volume))
 }
 

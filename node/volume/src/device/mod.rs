@@ -44,7 +44,7 @@ pub use error::DeviceError;
 use fuse::FileDevice;
 use links::Links;
 use nbd_kernel::NbdDevice;
-use record::{Record, word};
+use record::{Record, backend_name};
 use ublk::UblkDevice;
 use users::who_uses;
 
@@ -55,7 +55,7 @@ pub const DEVICE_DIRECTORY: &str = "/dev/tasuki";
 /// udev and others open every device briefly. Only a program that holds it open for longer counts as a user.
 const A_MOMENT: Duration = Duration::from_secs(2);
 /// Interval of checks for users.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The device to attach.
 #[derive(Clone, Debug)]
@@ -77,8 +77,8 @@ pub struct DeviceSpec {
 #[derive(Debug)]
 pub struct Device {
     record: Record,
-    run: PathBuf,
-    made: BackendDevice,
+    run_dir: PathBuf,
+    backend: BackendDevice,
 }
 
 #[derive(Debug)]
@@ -93,41 +93,43 @@ impl Device {
     ///
     /// # Errors
     /// If the kernel has no backend, a name is taken, or a system call fails. Nothing is left behind.
-    pub async fn attach(order: DeviceSpec) -> Result<Self, DeviceError> {
-        let ways = choose(order.backend)?;
-        let links = Links { own: order.folder.join(&order.name), configured: order.link.clone() };
+    pub async fn attach(spec: DeviceSpec) -> Result<Self, DeviceError> {
+        let backends = choose_backends(spec.backend)?;
+        let links = Links { own: spec.folder.join(&spec.name), configured: spec.link.clone() };
         links.check()?;
         let make = move |backend| {
-            let (order, links) = (order.clone(), links.clone());
+            let (spec, links) = (spec.clone(), links.clone());
             async move {
-                let record = Record { name: order.name, backend, node: PathBuf::new(), links };
-                let device = Self::make(record.clone(), order.door, order.run.clone()).await;
+                let record = Record { name: spec.name, backend, node: PathBuf::new(), links };
+                let device = Self::create(record.clone(), spec.door, spec.run.clone()).await;
                 if device.is_err() {
-                    record.remove(&order.run);
+                    record.remove(&spec.run);
                 }
                 device
             }
             .boxed()
         };
-        first_that_works(&ways, make).await
+        first_that_works(&backends, make).await
     }
 
-    async fn make(record: Record, door: VolumeHandle, run: PathBuf) -> Result<Self, DeviceError> {
-        let failed =
-            |why| DeviceError::Failed { what: format!("create the {} device", word(record.backend)), why };
-        namespace::outlives_connections().map_err(failed)?;
-        let (plan, folder) = (record.clone(), run.clone());
-        let write = move |node: &Path| Record { node: node.to_owned(), ..plan.clone() }.write(&folder);
+    async fn create(record: Record, handle: VolumeHandle, run: PathBuf) -> Result<Self, DeviceError> {
+        let failed = |why| DeviceError::Failed {
+            what: format!("create the {} device", backend_name(record.backend)),
+            why,
+        };
+        namespace::pin_mount_namespace().map_err(failed)?;
+        let (plan, dir) = (record.clone(), run.clone());
+        let write = move |node: &Path| Record { node: node.to_owned(), ..plan.clone() }.write(&dir);
         let left = Record::read(&run, &record.name).map(|record| record.node);
         let made = match record.backend {
             DeviceBackend::Loop => {
-                BackendDevice::File(FileDevice::attach(door, &record.name, write).await.map_err(failed)?)
+                BackendDevice::File(FileDevice::attach(handle, &record.name, write).await.map_err(failed)?)
             }
             DeviceBackend::Nbd => {
-                BackendDevice::Nbd(NbdDevice::attach(door, &record.name, write).await.map_err(failed)?)
+                BackendDevice::Nbd(NbdDevice::attach(handle, &record.name, write).await.map_err(failed)?)
             }
             DeviceBackend::Ublk => {
-                let device = UblkDevice::attach(door, &record.name, left, write).await;
+                let device = UblkDevice::attach(handle, &record.name, left, write).await;
                 BackendDevice::Ublk(device.map_err(failed)?)
             }
         };
@@ -136,7 +138,7 @@ impl Device {
             BackendDevice::Nbd(device) => device.node().to_owned(),
             BackendDevice::Ublk(device) => device.node().to_owned(),
         };
-        let mut device = Self { record: Record { node, ..record }, run, made };
+        let mut device = Self { record: Record { node, ..record }, run_dir: run, backend: made };
         if let Err(error) = device.record.links.point_to(&device.record.node) {
             device.cut().await;
             return Err(error);
@@ -166,7 +168,7 @@ impl Device {
     /// # Errors
     /// If the kernel refuses.
     pub async fn resize(&self, size: u64) -> Result<(), DeviceError> {
-        let done = match &self.made {
+        let done = match &self.backend {
             BackendDevice::File(device) => device.resize(size).await,
             BackendDevice::Nbd(device) => device.resize(size).await,
             BackendDevice::Ublk(device) => device.resize(size).await,
@@ -176,10 +178,10 @@ impl Device {
 
     /// Waits until the device disappears unexpectedly, and returns the error message.
     pub async fn lost(&self) -> String {
-        let why = match &self.made {
-            BackendDevice::File(device) => device.gone().await,
-            BackendDevice::Nbd(device) => device.gone().await,
-            BackendDevice::Ublk(device) => device.gone().await,
+        let why = match &self.backend {
+            BackendDevice::File(device) => device.wait_gone().await,
+            BackendDevice::Nbd(device) => device.wait_gone().await,
+            BackendDevice::Ublk(device) => device.wait_gone().await,
         };
         format!("TSK-1839: the device {} went away: {why}", self.node().display())
     }
@@ -194,7 +196,7 @@ impl Device {
         if !users.is_empty() {
             return Err(DeviceError::InUse { node: self.node().to_owned(), users });
         }
-        let gone = match &mut self.made {
+        let gone = match &mut self.backend {
             BackendDevice::File(device) => device.detach().await.map_err(failed)?,
             BackendDevice::Nbd(device) => device.detach().await.map_err(failed)?,
             BackendDevice::Ublk(device) => device.detach().await.map_err(failed)?,
@@ -203,27 +205,27 @@ impl Device {
             let users = self.users().await.map_err(failed)?;
             return Err(DeviceError::InUse { node: self.node().to_owned(), users });
         }
-        self.forget();
+        self.remove_links_and_record();
         Ok(())
     }
 
     /// Removes the device at once, even if it is in use. Pending and later I/O fails. Does not wait for the
     /// volume.
     pub async fn cut(&mut self) {
-        let done = match &mut self.made {
-            BackendDevice::File(device) => device.cut().await,
-            BackendDevice::Nbd(device) => device.cut().await,
-            BackendDevice::Ublk(device) => device.cut().await,
+        let done = match &mut self.backend {
+            BackendDevice::File(device) => device.force_detach().await,
+            BackendDevice::Nbd(device) => device.force_detach().await,
+            BackendDevice::Ublk(device) => device.force_detach().await,
         };
         if let Err(error) = done {
             tracing::warn!(device = %self.node().display(), %error, "a device is no longer served, but cannot be removed");
         }
-        self.forget();
+        self.remove_links_and_record();
     }
 
-    fn forget(&self) {
+    fn remove_links_and_record(&self) {
         self.record.links.remove(&self.record.node);
-        self.record.remove(&self.run);
+        self.record.remove(&self.run_dir);
     }
 
     /// The device's users, after a grace period for brief opens.
@@ -241,33 +243,35 @@ impl Device {
             if users.is_empty() || lasting || Instant::now() >= end {
                 return Ok(users);
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 /// The configured backend if it seems available, or without one all that do, best first.
-fn choose(wished: Option<DeviceBackend>) -> Result<Vec<DeviceBackend>, DeviceError> {
-    let (mut ways, mut why) = (Vec::new(), Vec::new());
-    for way in probe::probe().iter().filter(|way| wished.is_none_or(|wished| wished == way.backend)) {
-        match &way.missing {
-            None => ways.push(way.backend),
-            Some(missing) => why.push(format!("{}: {missing}", word(way.backend))),
+fn choose_backends(wished: Option<DeviceBackend>) -> Result<Vec<DeviceBackend>, DeviceError> {
+    let (mut backends, mut why) = (Vec::new(), Vec::new());
+    for candidate in
+        probe::probe().iter().filter(|candidate| wished.is_none_or(|wished| wished == candidate.backend))
+    {
+        match &candidate.missing {
+            None => backends.push(candidate.backend),
+            Some(missing) => why.push(format!("{}: {missing}", backend_name(candidate.backend))),
         }
     }
-    if ways.is_empty() { Err(DeviceError::Unsupported(why.join("; "))) } else { Ok(ways) }
+    if backends.is_empty() { Err(DeviceError::Unsupported(why.join("; "))) } else { Ok(backends) }
 }
 
 /// Tries each backend in turn: a container or a setting may deny this process one that the kernel has.
 async fn first_that_works<T>(
-    ways: &[DeviceBackend],
+    backends: &[DeviceBackend],
     make: impl Fn(DeviceBackend) -> BoxFuture<'static, Result<T, DeviceError>>,
 ) -> Result<T, DeviceError> {
     let mut first = None;
-    for way in ways {
-        match make(*way).await {
+    for backend in backends {
+        match make(*backend).await {
             Err(DeviceError::Failed { what, why }) => {
-                if ways.len() > 1 {
+                if backends.len() > 1 {
                     tracing::warn!(what, %why, "device backend failed; trying the next one");
                 }
                 first = first.or(Some(DeviceError::Failed { what, why }));
@@ -294,8 +298,8 @@ pub fn clean_up_left(run: &Path, of: impl Fn(&str) -> bool) -> Vec<LeftoverDevic
     let mut left = Vec::new();
     for record in Record::all(run).into_iter().filter(|record| of(&record.name)) {
         let there = match record.backend {
-            DeviceBackend::Loop => loop_device::detach_left(&record.node, &record.name),
-            DeviceBackend::Nbd => nbd_kernel::disconnect_left(&record.name),
+            DeviceBackend::Loop => loop_device::detach_leftover(&record.node, &record.name),
+            DeviceBackend::Nbd => nbd_kernel::disconnect_leftover(&record.name),
             DeviceBackend::Ublk => ublk::remove_recorded(&record.node, &record.name),
         };
         record.links.remove(&record.node);
@@ -331,17 +335,17 @@ mod tests {
     #[tokio::test]
     async fn a_way_that_seems_to_be_there_and_is_refused_gives_way_to_the_next() {
         let tried = Arc::new(Mutex::new(Vec::new()));
-        let said = tried.clone();
-        let make = move |way| {
-            said.lock().unwrap().push(way);
+        let recorded = tried.clone();
+        let make = move |backend| {
+            recorded.lock().unwrap().push(backend);
             let why = io::Error::from_raw_os_error(nix::libc::EPERM);
             let refused = DeviceError::Failed { what: "ublk".into(), why };
-            async move { if way == DeviceBackend::Ublk { Err(refused) } else { Ok(way) } }.boxed()
+            async move { if backend == DeviceBackend::Ublk { Err(refused) } else { Ok(backend) } }.boxed()
         };
-        let ways = [DeviceBackend::Ublk, DeviceBackend::Loop, DeviceBackend::Nbd];
-        assert_eq!(first_that_works(&ways, &make).await.unwrap(), DeviceBackend::Loop);
+        let backends = [DeviceBackend::Ublk, DeviceBackend::Loop, DeviceBackend::Nbd];
+        assert_eq!(first_that_works(&backends, &make).await.unwrap(), DeviceBackend::Loop);
         assert_eq!(*tried.lock().unwrap(), [DeviceBackend::Ublk, DeviceBackend::Loop]);
-        let error = first_that_works(&ways[..1], &make).await.unwrap_err();
+        let error = first_that_works(&backends[..1], &make).await.unwrap_err();
         assert!(
             matches!(error, DeviceError::Failed { what, .. } if what == "ublk"),
             "the one that was wished"
@@ -350,8 +354,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_that_is_taken_is_taken_for_every_way() {
-        let ways = [DeviceBackend::Ublk, DeviceBackend::Loop];
+        let backends = [DeviceBackend::Ublk, DeviceBackend::Loop];
         let taken = |_| async { Err::<(), _>(DeviceError::NotOurs("/dev/data".into())) }.boxed();
-        assert!(matches!(first_that_works(&ways, taken).await, Err(DeviceError::NotOurs(_))));
+        assert!(matches!(first_that_works(&backends, taken).await, Err(DeviceError::NotOurs(_))));
     }
 }

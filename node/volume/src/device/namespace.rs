@@ -25,16 +25,16 @@ use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg}
 static KEPT: Mutex<Option<UnixStream>> = Mutex::new(None);
 
 /// Ensures that the mount namespace outlives this process's connections to its devices.
-pub(super) fn outlives_connections() -> io::Result<()> {
+pub(super) fn pin_mount_namespace() -> io::Result<()> {
     let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
     if kept.is_none() {
-        *kept = Some(in_a_message(&File::open("/proc/thread-self/ns/mnt")?)?);
+        *kept = Some(park_in_socket(&File::open("/proc/thread-self/ns/mnt")?)?);
     }
     Ok(())
 }
 
 /// A socket with an unread message that holds `file`.
-fn in_a_message(file: &File) -> io::Result<UnixStream> {
+fn park_in_socket(file: &File) -> io::Result<UnixStream> {
     let (sender, receiver) = UnixStream::pair()?;
     let files = [file.as_fd()];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn a_file_in_a_message_is_open_until_the_socket_is_closed() {
         let (mut reader, writer) = io::pipe().unwrap();
-        let kept = in_a_message(&File::from(std::os::fd::OwnedFd::from(writer))).unwrap();
+        let kept = park_in_socket(&File::from(std::os::fd::OwnedFd::from(writer))).unwrap();
         let flags = rustix::fs::fcntl_getfl(&reader).unwrap();
         rustix::fs::fcntl_setfl(&reader, flags | rustix::fs::OFlags::NONBLOCK).unwrap();
         let early = reader.read(&mut [0]).unwrap_err();

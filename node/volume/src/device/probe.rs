@@ -4,7 +4,7 @@ use std::{fs, io, path::Path};
 
 use tasuki_core::config::DeviceBackend;
 
-use super::{fuse::open_kernel, ublk};
+use super::{fuse::open_dev_fuse, ublk};
 
 /// A backend, and whether it is available.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,9 +21,9 @@ pub struct Support {
 pub fn probe() -> Vec<Support> {
     let of = |backend, missing| Support { backend, missing, outlives_process: outlives_process(backend) };
     vec![
-        of(DeviceBackend::Ublk, ublk().err()),
-        of(DeviceBackend::Loop, file().err()),
-        of(DeviceBackend::Nbd, nbd().err()),
+        of(DeviceBackend::Ublk, check_ublk().err()),
+        of(DeviceBackend::Loop, check_loop().err()),
+        of(DeviceBackend::Nbd, check_nbd().err()),
     ]
 }
 
@@ -36,8 +36,8 @@ pub fn outlives_process(backend: DeviceBackend) -> bool {
     }
 }
 
-fn ublk() -> Result<(), String> {
-    there("/dev/ublk-control", "`modprobe ublk_drv` (Linux 6.5 and later)")?;
+fn check_ublk() -> Result<(), String> {
+    require_path("/dev/ublk-control", "`modprobe ublk_drv` (Linux 6.5 and later)")?;
     // Older drivers cannot copy data by reads and writes, and do not say so.
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").map_err(|error| error.to_string())?;
     if version(&release).is_none_or(|version| version < (6, 5)) {
@@ -46,7 +46,7 @@ fn ublk() -> Result<(), String> {
             release.trim()
         ));
     }
-    ublk::can_ask().map_err(|error| {
+    ublk::check_io_uring().map_err(|error| {
         format!(
             "it needs io_uring, which is not permitted here ({error}): see `sysctl kernel.io_uring_disabled`"
         )
@@ -59,14 +59,14 @@ fn version(release: &str) -> Option<(u32, u32)> {
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
-fn nbd() -> Result<(), String> {
+fn check_nbd() -> Result<(), String> {
     // Netlink can create missing devices, so only the driver must be loaded.
-    there("/sys/module/nbd", "`modprobe nbd`")
+    require_path("/sys/module/nbd", "`modprobe nbd`")
 }
 
-fn file() -> Result<(), String> {
-    there("/dev/loop-control", "`modprobe loop`")?;
-    match open_kernel() {
+fn check_loop() -> Result<(), String> {
+    require_path("/dev/loop-control", "`modprobe loop`")?;
+    match open_dev_fuse() {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             Err("/dev/fuse is missing: try `modprobe fuse`".to_owned())
@@ -75,7 +75,7 @@ fn file() -> Result<(), String> {
     }
 }
 
-fn there(path: &str, remedy: &str) -> Result<(), String> {
+fn require_path(path: &str, remedy: &str) -> Result<(), String> {
     match fs::metadata(Path::new(path)) {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -20,28 +20,28 @@ pub(super) struct Record {
     pub(super) links: Links,
 }
 
-fn folder(run: &Path) -> PathBuf {
+fn dir(run: &Path) -> PathBuf {
     run.join("devices")
 }
 
 fn file(run: &Path, name: &str) -> PathBuf {
-    folder(run).join(format!("{name}.device"))
+    dir(run).join(format!("{name}.device"))
 }
 
 impl Record {
     /// Writes it atomically. Nothing is synced, since neither the runtime directory nor devices survive a
     /// reboot.
     pub(super) fn write(&self, run: &Path) -> io::Result<()> {
-        fs::create_dir_all(folder(run))?;
+        fs::create_dir_all(dir(run))?;
         let configured = self.links.configured.as_deref().unwrap_or(Path::new(""));
         let text = format!(
             "{}\n{}\n{}\n{}\n",
-            word(self.backend),
+            backend_name(self.backend),
             self.node.display(),
             self.links.own.display(),
             configured.display()
         );
-        let new = folder(run).join(format!("{}.new", self.name));
+        let new = dir(run).join(format!("{}.new", self.name));
         fs::write(&new, text)?;
         fs::rename(new, file(run, &self.name))
     }
@@ -63,7 +63,7 @@ impl Record {
     }
 
     pub(super) fn all(run: &Path) -> Vec<Self> {
-        let names = fs::read_dir(folder(run)).into_iter().flatten().flatten();
+        let names = fs::read_dir(dir(run)).into_iter().flatten().flatten();
         let mut all: Vec<Self> = names
             .filter_map(|entry| {
                 let name = entry.file_name().into_string().ok()?;
@@ -85,7 +85,7 @@ impl Record {
 }
 
 /// The backend's name in the configuration.
-pub(super) fn word(backend: DeviceBackend) -> &'static str {
+pub(super) fn backend_name(backend: DeviceBackend) -> &'static str {
     match backend {
         DeviceBackend::Ublk => "ublk",
         DeviceBackend::Nbd => "nbd",

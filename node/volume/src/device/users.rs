@@ -44,7 +44,7 @@ pub fn who_uses(node: &Path) -> io::Result<Vec<String>> {
     if swaps.lines().any(|line| line.split_whitespace().next().is_some_and(|path| Path::new(path) == node)) {
         users.push("swap".to_owned());
     }
-    if users.is_empty() && claimed(node)? {
+    if users.is_empty() && is_held_exclusively(node)? {
         users.push("held exclusively by a user that is not visible from here".to_owned());
     }
     Ok(users)
@@ -55,11 +55,11 @@ fn mounts(process: &Path, major: u32, minor: u32, node: &Path) -> Vec<String> {
     let source = node.to_string_lossy();
     let table = fs::read_to_string(process.join("mountinfo")).unwrap_or_default();
     let here = |line: &str| {
-        let words: Vec<&str> = line.split(' ').collect();
+        let fields: Vec<&str> = line.split(' ').collect();
         // Some file systems have their own device number, so also compare the source, after the dash.
-        let dash = words.iter().position(|word| *word == "-")?;
-        let ours = words.get(2) == Some(&number.as_str()) || words.get(dash + 2) == Some(&&*source);
-        ours.then(|| words.get(4).copied().unwrap_or_default().replace("\\040", " "))
+        let dash = fields.iter().position(|field| *field == "-")?;
+        let ours = fields.get(2) == Some(&number.as_str()) || fields.get(dash + 2) == Some(&&*source);
+        ours.then(|| fields.get(4).copied().unwrap_or_default().replace("\\040", " "))
     };
     table.lines().filter_map(here).collect()
 }
@@ -74,7 +74,7 @@ fn has_open(process: &Path, rdev: u64) -> bool {
 }
 
 /// Whether a mount, a stacked device or swap holds it exclusively, which fails an `O_EXCL` open.
-fn claimed(node: &Path) -> io::Result<bool> {
+fn is_held_exclusively(node: &Path) -> io::Result<bool> {
     match OpenOptions::new().read(true).custom_flags(libc::O_EXCL).open(node) {
         Ok(_) => Ok(false),
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(true),

@@ -61,7 +61,7 @@ pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     let flags = buffer.get_u32();
     let known = u32::from(wire::FIXED_NEWSTYLE | wire::NO_ZEROES);
     if flags & !known != 0 || flags & u32::from(wire::FIXED_NEWSTYLE) == 0 {
-        return Err(broken("a client with unknown flags"));
+        return Err(protocol_error("a client with unknown flags"));
     }
     Ok(flags & u32::from(wire::NO_ZEROES) != 0)
 }
@@ -73,7 +73,7 @@ pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
 pub async fn negotiate<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     buffer: &mut BytesMut,
-    told: &ExportInfo,
+    export_info: &ExportInfo,
     tls: Tls,
     no_zeroes: bool,
 ) -> io::Result<Outcome> {
@@ -84,19 +84,19 @@ pub async fn negotiate<S: AsyncRead + AsyncWrite + Unpin>(
         let which = buffer.get_u32();
         let length = buffer.get_u32();
         if magic != wire::OPTION_MAGIC || length > wire::LONGEST_OPTION {
-            return Err(broken("malformed NBD option"));
+            return Err(protocol_error("malformed NBD option"));
         }
         fill(stream, buffer, length as usize).await?;
         let body = buffer.split_to(length as usize).freeze();
         let mut out = BytesMut::new();
-        let outcome = answer(which, body, told, tls, no_zeroes, &mut structured, &mut out);
+        let outcome = answer(which, body, export_info, tls, no_zeroes, &mut structured, &mut out);
         stream.write_all(&out).await?;
         stream.flush().await?;
         match outcome {
             None => {}
             Some(Outcome::StartTls) if !buffer.is_empty() => {
                 // Plain text must not be treated as if it had come through TLS.
-                return Err(broken("unencrypted data followed STARTTLS"));
+                return Err(protocol_error("unencrypted data followed STARTTLS"));
             }
             Some(outcome) => return Ok(outcome),
         }
@@ -107,7 +107,7 @@ pub async fn negotiate<S: AsyncRead + AsyncWrite + Unpin>(
 pub fn answer(
     which: u32,
     body: Bytes,
-    told: &ExportInfo,
+    export_info: &ExportInfo,
     tls: Tls,
     no_zeroes: bool,
     structured: &mut bool,
@@ -118,15 +118,15 @@ pub fn answer(
         if which == option::EXPORT_NAME {
             return Some(Outcome::Ended);
         }
-        say(out, which, reply::TLS_REQUIRED, b"this export requires TLS");
+        put_reply(out, which, reply::TLS_REQUIRED, b"this export requires TLS");
         return None;
     }
     match which {
         option::EXPORT_NAME => {
-            if !means(told, &body) {
+            if !matches_name(export_info, &body) {
                 return Some(Outcome::Ended);
             }
-            out.put_u64(told.size);
+            out.put_u64(export_info.size);
             out.put_u16(flags(*structured));
             if !no_zeroes {
                 out.put_bytes(0, 124);
@@ -134,93 +134,93 @@ pub fn answer(
             return Some(Outcome::Transmit { structured: *structured });
         }
         option::ABORT => {
-            say(out, which, reply::ACK, b"");
+            put_reply(out, which, reply::ACK, b"");
             return Some(Outcome::Ended);
         }
         option::START_TLS => match tls {
-            _ if !body.is_empty() => say(out, which, reply::INVALID, b"STARTTLS takes no payload"),
-            Tls::Absent => say(out, which, reply::POLICY, b"TLS is not offered on this socket"),
-            Tls::Stands => say(out, which, reply::INVALID, b"TLS is already established"),
+            _ if !body.is_empty() => put_reply(out, which, reply::INVALID, b"STARTTLS takes no payload"),
+            Tls::Absent => put_reply(out, which, reply::POLICY, b"TLS is not offered on this socket"),
+            Tls::Stands => put_reply(out, which, reply::INVALID, b"TLS is already established"),
             Tls::Demanded => {
-                say(out, which, reply::ACK, b"");
+                put_reply(out, which, reply::ACK, b"");
                 return Some(Outcome::StartTls);
             }
         },
         option::LIST if body.is_empty() => {
             let mut name = BytesMut::new();
-            name.put_u32(told.name.len() as u32);
-            name.put_slice(told.name.as_bytes());
-            say(out, which, reply::SERVER, &name);
-            say(out, which, reply::ACK, b"");
+            name.put_u32(export_info.name.len() as u32);
+            name.put_slice(export_info.name.as_bytes());
+            put_reply(out, which, reply::SERVER, &name);
+            put_reply(out, which, reply::ACK, b"");
         }
         option::STRUCTURED_REPLY if body.is_empty() => {
             *structured = true;
-            say(out, which, reply::ACK, b"");
+            put_reply(out, which, reply::ACK, b"");
         }
         option::LIST | option::STRUCTURED_REPLY => {
-            say(out, which, reply::INVALID, b"a body was not expected")
+            put_reply(out, which, reply::INVALID, b"a body was not expected")
         }
-        option::INFO | option::GO => return inform(which, body, told, *structured, out),
-        _ => say(out, which, reply::UNSUPPORTED, b"this option is not known"),
+        option::INFO | option::GO => return answer_info(which, body, export_info, *structured, out),
+        _ => put_reply(out, which, reply::UNSUPPORTED, b"this option is not known"),
     }
     None
 }
 
 /// `INFO` and `GO`: a name, and a list of requested information. Size and block sizes are always sent.
-fn inform(
+fn answer_info(
     which: u32,
     mut body: Bytes,
-    told: &ExportInfo,
+    export_info: &ExportInfo,
     structured: bool,
     out: &mut BytesMut,
 ) -> Option<Outcome> {
     let name =
         body.try_get_u32().ok().map(|length| length as usize).filter(|length| *length <= body.remaining());
     let Some(name) = name.map(|length| body.split_to(length)) else {
-        say(out, which, reply::INVALID, b"the name is longer than the option");
+        put_reply(out, which, reply::INVALID, b"the name is longer than the option");
         return None;
     };
     let wanted = body.try_get_u16().map(usize::from);
     if wanted.map(|wanted| wanted * 2) != Ok(body.remaining()) {
-        say(out, which, reply::INVALID, b"wrong length of the information requests");
+        put_reply(out, which, reply::INVALID, b"wrong length of the information requests");
         return None;
     }
-    if !means(told, &name) {
-        say(out, which, reply::UNKNOWN, b"there is no such export");
+    if !matches_name(export_info, &name) {
+        put_reply(out, which, reply::UNKNOWN, b"there is no such export");
         return None;
     }
     let mut export = BytesMut::new();
     export.put_u16(info::EXPORT);
-    export.put_u64(told.size);
+    export.put_u64(export_info.size);
     export.put_u16(flags(structured));
-    say(out, which, reply::INFO, &export);
+    put_reply(out, which, reply::INFO, &export);
     let mut blocks = BytesMut::new();
     blocks.put_u16(info::BLOCK_SIZE);
     blocks.put_u32(1);
-    blocks.put_u32(told.block.max(4096));
+    blocks.put_u32(export_info.block.max(4096));
     blocks.put_u32(wire::LONGEST);
-    say(out, which, reply::INFO, &blocks);
+    put_reply(out, which, reply::INFO, &blocks);
     while body.has_remaining() {
         if body.get_u16() == info::NAME {
             let mut name = BytesMut::new();
             name.put_u16(info::NAME);
-            name.put_slice(told.name.as_bytes());
-            say(out, which, reply::INFO, &name);
+            name.put_slice(export_info.name.as_bytes());
+            put_reply(out, which, reply::INFO, &name);
         }
     }
-    say(out, which, reply::ACK, b"");
+    put_reply(out, which, reply::ACK, b"");
     (which == option::GO).then_some(Outcome::Transmit { structured })
 }
 
-fn means(told: &ExportInfo, name: &[u8]) -> bool {
-    name.is_empty() || name == told.name.as_bytes()
+fn matches_name(export_info: &ExportInfo, name: &[u8]) -> bool {
+    name.is_empty() || name == export_info.name.as_bytes()
 }
 
 fn flags(structured: bool) -> u16 {
     if structured { transmission::OURS | transmission::DONT_FRAGMENT } else { transmission::OURS }
 }
 
-fn say(out: &mut BytesMut, which: u32, what: u32, body: &[u8]) {
+fn put_reply(out: &mut BytesMut, which: u32, what: u32, body: &[u8]) {
     out.put_u64(wire::OPTION_REPLY_MAGIC);
     out.put_u32(which);
     out.put_u32(what);
@@ -243,7 +243,7 @@ pub(super) async fn fill<S: AsyncRead + Unpin>(
     Ok(())
 }
 
-pub(super) fn broken(why: &'static str) -> io::Error {
+pub(super) fn protocol_error(why: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 

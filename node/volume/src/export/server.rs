@@ -38,19 +38,19 @@ const TO_TLS: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct ExportSpec {
     name: String,
-    door: VolumeHandle,
+    handle: VolumeHandle,
 }
 
 impl ExportSpec {
     /// Clients that name no export get this volume too.
     #[must_use]
-    pub fn new(name: &str, door: VolumeHandle) -> Self {
-        Self { name: name.to_owned(), door }
+    pub fn new(name: &str, handle: VolumeHandle) -> Self {
+        Self { name: name.to_owned(), handle }
     }
 
     /// Its description for clients, and its handle.
     fn into_parts(self) -> (ExportInfo, VolumeHandle) {
-        let Self { name, door } = self;
+        let Self { name, handle: door } = self;
         (ExportInfo { name, size: door.size.get(), block: door.block }, door)
     }
 }
@@ -82,8 +82,8 @@ impl Export {
         let listener = UnixListener::bind(&new)?;
         fs::set_permissions(&new, fs::Permissions::from_mode(0o600))?;
         fs::rename(&new, path)?;
-        let (closing, told) = watch::channel(false);
-        let task = tokio::spawn(accept_unix(listener, offer, told));
+        let (closing, closing_rx) = watch::channel(false);
+        let task = tokio::spawn(accept_unix(listener, offer, closing_rx));
         Ok(Self { task, closing, socket: Some(path.to_owned()), address: None })
     }
 
@@ -94,8 +94,8 @@ impl Export {
     pub async fn tcp(at: SocketAddr, offer: ExportSpec, tls: Arc<ServerConfig>) -> io::Result<Self> {
         let listener = TcpListener::bind(at).await?;
         let address = listener.local_addr()?;
-        let (closing, told) = watch::channel(false);
-        let task = tokio::spawn(accept_tcp(listener, offer, TlsAcceptor::from(tls), told));
+        let (closing, closing_rx) = watch::channel(false);
+        let task = tokio::spawn(accept_tcp(listener, offer, TlsAcceptor::from(tls), closing_rx));
         Ok(Self { task, closing, socket: None, address: Some(address) })
     }
 
@@ -134,25 +134,25 @@ impl Drop for Export {
 /// The connections of an export.
 struct Connections {
     running: JoinSet<()>,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     closing: watch::Receiver<bool>,
 }
 
 impl Connections {
     fn new(closing: watch::Receiver<bool>) -> Self {
-        Self { running: JoinSet::new(), room: Arc::new(Semaphore::new(CONNECTIONS)), closing }
+        Self { running: JoinSet::new(), permits: Arc::new(Semaphore::new(CONNECTIONS)), closing }
     }
 
     /// A permit for one more connection; `None` when the export closes.
-    async fn room(&mut self) -> Option<OwnedSemaphorePermit> {
+    async fn acquire_permit(&mut self) -> Option<OwnedSemaphorePermit> {
         tokio::select! {
             biased;
             () = closed(&mut self.closing) => None,
-            room = self.room.clone().acquire_owned() => room.ok(),
+            room = self.permits.clone().acquire_owned() => room.ok(),
         }
     }
 
-    fn begin(&mut self, serving: impl Future<Output = io::Result<()>> + Send + 'static) {
+    fn spawn(&mut self, serving: impl Future<Output = io::Result<()>> + Send + 'static) {
         while self.running.try_join_next().is_some() {}
         self.running.spawn(async move {
             if let Err(error) = serving.await {
@@ -161,24 +161,24 @@ impl Connections {
         });
     }
 
-    async fn all_over(mut self) {
+    async fn join_all(mut self) {
         while self.running.join_next().await.is_some() {}
     }
 }
 
 async fn accept_unix(listener: UnixListener, offer: ExportSpec, mut closing: watch::Receiver<bool>) {
     let mut connections = Connections::new(closing.clone());
-    while let Some(room) = connections.room().await {
+    while let Some(room) = connections.acquire_permit().await {
         tokio::select! {
             () = closed(&mut closing) => break,
             accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => connections.begin(local(stream, offer.clone(), closing.clone(), room)),
-                Err(error) => refused(&error).await,
+                Ok((stream, _)) => connections.spawn(serve_unix(stream, offer.clone(), closing.clone(), room)),
+                Err(error) => accept_backoff(&error).await,
             }
         }
     }
     drop(listener);
-    connections.all_over().await;
+    connections.join_all().await;
 }
 
 async fn accept_tcp(
@@ -189,7 +189,7 @@ async fn accept_tcp(
 ) {
     let mut connections = Connections::new(closing.clone());
     // Dropping a sender evicts its unauthenticated connection.
-    let mut strangers: VecDeque<oneshot::Sender<()>> = VecDeque::new();
+    let mut unauthenticated: VecDeque<oneshot::Sender<()>> = VecDeque::new();
     loop {
         tokio::select! {
             () = closed(&mut closing) => break,
@@ -198,53 +198,53 @@ async fn accept_tcp(
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%error, "cannot set TCP_NODELAY for an NBD client");
                     }
-                    strangers.retain(|stranger| !stranger.is_closed());
-                    if strangers.len() >= MAX_UNAUTHENTICATED {
-                        strangers.pop_front();
+                    unauthenticated.retain(|stranger| !stranger.is_closed());
+                    if unauthenticated.len() >= MAX_UNAUTHENTICATED {
+                        unauthenticated.pop_front();
                     }
                     let (stranger, gone) = oneshot::channel();
-                    strangers.push_back(stranger);
-                    let (tls, room) = (tls.clone(), connections.room.clone());
-                    connections.begin(remote(stream, offer.clone(), closing.clone(), tls, gone, room));
+                    unauthenticated.push_back(stranger);
+                    let (tls, room) = (tls.clone(), connections.permits.clone());
+                    connections.spawn(serve_tcp(stream, offer.clone(), closing.clone(), tls, gone, room));
                 }
                 Err(error) => {
-                    strangers.pop_front();
-                    refused(&error).await;
+                    unauthenticated.pop_front();
+                    accept_backoff(&error).await;
                 }
             }
         }
     }
     drop(listener);
-    connections.all_over().await;
+    connections.join_all().await;
 }
 
 /// Pauses, because accept fails at once while descriptors are exhausted, and the loop would spin.
-async fn refused(error: &io::Error) {
+async fn accept_backoff(error: &io::Error) {
     tracing::warn!(%error, "an NBD client could not be accepted");
     tokio::time::sleep(Duration::from_millis(100)).await;
 }
 
 /// Serves one client on the Unix socket.
-async fn local(
+async fn serve_unix(
     mut stream: UnixStream,
     offer: ExportSpec,
     closing: watch::Receiver<bool>,
     _room: OwnedSemaphorePermit,
 ) -> io::Result<()> {
-    let (told, door) = offer.into_parts();
+    let (info, handle) = offer.into_parts();
     let mut buffer = BytesMut::new();
     let first = async {
         let no_zeroes = greet(&mut stream, &mut buffer).await?;
-        negotiate(&mut stream, &mut buffer, &told, Tls::Absent, no_zeroes).await
+        negotiate(&mut stream, &mut buffer, &info, Tls::Absent, no_zeroes).await
     };
-    match patiently(first, NEGOTIATION_TIMEOUT, &closing).await? {
-        Outcome::Transmit { structured } => transmit(stream, buffer, door, structured, closing).await,
+    match with_timeout(first, NEGOTIATION_TIMEOUT, &closing).await? {
+        Outcome::Transmit { structured } => transmit(stream, buffer, handle, structured, closing).await,
         Outcome::Ended | Outcome::StartTls => Ok(()),
     }
 }
 
 /// Serves one TCP client. Until TLS is established, `gone` evicts it.
-async fn remote(
+async fn serve_tcp(
     mut stream: TcpStream,
     offer: ExportSpec,
     closing: watch::Receiver<bool>,
@@ -252,34 +252,34 @@ async fn remote(
     gone: oneshot::Receiver<()>,
     room: Arc<Semaphore>,
 ) -> io::Result<()> {
-    let (told, door) = offer.into_parts();
+    let (info, handle) = offer.into_parts();
     let mut buffer = BytesMut::new();
     let to_tls = async {
         let no_zeroes = greet(&mut stream, &mut buffer).await?;
-        match negotiate(&mut stream, &mut buffer, &told, Tls::Demanded, no_zeroes).await? {
+        match negotiate(&mut stream, &mut buffer, &info, Tls::Demanded, no_zeroes).await? {
             Outcome::StartTls => Ok(Some((tls.accept(stream).await?, no_zeroes))),
             Outcome::Transmit { .. } | Outcome::Ended => Ok(None),
         }
     };
     let secured = tokio::select! {
-        secured = patiently(to_tls, TO_TLS, &closing) => secured?,
+        secured = with_timeout(to_tls, TO_TLS, &closing) => secured?,
         _ = gone => return Err(io::ErrorKind::ConnectionAborted.into()),
     };
     let Some((mut stream, no_zeroes)) = secured else { return Ok(()) };
     let begin = async {
         let room = room.acquire_owned().await.map_err(io::Error::other)?;
-        Ok((room, negotiate(&mut stream, &mut buffer, &told, Tls::Stands, no_zeroes).await?))
+        Ok((room, negotiate(&mut stream, &mut buffer, &info, Tls::Stands, no_zeroes).await?))
     };
-    match patiently(begin, NEGOTIATION_TIMEOUT, &closing).await? {
+    match with_timeout(begin, NEGOTIATION_TIMEOUT, &closing).await? {
         (_room, Outcome::Transmit { structured }) => {
-            transmit(stream, buffer, door, structured, closing).await
+            transmit(stream, buffer, handle, structured, closing).await
         }
         (_, Outcome::Ended | Outcome::StartTls) => Ok(()),
     }
 }
 
 /// Runs `work` until `limit`, or until the export closes.
-async fn patiently<T>(
+async fn with_timeout<T>(
     work: impl Future<Output = io::Result<T>>,
     limit: Duration,
     closing: &watch::Receiver<bool>,

@@ -16,38 +16,39 @@ pub(crate) enum BlockOp {
 }
 
 /// Waits for queue space, then for the reply. Only reads return bytes.
-pub(crate) async fn submit_op(door: &VolumeHandle, what: BlockOp) -> Result<Bytes, BlockError> {
+pub(crate) async fn submit_op(handle: &VolumeHandle, what: BlockOp) -> Result<Bytes, BlockError> {
     match what {
         BlockOp::Read { offset, length } => {
             let (answer, answered) = oneshot::channel();
-            send(door, Request::Read { offset, length, answer }).await?;
+            send(handle, Request::Read { offset, length, answer }).await?;
             let data = answered.await.map_err(|_| BlockError::Closing)??;
             // After a short read, the client would take the following bytes for its data.
             if data.len() == length as usize { Ok(data) } else { Err(BlockError::Io) }
         }
         BlockOp::Write { offset, data, durable } => {
-            simple(door, |answer| Request::Write { offset, data, durable, answer }).await
+            submit_without_data(handle, |answer| Request::Write { offset, data, durable, answer }).await
         }
-        BlockOp::Flush => simple(door, |answer| Request::Flush { answer }).await,
+        BlockOp::Flush => submit_without_data(handle, |answer| Request::Flush { answer }).await,
         BlockOp::Trim { offset, length, durable } => {
-            simple(door, |answer| Request::Trim { offset, length, durable, answer }).await
+            submit_without_data(handle, |answer| Request::Trim { offset, length, durable, answer }).await
         }
         BlockOp::Zero { offset, length, may_trim, durable } => {
-            simple(door, |answer| Request::Zero { offset, length, may_trim, durable, answer }).await
+            submit_without_data(handle, |answer| Request::Zero { offset, length, may_trim, durable, answer })
+                .await
         }
     }
 }
 
-async fn simple(
-    door: &VolumeHandle,
+async fn submit_without_data(
+    handle: &VolumeHandle,
     request: impl FnOnce(oneshot::Sender<Result<(), BlockError>>) -> Request,
 ) -> Result<Bytes, BlockError> {
     let (answer, answered) = oneshot::channel();
-    send(door, request(answer)).await?;
+    send(handle, request(answer)).await?;
     answered.await.map_err(|_| BlockError::Closing)??;
     Ok(Bytes::new())
 }
 
-async fn send(door: &VolumeHandle, request: Request) -> Result<(), BlockError> {
-    door.requests.send(request).await.map_err(|_| BlockError::Closing)
+async fn send(handle: &VolumeHandle, request: Request) -> Result<(), BlockError> {
+    handle.requests.send(request).await.map_err(|_| BlockError::Closing)
 }

@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    negotiate::{broken, fill},
+    negotiate::{fill, protocol_error},
     submit::{BlockOp, submit_op},
     wire::{self, Header, REQUEST_BYTES, chunk, command, error},
 };
@@ -37,10 +37,10 @@ struct Reply {
     /// The header.
     head: [u8; 28],
     /// Bytes of `head` in use.
-    used: usize,
+    head_len: usize,
     data: Bytes,
     /// Released once it is written, which bounds memory if the client does not read.
-    _units: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Serves commands until the client disconnects, the stream breaks, or `closing` becomes true. Requests in
@@ -51,7 +51,7 @@ struct Reply {
 pub async fn transmit<S>(
     stream: S,
     buffer: BytesMut,
-    door: VolumeHandle,
+    handle: VolumeHandle,
     structured: bool,
     closing: watch::Receiver<bool>,
 ) -> io::Result<()>
@@ -65,7 +65,7 @@ where
     tasks.spawn(write_replies(write, outgoing));
     let gone = replies.clone();
     tokio::select! {
-        ended = read_commands(read, buffer, &door, structured, closing, replies, &mut tasks) => ended,
+        ended = read_commands(read, buffer, &handle, structured, closing, replies, &mut tasks) => ended,
         // The writer has ended, so stop reading.
         () = gone.closed() => Ok(()),
     }?;
@@ -89,7 +89,7 @@ pub(super) async fn closed(closing: &mut watch::Receiver<bool>) {
 async fn read_commands<R: AsyncRead + Unpin>(
     mut stream: R,
     mut buffer: BytesMut,
-    door: &VolumeHandle,
+    handle: &VolumeHandle,
     structured: bool,
     mut closing: watch::Receiver<bool>,
     replies: mpsc::UnboundedSender<Reply>,
@@ -105,7 +105,7 @@ async fn read_commands<R: AsyncRead + Unpin>(
         }
         let header = tokio::select! {
             biased;
-            read = header(&mut stream, &mut buffer) => match read? {
+            read = read_header(&mut stream, &mut buffer) => match read? {
                 Some(header) => header,
                 None => return Ok(()),
             },
@@ -117,22 +117,22 @@ async fn read_commands<R: AsyncRead + Unpin>(
         let has_data = header.command == command::WRITE;
         if has_data && header.length > wire::LONGEST {
             // Its data would have to be read to find the next command.
-            return Err(broken("a write longer than what is allowed"));
+            return Err(protocol_error("a write longer than what is allowed"));
         }
         let counted =
             if has_data || header.command == command::READ { header.length.min(wire::LONGEST) } else { 0 };
         let wanted = (counted as usize / UNIT + 1).min(UNITS) as u32;
         let Ok(permit) = units.clone().acquire_many_owned(wanted).await else { return Ok(()) };
         let data = if has_data {
-            data(&mut stream, &mut buffer, header.length as usize).await?
+            read_data(&mut stream, &mut buffer, header.length as usize).await?
         } else {
             Bytes::new()
         };
-        match translate(&header, data, door.size.get(), structured) {
+        match translate(&header, data, handle.size.get(), structured) {
             Ok(what) => {
-                let (door, replies) = (door.clone(), replies.clone());
+                let (handle, replies) = (handle.clone(), replies.clone());
                 tasks.spawn(async move {
-                    let answer = submit_op(&door, what).await.map_err(wire::error_number);
+                    let answer = submit_op(&handle, what).await.map_err(wire::error_number);
                     replies.send(reply(&header, structured, answer, permit)).is_ok()
                 });
             }
@@ -147,7 +147,10 @@ async fn read_commands<R: AsyncRead + Unpin>(
 }
 
 /// The next command; `None` at EOF between commands.
-async fn header<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut BytesMut) -> io::Result<Option<Header>> {
+async fn read_header<R: AsyncRead + Unpin>(
+    stream: &mut R,
+    buffer: &mut BytesMut,
+) -> io::Result<Option<Header>> {
     while buffer.len() < REQUEST_BYTES {
         if stream.read_buf(buffer).await? == 0 {
             return if buffer.is_empty() { Ok(None) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
@@ -155,12 +158,12 @@ async fn header<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut BytesMut) -> 
     }
     let mut bytes = [0; REQUEST_BYTES];
     buffer.copy_to_slice(&mut bytes);
-    Header::read(&bytes).map(Some).ok_or_else(|| broken("malformed NBD command"))
+    Header::read(&bytes).map(Some).ok_or_else(|| protocol_error("malformed NBD command"))
 }
 
 /// Reads a write's data. Short data comes from the read-ahead buffer. Of long data only the start is copied,
 /// and the rest is read in place.
-async fn data<R: AsyncRead + Unpin>(
+async fn read_data<R: AsyncRead + Unpin>(
     stream: &mut R,
     buffer: &mut BytesMut,
     length: usize,
@@ -254,7 +257,7 @@ fn reply(
         answer.unwrap_or_default()
     };
     let used = 28 - put.len();
-    Reply { head, used, data, _units: Some(units) }
+    Reply { head, head_len: used, data, _permit: Some(units) }
 }
 
 /// Writes replies until all senders are dropped. Returns `false` if the client is gone.
@@ -270,7 +273,7 @@ async fn write_replies<W: AsyncWrite + Unpin>(
         }
         let mut slices: Vec<IoSlice<'_>> = replies
             .iter()
-            .flat_map(|reply| [IoSlice::new(&reply.head[..reply.used]), IoSlice::new(&reply.data)])
+            .flat_map(|reply| [IoSlice::new(&reply.head[..reply.head_len]), IoSlice::new(&reply.data)])
             .filter(|slice| !slice.is_empty())
             .collect();
         let mut slices = &mut slices[..];

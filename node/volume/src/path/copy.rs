@@ -99,34 +99,42 @@ pub struct ReplicaStore {
     management: Arc<Management>,
     journal: Mutex<Journal>,
     /// Serialises writes of the activity log. A waiter's region goes into the next one.
-    logging: tokio::sync::Mutex<()>,
+    log_lock: tokio::sync::Mutex<()>,
     /// Serialises writes of dirty map pages.
-    mapping: tokio::sync::Mutex<()>,
+    map_lock: tokio::sync::Mutex<()>,
     flusher: Mutex<Flusher>,
     flushed: Notify,
     /// Writes since the last flush began.
-    since_flush: AtomicU64,
+    writes_since_flush: AtomicU64,
 }
 
 #[derive(Debug)]
 struct Flusher {
-    wanted: u64,
-    done: u64,
+    requested: u64,
+    completed: u64,
     running: bool,
     /// The last write that the current or latest flush covers.
     covers: u64,
     failed: Option<DiskError>,
     /// A slowly decaying maximum of the flush duration.
-    took: Duration,
+    peak_duration: Duration,
     /// A moving average of the writes between two flushes.
-    writes: u64,
+    average_writes: u64,
 }
 
 impl Default for Flusher {
     fn default() -> Self {
         // A disk counts as slow until it has proved quick.
         let took = QUICK * 64;
-        Self { wanted: 0, done: 0, running: false, covers: 0, failed: None, took, writes: SOON * 16 }
+        Self {
+            requested: 0,
+            completed: 0,
+            running: false,
+            covers: 0,
+            failed: None,
+            peak_duration: took,
+            average_writes: SOON * 16,
+        }
     }
 }
 
@@ -163,11 +171,11 @@ impl ReplicaStore {
             data,
             management: Arc::new(management),
             journal: Mutex::new(journal),
-            logging: tokio::sync::Mutex::default(),
-            mapping: tokio::sync::Mutex::default(),
+            log_lock: tokio::sync::Mutex::default(),
+            map_lock: tokio::sync::Mutex::default(),
             flusher: Mutex::default(),
             flushed: Notify::new(),
-            since_flush: AtomicU64::new(0),
+            writes_since_flush: AtomicU64::new(0),
         })
     }
 
@@ -194,7 +202,7 @@ impl ReplicaStore {
         journal.slot(peer).and_then(|slot| journal.legs.get(slot)).map_or(0, |leg| leg.map.count())
     }
 
-    async fn manage<T: Send + 'static>(
+    async fn with_management<T: Send + 'static>(
         &self,
         what: impl FnOnce(&Management) -> Result<T, AreaError> + Send + 'static,
     ) -> Result<T, DiskError> {
@@ -207,7 +215,7 @@ impl ReplicaStore {
     /// # Errors
     /// If the management area fails.
     pub async fn store_epoch(&self, epoch: Epoch) -> Result<(), DiskError> {
-        self.manage(move |it| it.store_epoch(epoch)).await
+        self.with_management(move |it| it.store_epoch(epoch)).await
     }
 
     /// Stores a new generation, for a replica that continues alone.
@@ -222,7 +230,7 @@ impl ReplicaStore {
                 }
             })
         };
-        self.manage(change).await
+        self.with_management(change).await
     }
 
     /// Stores the replica's state, and its history if one is given.
@@ -238,7 +246,7 @@ impl ReplicaStore {
                 }
             })
         };
-        self.manage(change).await
+        self.with_management(change).await
     }
 
     /// Records for the next process that the disk has failed. The cluster no longer relies on this replica.
@@ -246,7 +254,7 @@ impl ReplicaStore {
     /// # Errors
     /// If the management area fails too.
     pub async fn store_failure(&self, why: String) -> Result<(), DiskError> {
-        self.manage(move |it| it.store(|superblock| superblock.fail(&why))).await
+        self.with_management(move |it| it.store(|superblock| superblock.fail(&why))).await
     }
 
     /// The recorded reason of a disk failure, if any.
@@ -263,10 +271,10 @@ impl ReplicaStore {
     pub async fn begin_primary(self: &Arc<Self>, epoch: Epoch) -> Result<(), DiskError> {
         self.flush().await?;
         self.keep_maps(false).await?;
-        let _one_at_a_time = self.logging.lock().await;
+        let _one_at_a_time = self.log_lock.lock().await;
         let table = self.journal().activity.table();
         let logged = table.clone();
-        self.manage(move |it| {
+        self.with_management(move |it| {
             it.log(&table)?;
             it.store(|superblock| superblock.primary = Some(epoch))
         })
@@ -283,12 +291,12 @@ impl ReplicaStore {
     pub async fn end_primary(self: &Arc<Self>) -> Result<(), DiskError> {
         self.flush().await?;
         self.keep_maps(true).await?;
-        let _one_at_a_time = self.logging.lock().await;
+        let _one_at_a_time = self.log_lock.lock().await;
         let (empty, table) = {
             let mut journal = self.journal();
             (journal.settle(), journal.activity.table())
         };
-        self.manage(move |it| {
+        self.with_management(move |it| {
             it.log(&table)?;
             if empty { it.store(|superblock| superblock.primary = None) } else { Ok(()) }
         })
@@ -309,7 +317,7 @@ impl ReplicaStore {
                 leg.map.clear(0, extents);
             }
         }
-        self.manage(move |it| {
+        self.with_management(move |it| {
             it.store(|superblock| {
                 superblock.disk = DiskState::Consistent;
                 superblock.history = history;
@@ -317,13 +325,13 @@ impl ReplicaStore {
         })
         .await?;
         self.keep_maps(true).await?;
-        let _one_at_a_time = self.logging.lock().await;
+        let _one_at_a_time = self.log_lock.lock().await;
         let table = {
             let mut journal = self.journal();
             journal.settle();
             journal.activity.table()
         };
-        self.manage(move |it| {
+        self.with_management(move |it| {
             it.log(&table)?;
             if table.is_empty() { it.store(|superblock| superblock.primary = None) } else { Ok(()) }
         })
@@ -340,14 +348,14 @@ impl ReplicaStore {
             let entry = self.journal().enter(first, end);
             match entry {
                 Entry::In => return Ok(()),
-                Entry::Log => self.log(first, end).await?,
+                Entry::Log => self.write_activity_log(first, end).await?,
                 Entry::Full => return Err(EnterError::Full),
             }
         }
     }
 
-    async fn log(&self, first: u32, end: u32) -> Result<(), DiskError> {
-        let _one_at_a_time = self.logging.lock().await;
+    async fn write_activity_log(&self, first: u32, end: u32) -> Result<(), DiskError> {
+        let _one_at_a_time = self.log_lock.lock().await;
         let table = {
             let mut journal = self.journal();
             match journal.enter(first, end) {
@@ -360,7 +368,7 @@ impl ReplicaStore {
             }
         };
         let logged = table.clone();
-        self.manage(move |it| it.log(&table)).await?;
+        self.with_management(move |it| it.log(&table)).await?;
         self.journal().activity.logged(&logged);
         Ok(())
     }
@@ -373,11 +381,11 @@ impl ReplicaStore {
         // In its own task: even if the caller is cancelled, a write that has begun must finish before the
         // next starts.
         let copy = self.clone();
-        tokio::spawn(async move { copy.keep_maps_here(all).await }).await?
+        tokio::spawn(async move { copy.persist_maps(all).await }).await?
     }
 
-    async fn keep_maps_here(&self, all: bool) -> Result<(), DiskError> {
-        let _one_at_a_time = self.mapping.lock().await;
+    async fn persist_maps(&self, all: bool) -> Result<(), DiskError> {
+        let _one_at_a_time = self.map_lock.lock().await;
         let legs = self.journal().legs.len();
         for slot in 0..legs {
             let (peer, pages) = {
@@ -408,7 +416,7 @@ impl ReplicaStore {
     }
 
     async fn write_pages(&self, peer: ServerName, pages: Vec<(u32, Vec<u64>)>) -> Result<(), DiskError> {
-        self.manage(move |it| {
+        self.with_management(move |it| {
             let pages: Vec<MapPage<'_>> =
                 pages.iter().map(|(page, words)| MapPage { page: *page, words }).collect();
             it.write_map_pages(&peer, &pages)
@@ -428,8 +436,8 @@ impl ReplicaStore {
     /// If the disk fails or is full.
     pub fn change_now(&self, offset: u64, change: &Change) -> Result<(), DiskError> {
         change_area(&*self.data, offset, change)?;
-        let writes = self.since_flush.fetch_add(1, Ordering::Relaxed);
-        if writes < SOON && self.flusher().writes < SOON {
+        let writes = self.writes_since_flush.fetch_add(1, Ordering::Relaxed);
+        if writes < SOON && self.flusher().average_writes < SOON {
             self.data.start_writing(offset, change.length());
         }
         Ok(())
@@ -490,7 +498,7 @@ impl ReplicaStore {
     #[must_use]
     pub fn is_quick(&self) -> bool {
         let flusher = self.flusher();
-        flusher.took < QUICK && !flusher.running
+        flusher.peak_duration < QUICK && !flusher.running
     }
 
     /// Waits for a running flush, if it covers all writes up to `number`.
@@ -513,8 +521,8 @@ impl ReplicaStore {
     async fn flush_on(&self, this_thread: bool) -> Result<(), DiskError> {
         let ticket = {
             let mut flusher = self.flusher();
-            flusher.wanted += 1;
-            flusher.wanted
+            flusher.requested += 1;
+            flusher.requested
         };
         loop {
             let done = self.flushed.notified();
@@ -525,11 +533,11 @@ impl ReplicaStore {
                 if let Some(why) = &flusher.failed {
                     return Err(why.clone());
                 }
-                if flusher.done >= ticket {
+                if flusher.completed >= ticket {
                     return Ok(());
                 }
-                let quick = flusher.took < QUICK;
-                (!std::mem::replace(&mut flusher.running, true)).then_some((flusher.wanted, quick))
+                let quick = flusher.peak_duration < QUICK;
+                (!std::mem::replace(&mut flusher.running, true)).then_some((flusher.requested, quick))
             };
             let Some((covers, quick)) = run else {
                 done.await;
@@ -537,8 +545,8 @@ impl ReplicaStore {
             };
             let through = self.journal().finished();
             self.flusher().covers = through;
-            let writes = self.since_flush.swap(0, Ordering::Relaxed);
-            let mut running = RunningFlush { copy: self, covers: None };
+            let writes = self.writes_since_flush.swap(0, Ordering::Relaxed);
+            let mut running = RunningFlush { store: self, covers: None };
             let flushed = if this_thread && quick {
                 timed_flush(&*self.data)
             } else {
@@ -549,8 +557,8 @@ impl ReplicaStore {
                 Ok(took) => {
                     self.journal().local_flushed(through);
                     let mut flusher = self.flusher();
-                    flusher.took = took.max(flusher.took * 7 / 8);
-                    flusher.writes = (flusher.writes * 3 + writes) / 4;
+                    flusher.peak_duration = took.max(flusher.peak_duration * 7 / 8);
+                    flusher.average_writes = (flusher.average_writes * 3 + writes) / 4;
                     running.covers = Some(covers);
                 }
                 Err(why) => self.flusher().failed = Some(why.into()),
@@ -590,19 +598,19 @@ impl From<DiskError> for EnterError {
 
 /// A running flush. If its caller is cancelled, another waiter takes over.
 struct RunningFlush<'a> {
-    copy: &'a ReplicaStore,
+    store: &'a ReplicaStore,
     covers: Option<u64>,
 }
 
 impl Drop for RunningFlush<'_> {
     fn drop(&mut self) {
-        let mut flusher = self.copy.flusher();
+        let mut flusher = self.store.flusher();
         flusher.running = false;
         if let Some(covers) = self.covers {
-            flusher.done = flusher.done.max(covers);
+            flusher.completed = flusher.completed.max(covers);
         }
         drop(flusher);
-        self.copy.flushed.notify_waiters();
+        self.store.flushed.notify_waiters();
     }
 }
 

@@ -30,7 +30,7 @@ struct UnflushedWrite {
 struct Unflushed {
     recent: VecDeque<UnflushedWrite>,
     /// Overflow of `recent`.
-    old: Option<UnflushedOverflow>,
+    overflow: Option<UnflushedOverflow>,
 }
 
 /// Extents of older writes, and the number of the last of these.
@@ -52,8 +52,9 @@ impl Unflushed {
         if self.recent.len() > ONE_BY_ONE
             && let Some(oldest) = self.recent.pop_front()
         {
-            let old =
-                self.old.get_or_insert_with(|| UnflushedOverflow { map: DirtyMap::new(extents), through: 0 });
+            let old = self
+                .overflow
+                .get_or_insert_with(|| UnflushedOverflow { map: DirtyMap::new(extents), through: 0 });
             old.map.set(oldest.first, oldest.end);
             old.through = oldest.number;
         }
@@ -61,7 +62,7 @@ impl Unflushed {
 
     fn flushed(&mut self, through: u64) {
         // Drop them only when all are flushed: which write last touched an extent is not known.
-        self.old.take_if(|old| old.through <= through);
+        self.overflow.take_if(|old| old.through <= through);
         while self.recent.front().is_some_and(|it| it.number <= through) {
             self.recent.pop_front();
         }
@@ -69,7 +70,7 @@ impl Unflushed {
 
     fn spans(&self) -> Vec<(u64, u64)> {
         let mut spans = Vec::with_capacity(self.recent.len());
-        if let Some(old) = &self.old {
+        if let Some(old) = &self.overflow {
             let mut from = 0;
             while let Some((first, end)) = old.map.next_run(from, u64::MAX) {
                 spans.push((first, end));
@@ -80,8 +81,8 @@ impl Unflushed {
         spans
     }
 
-    fn is_much(&self) -> bool {
-        self.old.as_ref().is_some_and(|old| old.map.count() > UNFLUSHED_LIMIT)
+    fn is_over_limit(&self) -> bool {
+        self.overflow.as_ref().is_some_and(|old| old.map.count() > UNFLUSHED_LIMIT)
     }
 }
 
@@ -92,7 +93,7 @@ pub struct Leg {
     /// The extents that it lacks.
     pub map: DirtyMap,
     /// Writes are being sent to it.
-    sent: bool,
+    receives_writes: bool,
     /// Every write up to this number is durable there, or in its dirty map.
     flushed: u64,
     unflushed: Unflushed,
@@ -106,7 +107,7 @@ pub struct Journal {
     pub activity: Activity,
     pub legs: Vec<Leg>,
     /// The last write's number.
-    number: u64,
+    last_write: u64,
     /// Writes that the local disk has not completed.
     pending: BTreeSet<u64>,
     /// Every write up to this number is durable locally.
@@ -120,13 +121,18 @@ pub struct Journal {
 impl Journal {
     /// For these peers, with their persisted dirty maps.
     pub fn new(geometry: Geometry, peers: Vec<(ServerName, DirtyMap)>) -> Self {
-        let leg =
-            |(server, map)| Leg { server, map, sent: false, flushed: 0, unflushed: Unflushed::default() };
+        let leg = |(server, map)| Leg {
+            server,
+            map,
+            receives_writes: false,
+            flushed: 0,
+            unflushed: Unflushed::default(),
+        };
         Self {
             geometry,
             activity: Activity::new(LOG_SLOTS),
             legs: peers.into_iter().map(leg).collect(),
-            number: 0,
+            last_write: 0,
             pending: BTreeSet::new(),
             flushed: 0,
             local: Unflushed::default(),
@@ -173,34 +179,34 @@ impl Journal {
     /// Registers a write in regions that it has entered, and returns its number. Its extents become dirty for
     /// each peer that it is not sent to.
     pub fn begin(&mut self, extents: (u64, u64), regions: (u32, u32)) -> u64 {
-        self.number += 1;
-        self.activity.write(regions.0, regions.1, self.number);
-        self.pending.insert(self.number);
+        self.last_write += 1;
+        self.activity.write(regions.0, regions.1, self.last_write);
+        self.pending.insert(self.last_write);
         let all = self.geometry.extents();
-        self.local.push(self.number, extents, all);
+        self.local.push(self.last_write, extents, all);
         for leg in &mut self.legs {
-            if leg.sent {
-                leg.unflushed.push(self.number, extents, all);
+            if leg.receives_writes {
+                leg.unflushed.push(self.last_write, extents, all);
             } else {
                 leg.map.set(extents.0, extents.1);
-                leg.flushed = self.number;
+                leg.flushed = self.last_write;
             }
         }
-        self.number
+        self.last_write
     }
 
     /// Registers a write from a diskless primary, which alone lacks it (R27).
     pub fn begin_for(&mut self, slot: usize, extents: (u64, u64), regions: (u32, u32)) -> u64 {
-        self.number += 1;
-        self.activity.write(regions.0, regions.1, self.number);
-        self.pending.insert(self.number);
+        self.last_write += 1;
+        self.activity.write(regions.0, regions.1, self.last_write);
+        self.pending.insert(self.last_write);
         if let Some(leg) = self.legs.get_mut(slot) {
             leg.map.set(extents.0, extents.1);
         }
-        for leg in self.legs.iter_mut().filter(|leg| !leg.sent) {
-            leg.flushed = self.number;
+        for leg in self.legs.iter_mut().filter(|leg| !leg.receives_writes) {
+            leg.flushed = self.last_write;
         }
-        self.number
+        self.last_write
     }
 
     /// The local write has completed or failed.
@@ -210,12 +216,12 @@ impl Journal {
 
     /// The last write's number.
     pub fn number(&self) -> u64 {
-        self.number
+        self.last_write
     }
 
     /// The number up to which all local writes have completed, and which a flush would cover now.
     pub fn finished(&self) -> u64 {
-        self.pending.first().map_or(self.number, |first| first - 1)
+        self.pending.first().map_or(self.last_write, |first| first - 1)
     }
 
     /// Whether all writes up to `number` are durable locally.
@@ -237,8 +243,8 @@ impl Journal {
     /// Starts sending writes to this peer.
     pub fn join(&mut self, slot: usize) {
         if let Some(leg) = self.legs.get_mut(slot) {
-            leg.sent = true;
-            leg.flushed = self.number;
+            leg.receives_writes = true;
+            leg.flushed = self.last_write;
         }
     }
 
@@ -248,9 +254,9 @@ impl Journal {
         let forget = self.planted == Some(super::Planted::R29ForgetUnflushed);
         #[cfg(not(feature = "planted"))]
         let forget = false;
-        let number = self.number;
+        let number = self.last_write;
         if let Some(leg) = self.legs.get_mut(slot) {
-            leg.sent = false;
+            leg.receives_writes = false;
             for (first, end) in std::mem::take(&mut leg.unflushed).spans() {
                 if !forget {
                     leg.map.set(first, end);
@@ -270,7 +276,7 @@ impl Journal {
 
     /// Whether too many extents are unflushed.
     pub fn needs_flush(&self) -> bool {
-        self.local.is_much() || self.legs.iter().any(|leg| leg.unflushed.is_much())
+        self.local.is_over_limit() || self.legs.iter().any(|leg| leg.unflushed.is_over_limit())
     }
 }
 

@@ -100,7 +100,7 @@ pub fn tcp(stream: TcpStream) -> std::io::Result<Duplex> {
     stream.set_nodelay(true)?;
     let (read, write) = stream.into_split();
     let source = TcpSource { read, buffer: BytesMut::with_capacity(READ) };
-    Ok(Duplex { sink: Box::new(TcpSink { write, sizes: Vec::new() }), source: Box::new(source) })
+    Ok(Duplex { sink: Box::new(TcpSink { write, chunks: Vec::new() }), source: Box::new(source) })
 }
 
 /// Opens TCP connections.
@@ -120,7 +120,7 @@ const HEADER_LIMIT: usize = 256 * 1024;
 
 struct TcpSink {
     write: tcp::OwnedWriteHalf,
-    sizes: Vec<Bytes>,
+    chunks: Vec<Bytes>,
 }
 
 struct TcpSource {
@@ -131,18 +131,18 @@ struct TcpSource {
 #[async_trait]
 impl PacketSink for TcpSink {
     async fn send(&mut self, packets: &mut Vec<Packet>) -> Result<(), StreamEnded> {
-        self.sizes.clear();
+        self.chunks.clear();
         for packet in packets.drain(..) {
             let mut sizes = BytesMut::with_capacity(8 + packet.header.len());
             sizes.put_u32_le(u32::try_from(packet.header.len()).unwrap_or(u32::MAX));
             sizes.put_u32_le(u32::try_from(packet.data.len()).unwrap_or(u32::MAX));
             sizes.put_slice(&packet.header);
-            self.sizes.push(sizes.freeze());
+            self.chunks.push(sizes.freeze());
             if !packet.data.is_empty() {
-                self.sizes.push(packet.data);
+                self.chunks.push(packet.data);
             }
         }
-        let mut left = &mut self.sizes[..];
+        let mut left = &mut self.chunks[..];
         while !left.is_empty() {
             let slices: Vec<std::io::IoSlice<'_>> =
                 left.iter().take(64).map(|bytes| std::io::IoSlice::new(bytes)).collect();
@@ -161,7 +161,7 @@ impl PacketSink for TcpSink {
                 left = &mut left[1..];
             }
         }
-        self.sizes.clear();
+        self.chunks.clear();
         Ok(())
     }
 }

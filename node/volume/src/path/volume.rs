@@ -65,7 +65,7 @@ pub struct Volume {
     copy: Arc<ReplicaStore>,
     shared: Arc<Shared>,
     gate: Arc<ReplicaGate>,
-    orders: mpsc::UnboundedSender<EngineCall>,
+    calls: mpsc::UnboundedSender<EngineCall>,
 }
 
 impl Volume {
@@ -88,10 +88,10 @@ impl Volume {
             journal.planted = options.planted;
             journal.activity = tasuki_core::mirror::activity::Activity::new(options.slots);
         }
-        let (tell, events) = mpsc::unbounded_channel();
-        let shared = Arc::new(Shared::new(options, tell));
+        let (events_tx, events) = mpsc::unbounded_channel();
+        let shared = Arc::new(Shared::new(options, events_tx));
         shared.status().disk_failed = copy.failed();
-        let (orders, incoming) = mpsc::unbounded_channel();
+        let (calls, incoming) = mpsc::unbounded_channel();
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(DiskError::from)?;
         let (of_engine, engine_shared) = (copy.clone(), shared.clone());
@@ -100,7 +100,7 @@ impl Volume {
             .spawn(move || run(runtime, of_engine, engine_shared, dialer, incoming))
             .map_err(DiskError::from)?;
         let gate = Arc::new(ReplicaGate::new(copy.clone(), shared.clone()));
-        Ok((Arc::new(Self { copy, shared, gate, orders }), events))
+        Ok((Arc::new(Self { copy, shared, gate, calls }), events))
     }
 
     /// The replica's state according to its management area, or `Failed` if its disk has failed since.
@@ -115,10 +115,10 @@ impl Volume {
 
     fn run_on_engine(&self, what: impl FnOnce(Rc<Engine>) + Send + 'static) {
         // The thread ends only with the handle.
-        let _it_has_ended = self.orders.send(Box::new(what));
+        let _it_has_ended = self.calls.send(Box::new(what));
     }
 
-    async fn ask<T: Send + 'static>(
+    async fn call_engine<T: Send + 'static>(
         &self,
         what: impl FnOnce(Rc<Engine>) -> Local<T> + Send + 'static,
     ) -> Result<T, PathError> {
@@ -152,8 +152,8 @@ impl Volume {
     /// If the management area fails.
     pub async fn store_step(&self, generation: Generation, by: &ServerName) -> Result<(), PathError> {
         let by = by.clone();
-        let stored =
-            self.ask(move |engine| async move { engine.store_step(generation, by).await }.boxed_local());
+        let stored = self
+            .call_engine(move |engine| async move { engine.store_step(generation, by).await }.boxed_local());
         Ok(stored.await??)
     }
 
@@ -176,7 +176,7 @@ impl Volume {
     /// # Errors
     /// If the disk fails.
     pub async fn become_primary(&self, epoch: Epoch) -> Result<(), PathError> {
-        Ok(self.ask(move |engine| async move { engine.begin(epoch).await }.boxed_local()).await??)
+        Ok(self.call_engine(move |engine| async move { engine.begin(epoch).await }.boxed_local()).await??)
     }
 
     /// Connects to a peer, and reconnects until `disconnect`.
@@ -191,10 +191,10 @@ impl Volume {
 
     /// Ends the stream, and stops reconnecting.
     pub fn disconnect(&self, peer: &ServerName) {
-        self.with(peer, |engine, slot| engine.disconnect(slot));
+        self.with_peer(peer, |engine, slot| engine.disconnect(slot));
     }
 
-    fn with(&self, peer: &ServerName, what: impl FnOnce(&Rc<Engine>, usize) + Send + 'static) {
+    fn with_peer(&self, peer: &ServerName, what: impl FnOnce(&Rc<Engine>, usize) + Send + 'static) {
         let peer = peer.clone();
         self.run_on_engine(move |engine| {
             if let Some(slot) = engine.slot(&peer) {
@@ -208,7 +208,7 @@ impl Volume {
     /// on a new stream before this call.
     pub async fn set_peer(&self, peer: &ServerName, mode: PeerMode) -> bool {
         let peer = peer.clone();
-        let set = self.ask(move |engine| {
+        let set = self.call_engine(move |engine| {
             async move {
                 match engine.slot(&peer) {
                     Some(slot) => engine.set_peer(slot, mode).await,
@@ -222,22 +222,22 @@ impl Volume {
 
     /// Starts a resync (R30). Writes go to the target once it has confirmed that it is `Inconsistent`.
     pub fn start_resync(&self, peer: &ServerName, full: bool, save: bool) {
-        self.with(peer, move |engine, slot| engine.start_resync(slot, full, save));
+        self.with_peer(peer, move |engine, slot| engine.start_resync(slot, full, save));
     }
 
     /// Pauses or resumes a resync.
     pub fn pause_resync(&self, peer: &ServerName, rest: bool) {
-        self.with(peer, move |engine, slot| engine.pause_resync(slot, rest));
+        self.with_peer(peer, move |engine, slot| engine.pause_resync(slot, rest));
     }
 
     /// Stops a resync. The extents that it did not copy stay dirty.
     pub fn stop_resync(&self, peer: &ServerName) {
-        self.with(peer, |engine, slot| engine.stop_work(slot));
+        self.with_peer(peer, |engine, slot| engine.stop_work(slot));
     }
 
     /// Compares the replicas while writes continue. With `repair`, the next resync copies the differences.
     pub fn verify(&self, peer: &ServerName, repair: bool) {
-        self.with(peer, move |engine, slot| engine.verify(slot, repair));
+        self.with_peer(peer, move |engine, slot| engine.verify(slot, repair));
     }
 
     /// Stops the running verifications. Each ends with `Verified`.
@@ -270,7 +270,7 @@ impl Volume {
     /// # Errors
     /// If it is not primary here, waits for a peer, is resyncing or verifying, or a disk fails.
     pub async fn resize(&self) -> Result<u64, PathError> {
-        self.ask(|engine| async move { engine.resize().await }.boxed_local()).await?
+        self.call_engine(|engine| async move { engine.resize().await }.boxed_local()).await?
     }
 
     /// Waits for all requests, and flushes both disks. Call it after the exports and devices are gone.
@@ -278,7 +278,7 @@ impl Volume {
     /// # Errors
     /// If a disk failed.
     pub async fn quiet(&self) -> Result<(), PathError> {
-        let quiet = self.ask(|engine| {
+        let quiet = self.call_engine(|engine| {
             async move {
                 engine.quiet().await;
                 engine.flush().await
@@ -294,7 +294,7 @@ impl Volume {
     /// If the peer is not connected.
     pub async fn go_diskless(&self, through: &ServerName) -> Result<(), PathError> {
         let peer = through.clone();
-        let gone = self.ask(move |engine| {
+        let gone = self.call_engine(move |engine| {
             async move {
                 match engine.slot(&peer) {
                     Some(slot) => engine.go_diskless(slot).await.map_err(PathError::Peer),
@@ -317,22 +317,22 @@ impl Volume {
     /// # Errors
     /// If the disk fails.
     pub async fn become_secondary(&self) -> Result<(), PathError> {
-        Ok(self.ask(|engine| async move { engine.end().await }.boxed_local()).await??)
+        Ok(self.call_engine(|engine| async move { engine.end().await }.boxed_local()).await??)
     }
 
     /// Answers a primary's handshake, and serves it until its stream ends. Run it on the stream's runtime.
     pub async fn accept(&self, hello: Hello, duplex: Duplex) -> StreamEnded {
-        let orders = self.orders.clone();
+        let calls = self.calls.clone();
         let overthrow = move || {
             async move {
                 let (answer, wait) = oneshot::channel();
-                let order: EngineCall = Box::new(move |engine| {
+                let call: EngineCall = Box::new(move |engine| {
                     work::work(async move {
                         engine.overthrown().await;
                         let _nobody_waits = answer.send(());
                     });
                 });
-                let _it_has_ended = orders.send(order);
+                let _it_has_ended = calls.send(call);
                 let _it_has_ended = wait.await;
             }
             .boxed()
@@ -341,7 +341,7 @@ impl Volume {
     }
 
     /// Serves a primary's resync stream; see [`Self::accept`].
-    pub(super) async fn accept_beside(
+    pub(super) async fn accept_resync_stream(
         &self,
         primary: &ServerName,
         epoch: Epoch,
@@ -356,7 +356,7 @@ impl Volume {
     /// # Errors
     /// If it has ended.
     pub async fn answers(&self) -> Result<(), PathError> {
-        self.ask(|_| async {}.boxed_local()).await
+        self.call_engine(|_| async {}.boxed_local()).await
     }
 
     /// Stops accepting primaries.
@@ -408,7 +408,7 @@ fn run(
     copy: Arc<ReplicaStore>,
     shared: Arc<Shared>,
     dialer: Arc<dyn Dialer>,
-    mut orders: mpsc::UnboundedReceiver<EngineCall>,
+    mut calls: mpsc::UnboundedReceiver<EngineCall>,
 ) {
     let tasks = LocalSet::new();
     tasks.block_on(&runtime, async move {
@@ -416,12 +416,12 @@ fn run(
         loop {
             tokio::select! {
                 biased;
-                why = work::broken() => {
+                why = work::wait_for_panic() => {
                     shared.tell(VolumeEvent::Ended { why });
                     return;
                 }
-                order = orders.recv() => match order {
-                    Some(order) => work::now(|| order(engine.clone())),
+                order = calls.recv() => match order {
+                    Some(order) => work::run_catching(|| order(engine.clone())),
                     None => return,
                 },
             }

@@ -18,32 +18,32 @@ thread_local! {
 
 #[derive(Default)]
 struct PanicState {
-    why: Option<String>,
-    waits: Option<Waker>,
+    message: Option<String>,
+    waker: Option<Waker>,
 }
 
 /// Spawns a local task, and catches its panic.
 pub(super) fn work(what: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
     spawn_local(async move {
         if let Err(panic) = AssertUnwindSafe(what).catch_unwind().await {
-            tell(panic.as_ref());
+            record_panic(panic.as_ref());
         }
     })
 }
 
 /// Runs a closure now, and catches its panic.
-pub(super) fn now(what: impl FnOnce()) {
+pub(super) fn run_catching(what: impl FnOnce()) {
     if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(what)) {
-        tell(panic.as_ref());
+        record_panic(panic.as_ref());
     }
 }
 
-fn tell(panic: &(dyn Any + Send)) {
+fn record_panic(panic: &(dyn Any + Send)) {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
     let waits = BROKEN.with_borrow_mut(|broken| {
-        broken.why.get_or_insert(text.unwrap_or_else(|| "a panic".to_owned()));
-        broken.waits.take()
+        broken.message.get_or_insert(text.unwrap_or_else(|| "a panic".to_owned()));
+        broken.waker.take()
     });
     if let Some(waker) = waits {
         waker.wake();
@@ -51,12 +51,12 @@ fn tell(panic: &(dyn Any + Send)) {
 }
 
 /// Waits for a panic on this thread, and returns its message.
-pub(super) async fn broken() -> String {
+pub(super) async fn wait_for_panic() -> String {
     poll_fn(|context| {
-        BROKEN.with_borrow_mut(|broken| match broken.why.take() {
+        BROKEN.with_borrow_mut(|broken| match broken.message.take() {
             Some(why) => Poll::Ready(why),
             None => {
-                broken.waits = Some(context.waker().clone());
+                broken.waker = Some(context.waker().clone());
                 Poll::Pending
             }
         })

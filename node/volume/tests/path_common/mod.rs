@@ -71,7 +71,7 @@ pub struct Cable {
     pub besides: AtomicU64,
     /// Allows only one stream to a server.
     pub single: AtomicBool,
-    standing: Arc<AtomicU64>,
+    open_streams: Arc<AtomicU64>,
 }
 
 impl Cable {
@@ -85,7 +85,7 @@ impl Cable {
             cut_beside: watch::channel(0).0,
             besides: AtomicU64::new(0),
             single: AtomicBool::new(false),
-            standing: Arc::default(),
+            open_streams: Arc::default(),
         })
     }
 
@@ -200,16 +200,16 @@ impl Dialer for Wire {
         let Some(reception) = reception.filter(|_| !self.0.down.load(Ordering::SeqCst)) else {
             return Err(StreamEnded("nobody answers".to_owned()));
         };
-        let standing = self.0.standing.clone();
-        if self.0.single.load(Ordering::SeqCst) && standing.load(Ordering::SeqCst) > 0 {
+        let open_streams = self.0.open_streams.clone();
+        if self.0.single.load(Ordering::SeqCst) && open_streams.load(Ordering::SeqCst) > 0 {
             return Err(StreamEnded("it answers one at a time".to_owned()));
         }
-        standing.fetch_add(1, Ordering::SeqCst);
+        open_streams.fetch_add(1, Ordering::SeqCst);
         let (one, other) = stream::memory(64);
         let (one, other) = (self.end(one), self.end(other));
         SERVING.spawn(async move {
             reception.accept(other, None).await;
-            standing.fetch_sub(1, Ordering::SeqCst);
+            open_streams.fetch_sub(1, Ordering::SeqCst);
         });
         Ok(one)
     }
@@ -240,7 +240,7 @@ pub struct Pair {
     pub planted: Option<Planted>,
     /// Slots in the activity log.
     slots: usize,
-    folder: Arc<tempfile::TempDir>,
+    dir: Arc<tempfile::TempDir>,
     /// Takes effect at the next boot.
     pub peer_timeout: Duration,
     /// Each server's protocol versions, from its next boot.
@@ -272,7 +272,7 @@ impl Pair {
             slots,
             peer_timeout: Duration::from_secs(60),
             wires: [WireVersions::OURS; 2],
-            folder: Arc::new(tempfile::tempdir().unwrap()),
+            dir: Arc::new(tempfile::tempdir().unwrap()),
         };
         pair.boot(0);
         pair.boot(1);
@@ -280,7 +280,7 @@ impl Pair {
     }
 
     pub fn saved(&self) -> PathBuf {
-        self.folder.path().to_owned()
+        self.dir.path().to_owned()
     }
 
     /// Starts a server's node.
@@ -303,14 +303,15 @@ impl Pair {
         let reception = Arc::new(StreamAcceptor::default());
         reception.add(VolumeName::from("data"), &volume);
         self.cable.receptions.lock().unwrap().insert(name(number), reception.clone());
-        let said = watch::channel(Vec::new()).0;
-        let hear = said.clone();
+        let event_log = watch::channel(Vec::new()).0;
+        let hear = event_log.clone();
         let listener = SERVING.spawn(async move {
             while let Some(event) = events.recv().await {
-                hear.send_modify(|said| said.push(event));
+                hear.send_modify(|event_log| event_log.push(event));
             }
         });
-        self.hosts[number].up = Some(Up { volume, reception, door: None, said, driver: None, listener });
+        self.hosts[number].up =
+            Some(Up { volume, reception, door: None, said: event_log, driver: None, listener });
     }
 
     pub fn up(&self, number: usize) -> &Up {
@@ -377,11 +378,11 @@ impl Pair {
             changed: self.changed.clone(),
         };
         let seen = up.said.borrow().len();
-        let mut said = up.said.subscribe();
+        let mut events = up.said.subscribe();
         up.volume.connect(&peer, &[], epoch);
         // The peer is connected, or marked outdated, before the first read (R28).
-        let first = said.wait_for(|said| {
-            said[seen..].iter().any(|event| {
+        let first = events.wait_for(|events| {
+            events[seen..].iter().any(|event| {
                 matches!(
                     event,
                     VolumeEvent::PeerMet { .. }
@@ -395,15 +396,15 @@ impl Pair {
             .position(|event| !matches!(event, VolumeEvent::Primary { .. }))
             .unwrap();
         let handled = seen + first + 1;
-        let event = said.borrow()[seen + first].clone();
+        let event = events.borrow()[seen + first].clone();
         driver.on(event).await;
         up.volume.become_primary(epoch).await.unwrap();
-        let task = SERVING.spawn(async move { driver.run(said, handled).await });
-        let door = up.volume.door();
+        let task = SERVING.spawn(async move { driver.run(events, handled).await });
+        let handle = up.volume.door();
         let up = self.hosts[number].up.as_mut().unwrap();
         up.driver = Some(task);
-        up.door = Some(door.clone());
-        door
+        up.door = Some(handle.clone());
+        handle
     }
 
     /// Closes the volume cleanly.
@@ -457,10 +458,10 @@ struct Driver {
 }
 
 impl Driver {
-    async fn run(self, mut said: watch::Receiver<Vec<VolumeEvent>>, mut handled: usize) {
+    async fn run(self, mut events: watch::Receiver<Vec<VolumeEvent>>, mut handled: usize) {
         loop {
-            let event = match said.wait_for(|said| said.len() > handled).await {
-                Ok(said) => said[handled].clone(),
+            let event = match events.wait_for(|events| events.len() > handled).await {
+                Ok(events) => events[handled].clone(),
                 Err(_) => return,
             };
             handled += 1;
@@ -549,39 +550,39 @@ pub async fn until(mut is: impl FnMut() -> bool) {
 
 type Answered = oneshot::Receiver<Result<(), BlockError>>;
 
-async fn begin(door: &VolumeHandle, offset: u64, data: Vec<u8>, durable: bool) -> Answered {
+async fn begin(handle: &VolumeHandle, offset: u64, data: Vec<u8>, durable: bool) -> Answered {
     let (answer, answered) = oneshot::channel();
     let request = Request::Write { offset, data: data.into(), durable, answer };
-    door.requests.send(request).await.unwrap();
+    handle.requests.send(request).await.unwrap();
     answered
 }
 
-pub async fn begin_write(door: &VolumeHandle, offset: u64, data: Vec<u8>) -> Answered {
-    begin(door, offset, data, false).await
+pub async fn begin_write(handle: &VolumeHandle, offset: u64, data: Vec<u8>) -> Answered {
+    begin(handle, offset, data, false).await
 }
 
 /// Begins a FUA write.
-pub async fn begin_durable(door: &VolumeHandle, offset: u64, data: Vec<u8>) -> Answered {
-    begin(door, offset, data, true).await
+pub async fn begin_durable(handle: &VolumeHandle, offset: u64, data: Vec<u8>) -> Answered {
+    begin(handle, offset, data, true).await
 }
 
-pub async fn write(door: &VolumeHandle, offset: u64, data: Vec<u8>) -> Result<(), BlockError> {
-    begin_write(door, offset, data).await.await.unwrap_or(Err(BlockError::Closing))
+pub async fn write(handle: &VolumeHandle, offset: u64, data: Vec<u8>) -> Result<(), BlockError> {
+    begin_write(handle, offset, data).await.await.unwrap_or(Err(BlockError::Closing))
 }
 
-pub async fn begin_flush(door: &VolumeHandle) -> Answered {
+pub async fn begin_flush(handle: &VolumeHandle) -> Answered {
     let (answer, answered) = oneshot::channel();
-    door.requests.send(Request::Flush { answer }).await.unwrap();
+    handle.requests.send(Request::Flush { answer }).await.unwrap();
     answered
 }
 
-pub async fn flush(door: &VolumeHandle) -> Result<(), BlockError> {
-    begin_flush(door).await.await.unwrap_or(Err(BlockError::Closing))
+pub async fn flush(handle: &VolumeHandle) -> Result<(), BlockError> {
+    begin_flush(handle).await.await.unwrap_or(Err(BlockError::Closing))
 }
 
-pub async fn read(door: &VolumeHandle, offset: u64, length: u32) -> Result<Bytes, BlockError> {
+pub async fn read(handle: &VolumeHandle, offset: u64, length: u32) -> Result<Bytes, BlockError> {
     let (answer, answered) = oneshot::channel();
-    door.requests.send(Request::Read { offset, length, answer }).await.unwrap();
+    handle.requests.send(Request::Read { offset, length, answer }).await.unwrap();
     answered.await.unwrap_or(Err(BlockError::Closing))
 }
 

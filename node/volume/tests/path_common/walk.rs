@@ -48,7 +48,7 @@ struct Walk {
     /// The blocks that are written.
     blocks: Vec<u64>,
     primary: usize,
-    door: Option<VolumeHandle>,
+    handle: Option<VolumeHandle>,
     known: BTreeMap<usize, Known>,
     /// The peer lost power, perhaps unnoticed. If the primary fails too, only flushed writes are guaranteed.
     doubt: bool,
@@ -59,41 +59,55 @@ struct Walk {
 
 impl Walk {
     async fn new(mut pair: Pair, blocks: &[u64]) -> Self {
-        let door = pair.promote(0).await;
+        let handle = pair.promote(0).await;
         let known = (0..blocks.len()).map(|at| (at, Known::default())).collect();
         let blocks = blocks.to_vec();
-        Self { pair, blocks, primary: 0, door: Some(door), known, doubt: false, begun: Vec::new(), next: 0 }
+        Self {
+            pair,
+            blocks,
+            primary: 0,
+            handle: Some(handle),
+            known,
+            doubt: false,
+            begun: Vec::new(),
+            next: 0,
+        }
     }
 
-    fn door(&self) -> &VolumeHandle {
-        self.door.as_ref().unwrap()
+    fn handle(&self) -> &VolumeHandle {
+        self.handle.as_ref().unwrap()
     }
 
     fn doing(&self, what: &str) {
-        let said = |number: usize| {
+        let last_events = |number: usize| {
             let up = self.pair.hosts[number].up.as_ref();
             up.map(|up| up.said.borrow().iter().rev().take(4).cloned().collect::<Vec<_>>())
         };
         let facts = self.pair.facts.lock().unwrap();
-        let text = format!("{what} with {} primary; {facts:?}; {:?}; {:?}", self.primary, said(0), said(1));
+        let text = format!(
+            "{what} with {} primary; {facts:?}; {:?}; {:?}",
+            self.primary,
+            last_events(0),
+            last_events(1)
+        );
         *path_common::DOING.lock().unwrap() = text;
     }
 
     /// Starts a task that records the volumes' state after 30 s, for the timeout message.
-    fn look_later(&self) {
+    fn record_state_later(&self) {
         let volumes: Vec<_> = self
             .pair
             .hosts
             .iter()
             .filter_map(|host| host.up.as_ref().map(|up| Arc::downgrade(&up.volume)))
             .collect();
-        let said = self.pair.up(self.primary).said.clone();
+        let events = self.pair.up(self.primary).said.clone();
         tokio::spawn(async move {
             tokio::time::sleep(Duration::from_secs(30)).await;
             let views: Vec<_> =
                 volumes.iter().filter_map(|volume| volume.upgrade()).map(|volume| volume.view()).collect();
-            let said: Vec<_> = said.borrow().iter().rev().take(3).cloned().collect();
-            path_common::doing(&format!("{views:?} {said:?}"));
+            let events: Vec<_> = events.borrow().iter().rev().take(3).cloned().collect();
+            path_common::doing(&format!("{views:?} {events:?}"));
         });
     }
 
@@ -107,26 +121,26 @@ impl Walk {
         match step {
             Step::Write(at) => {
                 let value = self.fresh();
-                self.look_later();
-                write(self.door(), self.blocks[at] * EXTENT, block(value)).await.unwrap();
+                self.record_state_later();
+                write(self.handle(), self.blocks[at] * EXTENT, block(value)).await.unwrap();
                 self.known.get_mut(&at).unwrap().since.push((value, true));
             }
             Step::Begin(at) => {
                 let value = self.fresh();
-                let begun = begin_write(self.door(), self.blocks[at] * EXTENT, block(value)).await;
+                let begun = begin_write(self.handle(), self.blocks[at] * EXTENT, block(value)).await;
                 self.begun.push(begun);
                 self.known.get_mut(&at).unwrap().since.push((value, false));
             }
             Step::Durable(at) => {
                 let value = self.fresh();
-                self.look_later();
-                let written = begin_durable(self.door(), self.blocks[at] * EXTENT, block(value)).await;
+                self.record_state_later();
+                let written = begin_durable(self.handle(), self.blocks[at] * EXTENT, block(value)).await;
                 written.await.unwrap().unwrap();
                 // Earlier writes to this block have completed, since overlapping writes are serialised.
                 *self.known.get_mut(&at).unwrap() = Known { flushed: value, since: Vec::new() };
             }
             Step::Flush => {
-                flush(self.door()).await.unwrap();
+                flush(self.handle()).await.unwrap();
                 for known in self.known.values_mut() {
                     if let Some(last) = known.since.iter().rposition(|(_, answered)| *answered) {
                         known.flushed = known.since[last].0;
@@ -144,7 +158,7 @@ impl Walk {
             Step::Cut => self.pair.cable.cut(),
             Step::Mend => self.pair.cable.mend(),
             Step::KillPrimary => {
-                self.door = None;
+                self.handle = None;
                 self.pair.kill(self.primary).await;
                 let other = 1 - self.primary;
                 let good = self.pair.facts.lock().unwrap().good.contains(&other);
@@ -173,7 +187,7 @@ impl Walk {
                 self.boot(peer);
             }
             Step::AllPower(seed) => {
-                self.door = None;
+                self.handle = None;
                 self.pair.still(self.primary).await;
                 self.pair.cable.cut();
                 for number in [0, 1] {
@@ -195,7 +209,7 @@ impl Walk {
             Step::Move => {
                 let other = 1 - self.primary;
                 // An up-to-date peer is required: closing waits until it replies or is marked outdated.
-                self.door = None;
+                self.handle = None;
                 self.pair.demote(self.primary).await;
                 let good = self.pair.facts.lock().unwrap().good.contains(&other);
                 let to = if good { other } else { self.primary };
@@ -217,10 +231,10 @@ impl Walk {
     /// Opens the volume, reads every block, and records the contents, which must not change without a write.
     async fn open(&mut self, number: usize, power: bool) {
         let power = std::mem::take(&mut self.doubt) || power;
-        self.door = Some(self.pair.promote(number).await);
+        self.handle = Some(self.pair.promote(number).await);
         self.primary = number;
-        for (at, place) in self.blocks.clone().into_iter().enumerate() {
-            let bytes = read(self.door(), place * EXTENT, EXTENT as u32).await.unwrap();
+        for (at, extent) in self.blocks.clone().into_iter().enumerate() {
+            let bytes = read(self.handle(), extent * EXTENT, EXTENT as u32).await.unwrap();
             let seen = bytes[0];
             // A power loss may tear a block; a client that never flushed may see that.
             let torn = bytes.iter().any(|byte| *byte != seen);
@@ -236,16 +250,16 @@ impl Walk {
                 assert!(power && bytes.iter().all(|byte| allowed.contains(byte)), "torn block {at}");
                 // Rewrite it, as a client does with a corrupt block.
                 let value = self.fresh();
-                write(self.door(), self.blocks[at] * EXTENT, block(value)).await.unwrap();
+                write(self.handle(), self.blocks[at] * EXTENT, block(value)).await.unwrap();
                 self.known.insert(at, Known { flushed: value, since: Vec::new() });
-                flush(self.door()).await.unwrap();
+                flush(self.handle()).await.unwrap();
                 continue;
             }
             assert!(allowed.contains(&seen), "block {at} holds {seen}, allowed are {allowed:?}, {known:?}");
             *known = Known { flushed: seen, since: Vec::new() };
         }
         // Flush, so that the contents just read are durable for the rest of the walk.
-        flush(self.door()).await.unwrap();
+        flush(self.handle()).await.unwrap();
     }
 }
 
@@ -282,7 +296,7 @@ pub fn walk(pair: impl FnOnce() -> Pair, blocks: &[u64], steps: &[Step]) {
             }
         }
         let differs = walk.pair.hosts[0].data.differs(&walk.pair.hosts[1].data);
-        walk.door = None;
+        walk.handle = None;
         walk.pair.kill(0).await;
         walk.pair.kill(1).await;
         assert!(differs.is_none(), "the copies differ at {differs:?}");

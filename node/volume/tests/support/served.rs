@@ -26,30 +26,30 @@ use tokio::sync::mpsc::{self, Receiver};
 
 /// The variable that names the child's directory; set for the child only.
 pub const FOLDER: &str = "TASUKI_TEST_KILLED";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The test's directory, with a file system image in it. `None`, with a notice, if devices are unavailable.
 pub fn folder() -> Option<TempDir> {
-    let ways = probe();
-    let way = ways.iter().find(|way| way.backend == DeviceBackend::Loop)?;
-    if let Some(why) = &way.missing {
+    let backends = probe();
+    let candidate = backends.iter().find(|candidate| candidate.backend == DeviceBackend::Loop)?;
+    if let Some(why) = &candidate.missing {
         println!("skipped, because {why}");
         return None;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     File::create_new(&data).unwrap().set_len(64 << 20).unwrap();
     let made = Command::new("mkfs.ext4").args(["-q", "-b", "4096"]).arg(&data).status();
     if !made.is_ok_and(|made| made.success()) {
         println!("skipped, because mkfs.ext4 is not here");
         return None;
     }
-    Some(folder)
+    Some(dir)
 }
 
 /// Removes the device that the killed process left, as the next node would.
-pub fn clean(folder: &TempDir) {
-    let _removed = clean_up_left(&folder.path().join("run"), |_| true);
+pub fn clean(dir: &TempDir) {
+    let _removed = clean_up_left(&dir.path().join("run"), |_| true);
 }
 
 /// The test's directory, if this process is the child.
@@ -67,7 +67,7 @@ impl Drop for Running {
 }
 
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < end, "waited in vain for {what}");
         sleep(Duration::from_millis(20));
@@ -76,21 +76,21 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// In the child: serves the directory's file as a device, and returns the device node. Unless `answering` is
 /// set, only reads complete.
-pub fn attach(folder: &Path, answering: &Arc<AtomicBool>) -> PathBuf {
-    let data = File::options().read(true).write(true).open(folder.join("data")).unwrap();
+pub fn attach(dir: &Path, answering: &Arc<AtomicBool>) -> PathBuf {
+    let data = File::options().read(true).write(true).open(dir.join("data")).unwrap();
     let (requests, asked) = mpsc::channel(128);
-    let door = VolumeHandle { size: Size::of(data.metadata().unwrap().len()), block: 4096, requests };
-    let order = DeviceSpec {
+    let handle = VolumeHandle { size: Size::of(data.metadata().unwrap().len()), block: 4096, requests };
+    let spec = DeviceSpec {
         name: "killed".to_owned(),
         backend: Some(DeviceBackend::Loop),
-        door,
+        door: handle,
         link: None,
-        folder: folder.join("dev"),
-        run: folder.join("run"),
+        folder: dir.join("dev"),
+        run: dir.join("run"),
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    runtime.spawn(answer(data, asked, answering.clone(), folder.join("silent")));
-    let device = runtime.block_on(Device::attach(order)).unwrap();
+    runtime.spawn(answer(data, asked, answering.clone(), dir.join("silent")));
+    let device = runtime.block_on(Device::attach(spec)).unwrap();
     let node = device.node().to_owned();
     // Both run until the process is killed.
     std::mem::forget((device, runtime));

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use tasuki_app::{App, AppError, Caller, Role};
 use tasuki_core::ids::GroupName;
 
-use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, sentences, shell};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
 use crate::{page::PageContext, requests::quoted};
 
 /// Resets the fail counts of a group or a resource instance.
@@ -13,8 +13,8 @@ pub struct ResetAction {
 }
 
 impl ResetAction {
-    pub(super) fn of(given: &ActionFields<'_>) -> Result<Self, AppError> {
-        Ok(Self { group: given.must("group")?.into() })
+    pub(super) fn parse(given: &ActionFields<'_>) -> Result<Self, AppError> {
+        Ok(Self { group: given.required("group")?.into() })
     }
 }
 
@@ -25,7 +25,7 @@ impl WebAction for ResetAction {
     }
 
     fn command(&self) -> String {
-        format!("group reset {}", shell(self.group.as_str()))
+        format!("group reset {}", shell_quote(self.group.as_str()))
     }
 
     fn title(&self) -> String {
@@ -50,8 +50,8 @@ impl WebAction for ResetAction {
             "{group} gets all its configured restarts and failovers again. If recovery was abandoned, it is retried in place at once."
         ));
         Ok(ActionPreview {
-            told: happens.join("\n"),
-            content: sentences(&happens, &[]),
+            fingerprint: happens.join("\n"),
+            content: render_effects(&happens, &[]),
             ..ActionPreview::default()
         })
     }

@@ -11,12 +11,12 @@ use tasuki_core::{
 };
 use tasuki_render::mirror::bytes;
 
-use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, sentences, shell};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
 use crate::{page::PageContext, requests::quoted};
 
 pub struct MirrorAction {
     volume: VolumeName,
-    does: MirrorOperation,
+    operation: MirrorOperation,
 }
 
 enum MirrorOperation {
@@ -29,32 +29,36 @@ enum MirrorOperation {
 type EffectsAndRisks = (Vec<String>, Vec<String>);
 
 impl MirrorAction {
-    pub(super) fn of(does: &str, given: &ActionFields<'_>) -> Result<Option<Self>, AppError> {
+    pub(super) fn parse(does: &str, given: &ActionFields<'_>) -> Result<Option<Self>, AppError> {
         let server = given.field("server").map(ServerName::new);
-        let says = |name: &str| given.field(name).is_some();
+        let has_flag = |name: &str| given.field(name).is_some();
         let does = match does {
             "rebuild" => {
-                let discard = says("discard");
+                let discard = has_flag("discard");
                 if discard {
-                    given.must("server")?;
+                    given.required("server")?;
                 }
-                MirrorOperation::Order(MirrorRequest::Rebuild { server, full: says("full"), discard })
+                MirrorOperation::Order(MirrorRequest::Rebuild { server, full: has_flag("full"), discard })
             }
-            "verify" => MirrorOperation::Order(MirrorRequest::Verify { server, repair: says("repair") }),
+            "verify" => MirrorOperation::Order(MirrorRequest::Verify { server, repair: has_flag("repair") }),
             "stop" => MirrorOperation::Order(MirrorRequest::Stop),
             "pause" => MirrorOperation::Order(MirrorRequest::Pause),
             "resume" => MirrorOperation::Order(MirrorRequest::Resume),
             "resize" => MirrorOperation::Order(MirrorRequest::Resize),
-            "force" => MirrorOperation::Force(given.must("server")?.into()),
+            "force" => MirrorOperation::Force(given.required("server")?.into()),
             _ => return Ok(None),
         };
-        Ok(Some(Self { volume: given.must("disk")?.into(), does }))
+        Ok(Some(Self { volume: given.required("disk")?.into(), operation: does }))
     }
 
-    fn told(&self, disk: &VolumeStatus, open: Option<&ServerName>) -> Result<EffectsAndRisks, AppError> {
-        let order = match &self.does {
-            MirrorOperation::Force(server) => return Ok(forced(disk, server)),
-            MirrorOperation::Order(order) => order,
+    fn effects_and_risks(
+        &self,
+        disk: &VolumeStatus,
+        open: Option<&ServerName>,
+    ) -> Result<EffectsAndRisks, AppError> {
+        let request = match &self.operation {
+            MirrorOperation::Force(server) => return Ok(force_effects(disk, server)),
+            MirrorOperation::Order(request) => request,
         };
         let open = open.ok_or_else(|| not_open(&self.volume, &disk.group))?;
         let (name, group) = (&disk.name, &disk.group);
@@ -62,16 +66,17 @@ impl MirrorAction {
         let chosen = |only: &Option<ServerName>| {
             others().filter(|copy| only.as_ref().is_none_or(|only| copy.server == *only)).collect::<Vec<_>>()
         };
-        Ok(match order {
+        Ok(match request {
             MirrorRequest::Rebuild { server, full, discard } => {
                 let mut copies = chosen(server);
                 copies.retain(|copy| *full || *discard || !disk.good.contains(&copy.server));
                 if copies.is_empty() {
                     return Err(already_in_sync(&self.volume));
                 }
-                let happens = copies.iter().flat_map(|copy| copied(disk, copy, open, *full, *discard));
+                let happens =
+                    copies.iter().flat_map(|copy| resync_effects(disk, copy, open, *full, *discard));
                 let happens = happens.chain([format!("{group} keeps running, with slower I/O.")]);
-                (happens.collect(), copies.iter().map(|copy| without(disk, copy, open)).collect())
+                (happens.collect(), copies.iter().map(|copy| resync_risk(disk, copy, open)).collect())
             }
             MirrorRequest::Verify { server, repair } => {
                 let mut copies = chosen(server);
@@ -92,10 +97,12 @@ impl MirrorAction {
                 }
                 (happens, less_safe)
             }
-            MirrorRequest::Stop => {
-                under_way(disk, open, "stops; the remaining blocks stay marked and can be copied later")
-            }
-            MirrorRequest::Pause => under_way(disk, open, "pauses until it is resumed"),
+            MirrorRequest::Stop => interruption_effects(
+                disk,
+                open,
+                "stops; the remaining blocks stay marked and can be copied later",
+            ),
+            MirrorRequest::Pause => interruption_effects(disk, open, "pauses until it is resumed"),
             MirrorRequest::Resume => {
                 (vec!["The paused operation continues where it stopped.".to_owned()], Vec::new())
             }
@@ -114,7 +121,7 @@ impl MirrorAction {
 }
 
 /// Describes the resync of one replica.
-fn copied(
+fn resync_effects(
     disk: &VolumeStatus,
     copy: &CopyStatus,
     open: &ServerName,
@@ -143,7 +150,7 @@ fn copied(
 }
 
 /// The risk while a replica is being resynced.
-fn without(disk: &VolumeStatus, copy: &CopyStatus, open: &ServerName) -> String {
+fn resync_risk(disk: &VolumeStatus, copy: &CopyStatus, open: &ServerName) -> String {
     let (server, group) = (&copy.server, &disk.group);
     let now =
         if disk.good.contains(server) { "is in sync now, but will be out of sync" } else { "is out of sync" };
@@ -152,7 +159,7 @@ fn without(disk: &VolumeStatus, copy: &CopyStatus, open: &ServerName) -> String 
     )
 }
 
-fn under_way(disk: &VolumeStatus, open: &ServerName, becomes: &str) -> EffectsAndRisks {
+fn interruption_effects(disk: &VolumeStatus, open: &ServerName, becomes: &str) -> EffectsAndRisks {
     let busy = |copy: &&CopyStatus| {
         copy.server != *open
             && (copy.progress.is_some() || matches!(copy.link, LinkState::SyncTarget | LinkState::Paused))
@@ -176,7 +183,7 @@ fn under_way(disk: &VolumeStatus, open: &ServerName, becomes: &str) -> EffectsAn
 }
 
 /// The effects and risks of forcing a replica, the last resort.
-fn forced(disk: &VolumeStatus, server: &ServerName) -> EffectsAndRisks {
+fn force_effects(disk: &VolumeStatus, server: &ServerName) -> EffectsAndRisks {
     let good: Vec<&str> = disk.good.iter().filter(|good| *good != server).map(ServerName::as_str).collect();
     let happens = vec![
         format!(
@@ -202,8 +209,8 @@ pub fn open_on(seen: &PageContext<'_>, disk: &VolumeStatus) -> Option<ServerName
 #[async_trait]
 impl WebAction for MirrorAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
-        let yes = |name: &'static str, says: bool| says.then(|| (name, "yes".to_owned()));
-        let (does, server, more) = match &self.does {
+        let yes = |name: &'static str, is_set: bool| is_set.then(|| (name, "yes".to_owned()));
+        let (does, server, more) = match &self.operation {
             MirrorOperation::Force(server) => ("force", Some(server), [None, None]),
             MirrorOperation::Order(MirrorRequest::Rebuild { server, full, discard }) => {
                 ("rebuild", server.as_ref(), [yes("full", *full), yes("discard", *discard)])
@@ -224,16 +231,18 @@ impl WebAction for MirrorAction {
     }
 
     fn command(&self) -> String {
-        let name = shell(self.volume.as_str());
+        let name = shell_quote(self.volume.as_str());
         let on = |server: &Option<ServerName>, option: &str| {
-            server.as_ref().map_or_else(String::new, |server| format!(" {option} {}", shell(server.as_str())))
+            server
+                .as_ref()
+                .map_or_else(String::new, |server| format!(" {option} {}", shell_quote(server.as_str())))
         };
-        match &self.does {
+        match &self.operation {
             MirrorOperation::Force(server) => {
                 format!(
                     "mirror force {name} --server {} --confirm {}",
-                    shell(server.as_str()),
-                    shell(CONFIRM)
+                    shell_quote(server.as_str()),
+                    shell_quote(CONFIRM)
                 )
             }
             MirrorOperation::Order(MirrorRequest::Rebuild { server, discard: true, .. }) => {
@@ -261,7 +270,7 @@ impl WebAction for MirrorAction {
 
     fn title(&self) -> String {
         let name = &self.volume;
-        match &self.does {
+        match &self.operation {
             MirrorOperation::Force(server) => format!("Force the replica of {name} on {server}"),
             MirrorOperation::Order(MirrorRequest::Rebuild {
                 server: Some(server), discard: true, ..
@@ -302,28 +311,33 @@ impl WebAction for MirrorAction {
     }
 
     async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
-        let loses = matches!(self.does, MirrorOperation::Force(_));
+        let loses = matches!(self.operation, MirrorOperation::Force(_));
         seen.by.must_be(if loses { Role::Admin } else { Role::Operator })?;
         let disks = seen.app.mirror_status(seen.by, Some(&self.volume)).await?;
         let Some(disk) = disks.first() else { return Ok(ActionPreview::default()) };
         let open = open_on(seen, disk);
-        let (happens, less_safe) = self.told(disk, open.as_ref())?;
+        let (happens, less_safe) = self.effects_and_risks(disk, open.as_ref())?;
         // Omits the amount to copy, which changes constantly.
         let copies = disk
             .copies
             .iter()
             .map(|copy| (&copy.server, copy.here.as_ref().map(|here| here.disk), copy.link));
-        let told = format!("{open:?} {:?} {:?}", disk.good, copies.collect::<Vec<_>>());
-        Ok(ActionPreview { content: sentences(&happens, &less_safe), told, force: false, loses })
+        let fingerprint = format!("{open:?} {:?} {:?}", disk.good, copies.collect::<Vec<_>>());
+        Ok(ActionPreview {
+            content: render_effects(&happens, &less_safe),
+            fingerprint,
+            force: false,
+            may_lose_data: loses,
+        })
     }
 
-    async fn perform(&self, app: &App, by: &Caller, said: ConfirmOptions) -> Result<(), AppError> {
-        match &self.does {
-            MirrorOperation::Order(order) => {
-                app.mirror_order(by, &self.volume, order.clone(), false).await.map(drop)
+    async fn perform(&self, app: &App, by: &Caller, options: ConfirmOptions) -> Result<(), AppError> {
+        match &self.operation {
+            MirrorOperation::Order(request) => {
+                app.mirror_order(by, &self.volume, request.clone(), false).await.map(drop)
             }
             MirrorOperation::Force(server) => {
-                app.mirror_force(by, &self.volume, server, &said.confirm).await.map(drop)
+                app.mirror_force(by, &self.volume, server, &options.confirm).await.map(drop)
             }
         }
     }
@@ -383,12 +397,12 @@ mod tests {
         }
     }
 
-    fn told(deed: &str, disk: &VolumeStatus, open: bool) -> Result<(String, String), AppError> {
-        let fields = fields(&format!("disk=data&{deed}"));
+    fn describe(action: &str, disk: &VolumeStatus, open: bool) -> Result<(String, String), AppError> {
+        let fields = fields(&format!("disk=data&{action}"));
         let does = fields["do"].clone();
-        let deed = MirrorAction::of(&does, &ActionFields(&fields)).unwrap().unwrap();
+        let action = MirrorAction::parse(&does, &ActionFields(&fields)).unwrap().unwrap();
         let kiki = "kiki".into();
-        let (happens, less_safe) = deed.told(disk, open.then_some(&kiki))?;
+        let (happens, less_safe) = action.effects_and_risks(disk, open.then_some(&kiki))?;
         Ok((happens.join(" "), less_safe.join(" ")))
     }
 
@@ -397,23 +411,27 @@ mod tests {
         let mut old = copy("lala", DiskState::Outdated, LinkState::Disconnected);
         old.dirty = Some(52 << 10);
         let old = disk(&["kiki"], old);
-        let (happens, less_safe) = told("do=rebuild", &old, true).unwrap();
+        let (happens, less_safe) = describe("do=rebuild", &old, true).unwrap();
         assert!(
             happens.starts_with("The blocks that lala lacks (52.0 KiB) are copied from kiki."),
             "{happens}"
         );
         assert!(less_safe.contains("is out of sync until the resync ends"), "{less_safe}");
-        let (happens, _) = told("do=rebuild&server=lala&discard=yes", &old, true).unwrap();
+        let (happens, _) = describe("do=rebuild&server=lala&discard=yes", &old, true).unwrap();
         assert!(happens.contains("first saves its replica"), "{happens}");
-        assert_eq!(told("do=rebuild", &old, false).unwrap_err().code(), "TSK-1818");
+        assert_eq!(describe("do=rebuild", &old, false).unwrap_err().code(), "TSK-1818");
 
         let equal = disk(&["kiki", "lala"], copy("lala", DiskState::UpToDate, LinkState::Connected));
-        assert_eq!(told("do=rebuild", &equal, true).unwrap_err().code(), "TSK-1817");
-        let (happens, less_safe) = told("do=rebuild&full=yes", &equal, true).unwrap();
+        assert_eq!(describe("do=rebuild", &equal, true).unwrap_err().code(), "TSK-1817");
+        let (happens, less_safe) = describe("do=rebuild&full=yes", &equal, true).unwrap();
         assert!(happens.starts_with("The whole volume (1.0 GiB) is copied from kiki to lala."), "{happens}");
         assert!(less_safe.contains("is in sync now, but will be out of sync until"), "{less_safe}");
-        assert_eq!(told("do=verify", &equal, true).unwrap().1, "", "only reading makes nothing less safe");
-        assert_ne!(told("do=verify&repair=yes", &equal, true).unwrap().1, "");
+        assert_eq!(
+            describe("do=verify", &equal, true).unwrap().1,
+            "",
+            "only reading makes nothing less safe"
+        );
+        assert_ne!(describe("do=verify&repair=yes", &equal, true).unwrap().1, "");
     }
 
     #[test]
@@ -421,12 +439,12 @@ mod tests {
         let mut copied = copy("lala", DiskState::Inconsistent, LinkState::SyncTarget);
         copied.progress = Some(ProgressView::default());
         let copied = disk(&["kiki"], copied);
-        let (happens, less_safe) = told("do=stop", &copied, true).unwrap();
+        let (happens, less_safe) = describe("do=stop", &copied, true).unwrap();
         assert!(happens.starts_with("The resync to lala stops"), "{happens}");
         assert!(less_safe.contains("stays out of date"), "{less_safe}");
         let still = disk(&["kiki", "lala"], copy("lala", DiskState::UpToDate, LinkState::Connected));
-        assert_eq!(told("do=pause", &still, true).unwrap().0, "No resync or verification is running.");
-        let (happens, less_safe) = told("do=force&server=lala", &copied, false).unwrap();
+        assert_eq!(describe("do=pause", &still, true).unwrap().0, "No resync or verification is running.");
+        let (happens, less_safe) = describe("do=force&server=lala", &copied, false).unwrap();
         assert!(happens.contains("No longer up to date: kiki."), "{happens}");
         assert!(less_safe.contains("is lost"), "{less_safe}");
     }

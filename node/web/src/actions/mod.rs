@@ -54,22 +54,22 @@ trait WebAction: Send + Sync {
 struct ActionPreview {
     content: Markup,
     /// Equal for dry runs with the same effect; the form carries its digest.
-    told: String,
+    fingerprint: String,
     /// The action also stops dependents, so it needs `--force`.
     force: bool,
     /// The action may lose data, so the operator must type a confirmation.
-    loses: bool,
+    may_lose_data: bool,
 }
 
 /// The options submitted with the confirmation.
 struct ConfirmOptions {
     force: bool,
-    because: String,
+    reason: String,
     confirm: String,
 }
 
 /// Renders the effects and risks of an action.
-fn sentences(happens: &[String], less_safe: &[String]) -> Markup {
+fn render_effects(happens: &[String], less_safe: &[String]) -> Markup {
     html! {
         ul.happens { @for sentence in happens { li { (sentence) } } }
         @if !less_safe.is_empty() {
@@ -87,7 +87,7 @@ impl<'a> ActionFields<'a> {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    fn must(&self, name: &str) -> Result<&'a str, AppError> {
+    fn required(&self, name: &str) -> Result<&'a str, AppError> {
         self.field(name).ok_or_else(|| AppError::Invalid(format!("the request lacks the parameter {name}")))
     }
 }
@@ -98,25 +98,29 @@ impl<'a> ActionFields<'a> {
 /// If the action is unknown, or a field is missing or invalid.
 fn parse_action(fields: &Fields) -> Result<Box<dyn WebAction>, AppError> {
     let given = ActionFields(fields);
-    let word = given.must("do")?;
-    let deed: Option<Box<dyn WebAction>> = match word.split_once('-') {
-        Some(("mirror", does)) => mirror::MirrorAction::of(does, &given)?.map(|deed| Box::new(deed) as _),
-        Some(("monitor", does)) => monitor::MonitorAction::of(does, &given)?.map(|deed| Box::new(deed) as _),
-        None if word == "rollback" => Some(Box::new(rollback::RollbackAction::of(&given)?)),
-        None if word == "shutdown" => Some(Box::new(shutdown::ShutdownAction::of(&given)?)),
-        None if word == "reset" => Some(Box::new(failures::ResetAction::of(&given)?)),
-        _ => placement::PlacementAction::of(word, &given)?.map(|deed| Box::new(deed) as _),
+    let name = given.required("do")?;
+    let action: Option<Box<dyn WebAction>> = match name.split_once('-') {
+        Some(("mirror", does)) => {
+            mirror::MirrorAction::parse(does, &given)?.map(|action| Box::new(action) as _)
+        }
+        Some(("monitor", does)) => {
+            monitor::MonitorAction::parse(does, &given)?.map(|action| Box::new(action) as _)
+        }
+        None if name == "rollback" => Some(Box::new(rollback::RollbackAction::parse(&given)?)),
+        None if name == "shutdown" => Some(Box::new(shutdown::ShutdownAction::parse(&given)?)),
+        None if name == "reset" => Some(Box::new(failures::ResetAction::parse(&given)?)),
+        _ => placement::PlacementAction::parse(name, &given)?.map(|action| Box::new(action) as _),
     };
-    deed.ok_or_else(|| AppError::Invalid(format!("unknown action {word:?}")))
+    action.ok_or_else(|| AppError::Invalid(format!("unknown action {name:?}")))
 }
 
 /// Quotes an argument for a shell.
-fn shell(word: &str) -> String {
+fn shell_quote(arg: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    if !word.is_empty() && !word.starts_with('-') && word.bytes().all(plain) {
-        return word.to_owned();
+    if !arg.is_empty() && !arg.starts_with('-') && arg.bytes().all(plain) {
+        return arg.to_owned();
     }
-    format!("'{}'", word.replace('\'', r"'\''"))
+    format!("'{}'", arg.replace('\'', r"'\''"))
 }
 
 /// The result of a confirmation.
@@ -129,28 +133,28 @@ pub enum Outcome {
 
 /// `/plan`: the confirmation page.
 pub async fn plan(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
-    let deed = parse_action(fields)?;
-    let foreseen = deed.foresee(seen).await?;
-    Ok(page(seen, &*deed, &foreseen, None))
+    let action = parse_action(fields)?;
+    let foreseen = action.foresee(seen).await?;
+    Ok(page(seen, &*action, &foreseen, None))
 }
 
 /// `/do`: runs the action, if its plan is still the one that was shown.
 pub async fn perform(seen: &PageContext<'_>, fields: &Fields) -> Result<Outcome, AppError> {
-    let deed = parse_action(fields)?;
-    let foreseen = deed.foresee(seen).await?;
+    let action = parse_action(fields)?;
+    let foreseen = action.foresee(seen).await?;
     if fields.get("plan") != Some(&foreseen.digest()) {
         let before = fields.get("revision").and_then(|revision| revision.parse().ok()).map(Revision);
-        return Ok(Outcome::Changed(page(seen, &*deed, &foreseen, Some(before.unwrap_or_default()))));
+        return Ok(Outcome::Changed(page(seen, &*action, &foreseen, Some(before.unwrap_or_default()))));
     }
     let text = |name: &str| fields.get(name).map(|text| text.trim().to_owned()).unwrap_or_default();
-    let said = ConfirmOptions { force: foreseen.force, because: text("because"), confirm: text("confirm") };
-    deed.perform(seen.app, seen.by, said).await?;
-    Ok(Outcome::Done(deed.afterwards()))
+    let options = ConfirmOptions { force: foreseen.force, reason: text("because"), confirm: text("confirm") };
+    action.perform(seen.app, seen.by, options).await?;
+    Ok(Outcome::Done(action.afterwards()))
 }
 
 impl ActionPreview {
     fn digest(&self) -> String {
-        let digest = ring::digest::digest(&ring::digest::SHA256, self.told.as_bytes());
+        let digest = ring::digest::digest(&ring::digest::SHA256, self.fingerprint.as_bytes());
         digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
     }
 }
@@ -178,7 +182,7 @@ fn page(
             @for (name, value) in deed.fields() { input type="hidden" name=(name) value=(value); }
             input type="hidden" name="revision" value=(revision);
             input type="hidden" name="plan" value=(foreseen.digest());
-            @if foreseen.loses {
+            @if foreseen.may_lose_data {
                 label for="confirm" { "Data may be lost. To confirm, type: " strong { (CONFIRM) } }
                 input #confirm name="confirm" required pattern=(CONFIRM) autocomplete="off";
             }

@@ -8,7 +8,7 @@ use tasuki_app::{App, AppError, Caller, Role, monitors::MonitorStatus};
 use tasuki_core::ids::MonitorName;
 use tasuki_render::spans::span;
 
-use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, sentences, shell};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
 use crate::{page::PageContext, requests::quoted};
 
 /// The durations on offer. The URL accepts any other.
@@ -17,7 +17,7 @@ const SPANS: [(&str, &str); 5] =
 
 pub struct MonitorAction {
     monitor: MonitorName,
-    does: MonitorOperation,
+    operation: MonitorOperation,
 }
 
 enum MonitorOperation {
@@ -27,7 +27,7 @@ enum MonitorOperation {
 }
 
 impl MonitorAction {
-    pub(super) fn of(does: &str, given: &ActionFields<'_>) -> Result<Option<Self>, AppError> {
+    pub(super) fn parse(does: &str, given: &ActionFields<'_>) -> Result<Option<Self>, AppError> {
         let does = match does {
             "suspend" => {
                 let lasts = given.field("for").map(|text| Ok((text.to_owned(), span(text)?))).transpose();
@@ -36,15 +36,15 @@ impl MonitorAction {
             "resume" => MonitorOperation::Resume,
             _ => return Ok(None),
         };
-        Ok(Some(Self { monitor: given.must("monitor")?.into(), does }))
+        Ok(Some(Self { monitor: given.required("monitor")?.into(), operation: does }))
     }
 
     /// The effects of the action, and its risks.
     fn effects_and_risks(&self, now: &MonitorStatus) -> (Vec<String>, Vec<String>) {
         let name = &self.monitor;
-        let aside = now.aside().map(|aside| format!("It is {aside} now."));
-        let mut happens: Vec<String> = aside.into_iter().collect();
-        match &self.does {
+        let suspension = now.aside().map(|suspension| format!("It is {suspension} now."));
+        let mut happens: Vec<String> = suspension.into_iter().collect();
+        match &self.operation {
             MonitorOperation::Resume => {
                 happens.push(format!("{name} resumes its checks on every server and can trigger recovery."));
                 (happens, Vec::new())
@@ -56,14 +56,15 @@ impl MonitorAction {
                 };
                 happens.push(format!("{name} is suspended on every server {until}."));
                 happens.push("Its previous results are discarded.".to_owned());
-                let mends = match now.mends.as_str() {
+                let recovery_target = match now.mends.as_str() {
                     "cluster" => "a server's groups".to_owned(),
                     target => target.to_owned(),
                 };
                 let watches =
                     now.watches.as_ref().map_or_else(String::new, |watched| format!(" of {watched}"));
-                let less_safe =
-                    format!("A failure{watches} that only {name} detects triggers no recovery of {mends}.");
+                let less_safe = format!(
+                    "A failure{watches} that only {name} detects triggers no recovery of {recovery_target}."
+                );
                 (happens, vec![less_safe])
             }
         }
@@ -73,7 +74,7 @@ impl MonitorAction {
 #[async_trait]
 impl WebAction for MonitorAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
-        let (does, lasts) = match &self.does {
+        let (does, lasts) = match &self.operation {
             MonitorOperation::Suspend(lasts) => ("monitor-suspend", lasts.as_ref().map(|(text, _)| text)),
             MonitorOperation::Resume => ("monitor-resume", None),
         };
@@ -82,10 +83,10 @@ impl WebAction for MonitorAction {
     }
 
     fn command(&self) -> String {
-        let name = shell(self.monitor.as_str());
-        match &self.does {
+        let name = shell_quote(self.monitor.as_str());
+        match &self.operation {
             MonitorOperation::Suspend(Some((text, _))) => {
-                format!("monitor suspend {name} --for {}", shell(text))
+                format!("monitor suspend {name} --for {}", shell_quote(text))
             }
             MonitorOperation::Suspend(None) => format!("monitor suspend {name}"),
             MonitorOperation::Resume => format!("monitor resume {name}"),
@@ -93,7 +94,7 @@ impl WebAction for MonitorAction {
     }
 
     fn title(&self) -> String {
-        match &self.does {
+        match &self.operation {
             MonitorOperation::Suspend(Some((text, _))) => format!("Suspend {} for {text}", self.monitor),
             MonitorOperation::Suspend(None) => format!("Suspend {}", self.monitor),
             MonitorOperation::Resume => format!("Resume {}", self.monitor),
@@ -109,7 +110,7 @@ impl WebAction for MonitorAction {
         let found = seen.app.monitor_status(seen.by, Some(&self.monitor))?;
         let Some(now) = found.first() else { return Ok(ActionPreview::default()) };
         let (happens, less_safe) = self.effects_and_risks(now);
-        let chosen = match &self.does {
+        let chosen = match &self.operation {
             MonitorOperation::Suspend(lasts) => Some(lasts.as_ref().map_or("", |(text, _)| text)),
             MonitorOperation::Resume => None,
         };
@@ -120,15 +121,15 @@ impl WebAction for MonitorAction {
                     a href={ (address) "&for=" (span) } aria-current=[(span == chosen).then_some("true")] { (words) }
                 } }
             }
-            (sentences(&happens, &less_safe))
+            (render_effects(&happens, &less_safe))
         };
-        let told = format!("{happens:?} {less_safe:?}");
-        Ok(ActionPreview { content, told, ..ActionPreview::default() })
+        let fingerprint = format!("{happens:?} {less_safe:?}");
+        Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })
     }
 
-    async fn perform(&self, app: &App, by: &Caller, said: ConfirmOptions) -> Result<(), AppError> {
-        let (name, because) = (self.monitor.clone(), said.because);
-        match &self.does {
+    async fn perform(&self, app: &App, by: &Caller, options: ConfirmOptions) -> Result<(), AppError> {
+        let (name, because) = (self.monitor.clone(), options.reason);
+        match &self.operation {
             MonitorOperation::Suspend(lasts) => {
                 app.monitor_suspend(by, name, lasts.as_ref().map(|(_, span)| *span), because).await
             }

@@ -13,7 +13,7 @@ use tasuki_app::{
 };
 use tasuki_core::ids::{GroupName, ResourceName, ServerName};
 
-use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, shell};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, shell_quote};
 use crate::{
     forecast::{outcome, steps},
     page::PageContext,
@@ -60,10 +60,10 @@ pub enum PlacementAction {
 }
 
 impl PlacementAction {
-    pub(super) fn of(does: &str, given: &ActionFields<'_>) -> Result<Option<Self>, AppError> {
-        let group = || given.must("group").map(GroupName::new);
-        let resource = || given.must("resource").map(ResourceName::new);
-        let server = || given.must("server").map(ServerName::new);
+    pub(super) fn parse(does: &str, given: &ActionFields<'_>) -> Result<Option<Self>, AppError> {
+        let group = || given.required("group").map(GroupName::new);
+        let resource = || given.required("resource").map(ResourceName::new);
+        let server = || given.required("server").map(ServerName::new);
         let (on, to) = (given.field("on").map(ServerName::new), given.field("to").map(ServerName::new));
         Ok(Some(match does {
             "move" => Self::Move { group: group()?, to },
@@ -78,7 +78,7 @@ impl PlacementAction {
         }))
     }
 
-    fn supposed(&self, app: &App) -> Result<PlanScenario, AppError> {
+    fn scenario(&self, app: &App) -> Result<PlanScenario, AppError> {
         let mut supposed = PlanScenario::default();
         let state = app.applied();
         let placed = |chosen: ChosenInstance| (chosen.unit, chosen.to);
@@ -106,15 +106,15 @@ impl PlacementAction {
 }
 
 fn option(name: &str, server: Option<&ServerName>) -> String {
-    server.map_or_else(String::new, |server| format!(" {name} {}", shell(server.as_str())))
+    server.map_or_else(String::new, |server| format!(" {name} {}", shell_quote(server.as_str())))
 }
 
 #[async_trait]
 impl WebAction for PlacementAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
-        let said = |does: &str,
-                    about: (&'static str, String),
-                    servers: [(&'static str, &Option<ServerName>); 2]| {
+        let to_fields = |does: &str,
+                         about: (&'static str, String),
+                         servers: [(&'static str, &Option<ServerName>); 2]| {
             let servers =
                 servers.into_iter().filter_map(|(name, server)| Some((name, server.as_ref()?.to_string())));
             [("do", does.to_owned()), about].into_iter().chain(servers).collect()
@@ -123,59 +123,59 @@ impl WebAction for PlacementAction {
         let resource = |resource: &ResourceName| ("resource", resource.to_string());
         let none = ("to", &None);
         match self {
-            Self::Move { group: name, to } => said("move", group(name), [("to", to), none]),
-            Self::Start { group: name, on } => said("start", group(name), [("to", on), none]),
-            Self::Stop { group: name } => said("stop", group(name), [none, none]),
+            Self::Move { group: name, to } => to_fields("move", group(name), [("to", to), none]),
+            Self::Start { group: name, on } => to_fields("start", group(name), [("to", on), none]),
+            Self::Stop { group: name } => to_fields("stop", group(name), [none, none]),
             Self::StartResource { resource: name, on } => {
-                said("start-resource", resource(name), [("on", on), none])
+                to_fields("start-resource", resource(name), [("on", on), none])
             }
             Self::StopResource { resource: name, on } => {
-                said("stop-resource", resource(name), [("on", on), none])
+                to_fields("stop-resource", resource(name), [("on", on), none])
             }
             Self::MoveResource { resource: name, from, to } => {
-                said("move-resource", resource(name), [("on", from), ("to", to)])
+                to_fields("move-resource", resource(name), [("on", from), ("to", to)])
             }
-            Self::Standby { server } => said("standby", ("server", server.to_string()), [none, none]),
-            Self::Resume { server } => said("resume", ("server", server.to_string()), [none, none]),
+            Self::Standby { server } => to_fields("standby", ("server", server.to_string()), [none, none]),
+            Self::Resume { server } => to_fields("resume", ("server", server.to_string()), [none, none]),
         }
     }
 
     fn command(&self) -> String {
         match self {
             Self::Move { group, to } => {
-                format!("group move {}{}", shell(group.as_str()), option("--to", to.as_ref()))
+                format!("group move {}{}", shell_quote(group.as_str()), option("--to", to.as_ref()))
             }
             Self::Start { group, on } => {
-                format!("group start {}{}", shell(group.as_str()), option("--on", on.as_ref()))
+                format!("group start {}{}", shell_quote(group.as_str()), option("--on", on.as_ref()))
             }
-            Self::Stop { group } => format!("group stop {}", shell(group.as_str())),
+            Self::Stop { group } => format!("group stop {}", shell_quote(group.as_str())),
             Self::StartResource { resource, on } => {
-                format!("resource start {}{}", shell(resource.as_str()), option("--on", on.as_ref()))
+                format!("resource start {}{}", shell_quote(resource.as_str()), option("--on", on.as_ref()))
             }
             Self::StopResource { resource, on } => {
-                format!("resource stop {}{}", shell(resource.as_str()), option("--on", on.as_ref()))
+                format!("resource stop {}{}", shell_quote(resource.as_str()), option("--on", on.as_ref()))
             }
             Self::MoveResource { resource, from, to } => {
                 let (from, to) = (option("--from", from.as_ref()), option("--to", to.as_ref()));
-                format!("resource relocate {}{from}{to}", shell(resource.as_str()))
+                format!("resource relocate {}{from}{to}", shell_quote(resource.as_str()))
             }
-            Self::Standby { server } => format!("server standby {}", shell(server.as_str())),
-            Self::Resume { server } => format!("server resume {}", shell(server.as_str())),
+            Self::Standby { server } => format!("server standby {}", shell_quote(server.as_str())),
+            Self::Resume { server } => format!("server resume {}", shell_quote(server.as_str())),
         }
     }
 
     fn title(&self) -> String {
-        let place = |word: &str, server: &Option<ServerName>| {
-            server.as_ref().map_or_else(String::new, |server| format!(" {word} {server}"))
+        let suffix = |preposition: &str, server: &Option<ServerName>| {
+            server.as_ref().map_or_else(String::new, |server| format!(" {preposition} {server}"))
         };
         match self {
-            Self::Move { group, to } => format!("Move {group}{}", place("to", to)),
-            Self::Start { group, on } => format!("Start {group}{}", place("on", on)),
+            Self::Move { group, to } => format!("Move {group}{}", suffix("to", to)),
+            Self::Start { group, on } => format!("Start {group}{}", suffix("on", on)),
             Self::Stop { group } => format!("Stop {group}"),
-            Self::StartResource { resource, on } => format!("Start {resource}{}", place("on", on)),
-            Self::StopResource { resource, on } => format!("Stop {resource}{}", place("on", on)),
+            Self::StartResource { resource, on } => format!("Start {resource}{}", suffix("on", on)),
+            Self::StopResource { resource, on } => format!("Stop {resource}{}", suffix("on", on)),
             Self::MoveResource { resource, from, to } => {
-                format!("Move {resource}{}{}", place("from", from), place("to", to))
+                format!("Move {resource}{}{}", suffix("from", from), suffix("to", to))
             }
             Self::Standby { server } => format!("Put {server} on standby"),
             Self::Resume { server } => format!("Resume {server}"),
@@ -202,20 +202,25 @@ impl WebAction for PlacementAction {
 
     async fn foresee(&self, seen: &PageContext<'_>) -> Result<ActionPreview, AppError> {
         seen.by.must_be(Role::Operator)?;
-        let plan = seen.app.plan_forecast(seen.by, &self.supposed(seen.app)?).await?;
+        let plan = seen.app.plan_forecast(seen.by, &self.scenario(seen.app)?).await?;
         let force = plan.needs_force;
         // Omits the times, which vary with past measurements.
         let then: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
         let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
-        let told = format!("{then:?} {ends:?} {:?} {}", plan.down, plan.ending);
-        Ok(ActionPreview { content: html! { (outcome(&plan)) (steps(&plan)) }, told, force, loses: false })
+        let fingerprint = format!("{then:?} {ends:?} {:?} {}", plan.down, plan.ending);
+        Ok(ActionPreview {
+            content: html! { (outcome(&plan)) (steps(&plan)) },
+            fingerprint,
+            force,
+            may_lose_data: false,
+        })
     }
 
     async fn perform(
         &self,
         app: &App,
         by: &Caller,
-        ConfirmOptions { force, because, .. }: ConfirmOptions,
+        ConfirmOptions { force, reason: because, .. }: ConfirmOptions,
     ) -> Result<(), AppError> {
         match self.clone() {
             Self::Move { group, to } => app.group_move(by, group, to, force, because).await.map(drop),

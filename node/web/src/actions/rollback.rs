@@ -17,9 +17,11 @@ pub struct RollbackAction {
 }
 
 impl RollbackAction {
-    pub(super) fn of(given: &ActionFields<'_>) -> Result<Self, AppError> {
-        let said = given.must("version")?;
-        let to = said.parse().map_err(|_| AppError::Invalid(format!("{said:?} is not a revision number")))?;
+    pub(super) fn parse(given: &ActionFields<'_>) -> Result<Self, AppError> {
+        let version = given.required("version")?;
+        let to = version
+            .parse()
+            .map_err(|_| AppError::Invalid(format!("{version:?} is not a revision number")))?;
         Ok(Self { to: Revision(to) })
     }
 }
@@ -52,7 +54,8 @@ impl WebAction for RollbackAction {
         let plan = &planned.plan;
         // Omits the times, which vary with past measurements.
         let then: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
-        let told = format!("{} {then:?} {:?} {:?}", planned.diff, planned.push.consequences, plan.down);
+        let fingerprint =
+            format!("{} {then:?} {:?} {:?}", planned.diff, planned.push.consequences, plan.down);
         let content = html! {
             h2 { "Changes" }
             pre.difference tabindex="0" { (planned.diff) }
@@ -63,7 +66,7 @@ impl WebAction for RollbackAction {
             h2 { "Result on each server" }
             (answers(&planned.push))
         };
-        Ok(ActionPreview { content, told, ..ActionPreview::default() })
+        Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })
     }
 
     async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {

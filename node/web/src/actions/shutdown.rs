@@ -5,7 +5,7 @@ use maud::html;
 use tasuki_app::{App, AppError, Caller, Role, plan::PlanScenario};
 use tasuki_core::{ids::ServerName, registry::state::AfterStop};
 
-use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, sentences, shell};
+use super::{ActionFields, ActionPreview, ConfirmOptions, WebAction, render_effects, shell_quote};
 use crate::{forecast::outcome, page::PageContext};
 
 pub struct ShutdownAction {
@@ -17,34 +17,34 @@ pub struct ShutdownAction {
 const AFTER: [(&str, AfterStop); 2] = [("reboot", AfterStop::Reboot), ("poweroff", AfterStop::PowerOff)];
 
 impl ShutdownAction {
-    pub(super) fn of(given: &ActionFields<'_>) -> Result<Self, AppError> {
+    pub(super) fn parse(given: &ActionFields<'_>) -> Result<Self, AppError> {
         let after = match given.field("after") {
             None => AfterStop::Nothing,
-            Some(said) => {
-                AFTER.into_iter().find_map(|(word, after)| (word == said).then_some(after)).ok_or_else(
-                    || AppError::Invalid(format!("after must be reboot or poweroff, not {said:?}")),
+            Some(value) => {
+                AFTER.into_iter().find_map(|(name, after)| (name == value).then_some(after)).ok_or_else(
+                    || AppError::Invalid(format!("after must be reboot or poweroff, not {value:?}")),
                 )?
             }
         };
-        Ok(Self { server: given.must("server")?.into(), after })
+        Ok(Self { server: given.required("server")?.into(), after })
     }
 
     fn after_stop_value(&self) -> Option<&'static str> {
-        AFTER.into_iter().find_map(|(word, after)| (after == self.after).then_some(word))
+        AFTER.into_iter().find_map(|(name, after)| (after == self.after).then_some(name))
     }
 }
 
 #[async_trait]
 impl WebAction for ShutdownAction {
     fn fields(&self) -> Vec<(&'static str, String)> {
-        let after = self.after_stop_value().map(|word| ("after", word.to_owned()));
+        let after = self.after_stop_value().map(|name| ("after", name.to_owned()));
         let own = [("do", "shutdown".to_owned()), ("server", self.server.to_string())];
         own.into_iter().chain(after).collect()
     }
 
     fn command(&self) -> String {
-        let after = self.after_stop_value().map(|word| format!(" --{word}")).unwrap_or_default();
-        format!("server shutdown {}{after}", shell(self.server.as_str()))
+        let after = self.after_stop_value().map(|name| format!(" --{name}")).unwrap_or_default();
+        format!("server shutdown {}{after}", shell_quote(self.server.as_str()))
     }
 
     fn title(&self) -> String {
@@ -87,9 +87,9 @@ impl WebAction for ShutdownAction {
             },
         ];
         let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
-        let told = format!("{happens:?} {less_safe:?} {ends:?} {:?} {}", plan.down, plan.ending);
-        let content = html! { (outcome(&plan)) (sentences(&happens, &less_safe)) };
-        Ok(ActionPreview { content, told, ..ActionPreview::default() })
+        let fingerprint = format!("{happens:?} {less_safe:?} {ends:?} {:?} {}", plan.down, plan.ending);
+        let content = html! { (outcome(&plan)) (render_effects(&happens, &less_safe)) };
+        Ok(ActionPreview { content, fingerprint, ..ActionPreview::default() })
     }
 
     async fn perform(&self, app: &App, by: &Caller, _: ConfirmOptions) -> Result<(), AppError> {

@@ -40,7 +40,7 @@ fn resources(written: &FormDocument<'_>) -> Vec<SectionRef> {
 fn types(text: &str) -> BTreeSet<String> {
     let written = FormDocument::read(text);
     let types = written.iter().flat_map(|written| {
-        resources(written).into_iter().map(|place| written.text_of(place, "type")).collect::<Vec<_>>()
+        resources(written).into_iter().map(|section| written.text_of(section, "type")).collect::<Vec<_>>()
     });
     types.filter(|name| OcfAgent::of(name).is_some()).collect()
 }
@@ -54,44 +54,46 @@ impl Agents {
         let last = || LAST.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = BTreeMap::new();
         for name in types(text) {
-            let known =
-                last().get(&name).filter(|(at, _)| at.elapsed() < CACHE_TTL).map(|(_, said)| said.clone());
-            let said = match known {
-                Some(said) => said,
+            let known = last()
+                .get(&name)
+                .filter(|(at, _)| at.elapsed() < CACHE_TTL)
+                .map(|(_, metadata)| metadata.clone());
+            let metadata = match known {
+                Some(metadata) => metadata,
                 None => {
-                    let said = ask(TypeName::new(name.clone())).await.map(Arc::from);
+                    let metadata = ask(TypeName::new(name.clone())).await.map(Arc::from);
                     let mut last = last();
                     if last.len() >= MAX_CACHED {
                         last.clear();
                     }
-                    last.insert(name.clone(), (Instant::now(), said.clone()));
-                    said
+                    last.insert(name.clone(), (Instant::now(), metadata.clone()));
+                    metadata
                 }
             };
-            all.insert(name, said);
+            all.insert(name, metadata);
         }
         Self(all)
     }
 
-    fn metadata_for(&self, written: &FormDocument<'_>, place: SectionRef) -> Option<&AgentParameters> {
-        matches!(place.part, SectionKind::Member | SectionKind::Resource)
-            .then(|| self.0.get(&written.text_of(place, "type")))
+    fn metadata_for(&self, written: &FormDocument<'_>, section: SectionRef) -> Option<&AgentParameters> {
+        matches!(section.part, SectionKind::Member | SectionKind::Resource)
+            .then(|| self.0.get(&written.text_of(section, "type")))
             .flatten()
     }
 
     /// The fields of a section, with one for each parameter.
-    pub fn fields(&self, written: &FormDocument<'_>, place: SectionRef) -> Vec<Field> {
-        let mut fields = written.fields(place);
+    pub fn fields(&self, written: &FormDocument<'_>, section: SectionRef) -> Vec<Field> {
+        let mut fields = written.fields(section);
         if let Some(Field { input: Input::Proposed(types), .. }) =
             fields.iter_mut().find(|field| field.key == "type")
-            && written.text_of(place, "type").starts_with("ocf:")
+            && written.text_of(section, "type").starts_with("ocf:")
         {
             let choice = |word| Choice { word, about: String::new() };
             types.extend(installed().into_iter().map(choice));
         }
         let at = fields.iter().position(|field| field.key == "parameters");
-        let (Some(Ok(said)), Some(at)) = (self.metadata_for(written, place), at) else { return fields };
-        let own = said.iter().map(|one| {
+        let (Some(Ok(metadata)), Some(at)) = (self.metadata_for(written, section), at) else { return fields };
+        let own = metadata.iter().map(|one| {
             let needed = one.required && one.default.is_none();
             let kind = match one.kind.as_str() {
                 "boolean" => " (`true` or `false`)",
@@ -106,8 +108,8 @@ impl Agents {
                 ..Field::told(one.name.trim_start_matches(PARAMETER))
             }
         });
-        let others = written.entries(place, "parameters").into_iter().map(|name| Field::told(&name));
-        let others = others.filter(|field| said.iter().all(|one| one.name != field.key));
+        let others = written.entries(section, "parameters").into_iter().map(|name| Field::told(&name));
+        let others = others.filter(|field| metadata.iter().all(|one| one.name != field.key));
         let all: Vec<Field> = own.chain(others).collect();
         fields.splice(at..=at, all);
         fields
@@ -115,28 +117,28 @@ impl Agents {
 
     /// Validates the configured parameters against the agents' metadata.
     pub fn notes(&self, written: &FormDocument<'_>) -> Vec<Note> {
-        resources(written).into_iter().flat_map(|place| self.against(written, place)).collect()
+        resources(written).into_iter().flat_map(|section| self.validate_section(written, section)).collect()
     }
 
-    fn against(&self, written: &FormDocument<'_>, place: SectionRef) -> Vec<Note> {
+    fn validate_section(&self, written: &FormDocument<'_>, section: SectionRef) -> Vec<Note> {
         let note = |key: String, warning, text| Note {
-            about: Some((place, key)),
+            about: Some((section, key)),
             line: 0,
             warning,
             text,
             code: "TSK-1080".to_owned(),
         };
-        let said = match self.metadata_for(written, place) {
+        let metadata = match self.metadata_for(written, section) {
             None => return Vec::new(),
             Some(Err(why)) => return vec![note("type".to_owned(), true, why.clone())],
-            Some(Ok(said)) => said,
+            Some(Ok(metadata)) => metadata,
         };
-        let names: Vec<&str> = said.iter().map(|one| one.name.trim_start_matches(PARAMETER)).collect();
-        let given = written.entries(place, "parameters");
+        let names: Vec<&str> = metadata.iter().map(|one| one.name.trim_start_matches(PARAMETER)).collect();
+        let given = written.entries(section, "parameters");
         let unknown = given.iter().filter(|name| !names.contains(&name.as_str()));
         let unknown = unknown.map(|name| note(format!("{PARAMETER}{name}"), false, not_there(name, &names)));
-        let wrong = said.iter().zip(&names).filter_map(|(one, name)| {
-            let value = written.value(place, &Field::told(name));
+        let wrong = metadata.iter().zip(&names).filter_map(|(one, name)| {
+            let value = written.value(section, &Field::told(name));
             let value = given.iter().any(|given| given == name).then_some(value.as_str());
             let needed = one.required && one.default.is_none();
             let text = against(name, &one.kind, needed, &one.comment, value)?;
@@ -172,17 +174,20 @@ mod tests {
         let ask =
             |_| async { Ok(vec![parameter("ip", true, "string"), parameter("size", false, "integer")]) };
         let agents = Agents::of(TEXT, ask).await;
-        let (written, place) = (FormDocument::read(TEXT).unwrap(), SectionRef::of(SectionKind::Resource, 0));
-        let fields = agents.fields(&written, place);
-        let told: Vec<_> = fields.iter().filter(|field| field.key.starts_with(PARAMETER)).collect();
-        let keys: Vec<_> = told.iter().map(|field| (field.key.as_str(), field.needed)).collect();
+        let (written, section) =
+            (FormDocument::read(TEXT).unwrap(), SectionRef::of(SectionKind::Resource, 0));
+        let fields = agents.fields(&written, section);
+        let parameters: Vec<_> = fields.iter().filter(|field| field.key.starts_with(PARAMETER)).collect();
+        let keys: Vec<_> = parameters.iter().map(|field| (field.key.as_str(), field.needed)).collect();
         assert_eq!(keys, [("parameters.ip", true), ("parameters.size", false), ("parameters.colour", false)]);
-        assert!(fields.iter().all(|field| field.key != "parameters") && told[0].about.contains("<here>"));
+        assert!(
+            fields.iter().all(|field| field.key != "parameters") && parameters[0].about.contains("<here>")
+        );
         let notes = agents.notes(&written);
-        let said: Vec<_> =
+        let messages: Vec<_> =
             notes.iter().map(|note| (note.about.as_ref().unwrap().1.as_str(), &*note.text)).collect();
         assert_eq!(
-            said,
+            messages,
             [
                 ("parameters.colour", "there is no parameter `colour`; it has ip, size"),
                 ("parameters.ip", "parameter `ip` is missing: the ip <here>"),

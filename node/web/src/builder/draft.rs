@@ -38,19 +38,19 @@ pub struct Draft {
     /// Edited scripts, by path relative to the configuration file.
     pub scripts: BTreeMap<String, String>,
     /// The names that references still use for renamed sections whose new names are empty or taken.
-    called: BTreeMap<SectionRef, String>,
+    old_names: BTreeMap<SectionRef, String>,
     /// A digest of the state that the page was rendered from: see `deliver` and `alone`.
     pub seen: String,
     pub wish: ButtonAction,
 }
 
 /// The name of a form control. The prefix `was` marks the value that the page was rendered with.
-pub fn name(word: &str, place: SectionRef, key: &str) -> String {
-    format!("{word} {place} {key}")
+pub fn name(prefix: &str, section: SectionRef, key: &str) -> String {
+    format!("{prefix} {section} {key}")
 }
 
 /// Converts the browser's line endings to LF.
-fn plain(text: &str) -> String {
+fn normalize_newlines(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
@@ -61,13 +61,14 @@ impl Draft {
 
     /// Builds the draft from a submitted form. `beside`: there is a directory for scripts.
     pub fn read(typed: FormPairs, beside: bool) -> Self {
-        let typed: FormPairs = typed.into_iter().map(|(name, value)| (name, plain(&value))).collect();
+        let typed: FormPairs =
+            typed.into_iter().map(|(name, value)| (name, normalize_newlines(&value))).collect();
         let one =
             |wanted: &str| typed.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
         let mut draft = Self {
             text: one("file").unwrap_or_default(),
-            step: one("step").and_then(|word| Step::of(&word)).unwrap_or_default(),
-            open: one("open").and_then(|place| place.parse().ok()),
+            step: one("step").and_then(|text| Step::of(&text)).unwrap_or_default(),
+            open: one("open").and_then(|section| section.parse().ok()),
             seen: one("seen").unwrap_or_default(),
             ..Self::default()
         };
@@ -77,9 +78,9 @@ impl Draft {
             }
         }
         if FormDocument::read(&draft.text).is_some() {
-            draft.fill(&typed, beside);
+            draft.apply_fields(&typed, beside);
         } else {
-            let of_field = |name: &str| ["now ", "was ", "called "].iter().any(|word| name.starts_with(word));
+            let of_field = |name: &str| ["now ", "was ", "called "].iter().any(|text| name.starts_with(text));
             draft.waiting = typed.iter().filter(|(name, _)| of_field(name)).cloned().collect();
         }
         draft.press(&one("go").unwrap_or_default());
@@ -87,79 +88,80 @@ impl Draft {
     }
 
     /// Applies the changed fields to the text.
-    fn fill(&mut self, typed: &FormPairs, beside: bool) {
-        let key = |name: &str, word: &str| {
-            let (place, key) = name.strip_prefix(word)?.split_once(' ')?;
-            Some((place.parse::<SectionRef>().ok()?, key.to_owned()))
+    fn apply_fields(&mut self, typed: &FormPairs, beside: bool) {
+        let key = |name: &str, prefix: &str| {
+            let (section, key) = name.strip_prefix(prefix)?.split_once(' ')?;
+            Some((section.parse::<SectionRef>().ok()?, key.to_owned()))
         };
         let mut was: BTreeMap<SectionRef, BTreeMap<String, &str>> = BTreeMap::new();
         let mut now: BTreeMap<(SectionRef, String), Vec<&str>> = BTreeMap::new();
         let mut templates: BTreeMap<(SectionRef, String), Template> = BTreeMap::new();
         let mut called: BTreeMap<SectionRef, &str> = BTreeMap::new();
         for (name, value) in typed {
-            if let Some((place, _)) = key(name, "called ") {
-                called.insert(place, value);
-            } else if let Some((place, key)) = key(name, "was ") {
-                was.entry(place).or_default().insert(key, value);
+            if let Some((section, _)) = key(name, "called ") {
+                called.insert(section, value);
+            } else if let Some((section, key)) = key(name, "was ") {
+                was.entry(section).or_default().insert(key, value);
             } else if let Some(field) = key(name, "now ") {
                 now.entry(field).or_default().push(value);
             } else if let Some(field) = key(name, "template ") {
                 templates.extend(Template::of(value).map(|template| (field, template)));
             }
         }
-        for (place, was) in was {
+        for (section, was) in was {
             let Some(written) = FormDocument::read(&self.text) else { return };
             let name = was.get("name").copied().unwrap_or_default();
-            let there = settled(&written, place, name);
-            let typed = now.get(&(place, "name".to_owned())).and_then(|typed| typed.first().copied());
-            let told = was.keys().filter_map(|key| key.strip_prefix("parameters.")).map(Field::told);
-            for field in written.fields(there).into_iter().chain(told) {
+            let there = locate_section(&written, section, name);
+            let typed = now.get(&(section, "name".to_owned())).and_then(|typed| typed.first().copied());
+            let parameters = was.keys().filter_map(|key| key.strip_prefix("parameters.")).map(Field::told);
+            for field in written.fields(there).into_iter().chain(parameters) {
                 let Some(was) = was.get(&field.key) else { continue };
-                let values = now.remove(&(place, field.key.clone())).unwrap_or_default();
+                let values = now.remove(&(section, field.key.clone())).unwrap_or_default();
                 let value = match field.input {
-                    Input::Several(_) => chosen(values, was),
+                    Input::Several(_) => ticked_values(values, was),
                     _ => values.first().map_or_else(String::new, |value| (*value).to_owned()),
                 };
-                let value = match templates.get(&(place, field.key.clone())) {
+                let value = match templates.get(&(section, field.key.clone())) {
                     Some(template) => self.begin_script(*template, name, &field, beside),
                     None => value,
                 };
                 self.set(there, &field, was, &value);
             }
             // A name that was edited in the text itself is not propagated.
-            if let Some(called) = called.get(&place).filter(|called| typed != Some(name) || **called != name)
+            if let Some(called) =
+                called.get(&section).filter(|called| typed != Some(name) || **called != name)
             {
-                self.follow(there, called);
+                self.update_references(there, called);
             }
         }
     }
 
     /// Updates the references to a renamed section, or defers that until the new name is usable.
-    fn follow(&mut self, place: SectionRef, called: &str) {
+    fn update_references(&mut self, section: SectionRef, called: &str) {
         let Some(written) = FormDocument::read(&self.text) else { return };
-        if called.is_empty() || written.name(place) == called {
+        if called.is_empty() || written.name(section) == called {
             return;
         }
-        match written.followed(place, called) {
+        match written.followed(section, called) {
             Some(text) => self.text = text,
-            None => _ = self.called.insert(place, called.to_owned()),
+            None => _ = self.old_names.insert(section, called.to_owned()),
         }
     }
 
     /// The name that references use for this section.
-    pub fn called<'a>(&'a self, place: SectionRef, name: &'a str) -> &'a str {
-        self.called.get(&place).map_or(name, String::as_str)
+    pub fn called<'a>(&'a self, section: SectionRef, name: &'a str) -> &'a str {
+        self.old_names.get(&section).map_or(name, String::as_str)
     }
 
     /// Writes a field only if it changed in the form, so that direct edits of the text survive.
-    fn set(&mut self, place: SectionRef, field: &Field, was: &str, value: &str) {
+    fn set(&mut self, section: SectionRef, field: &Field, was: &str, value: &str) {
         let Some(written) = FormDocument::read(&self.text) else { return };
-        let odd = || written.is_misspelt(place, field) && written.value(place, field) == value;
+        let odd = || written.is_misspelt(section, field) && written.value(section, field) == value;
         if value != was || odd() {
-            let is_name = field.key == "name" && written.has(place, "name");
+            let is_name = field.key == "name" && written.has(section, "name");
             let text = match value {
-                "" if is_name => written.unnamed(place),
-                _ => written.set(place, field, value),
+                "" if is_name => written.unnamed(section),
+                _ => written.set(section, field, value),
             };
             self.text = text;
         }
@@ -176,36 +178,36 @@ impl Draft {
     }
 
     fn press(&mut self, button: &str) {
-        let (word, about) = button.split_once(' ').unwrap_or((button, ""));
-        let place = about.parse::<SectionRef>();
-        match (word, place) {
+        let (verb, about) = button.split_once(' ').unwrap_or((button, ""));
+        let section = about.parse::<SectionRef>();
+        match (verb, section) {
             ("next", _) => self.go_to_step(self.step.next()),
             ("back", _) => self.go_to_step(self.step.back()),
             ("to", _) => self.go_to_step(Step::of(about).unwrap_or(self.step)),
             ("take", _) => self.wish = ButtonAction::Take,
             ("finish", _) => self.wish = ButtonAction::Finish,
-            ("open", Ok(place)) => {
-                self.step = Step::with(place.part);
-                self.open = Some(place);
+            ("open", Ok(section)) => {
+                self.step = Step::with(section.part);
+                self.open = Some(section);
             }
-            (_, Ok(place)) => {
+            (_, Ok(section)) => {
                 let Some(written) = FormDocument::read(&self.text) else { return };
                 // These buttons renumber the sections.
-                self.called.clear();
-                let text = match word {
+                self.old_names.clear();
+                let text = match verb {
                     "add" => {
-                        let (text, place) = written.add(place.part, place.group);
-                        (self.open, self.is_new) = (Some(place), true);
+                        let (text, section) = written.add(section.part, section.group);
+                        (self.open, self.is_new) = (Some(section), true);
                         text
                     }
                     "remove" => {
                         self.open = None;
-                        written.remove(place)
+                        written.remove(section)
                     }
                     "earlier" => {
-                        let before = SectionRef { number: place.number.saturating_sub(1), ..place };
-                        self.open = self.open.map(|open| if open == place { before } else { open });
-                        written.earlier(place)
+                        let before = SectionRef { number: section.number.saturating_sub(1), ..section };
+                        self.open = self.open.map(|open| if open == section { before } else { open });
+                        written.earlier(section)
                     }
                     _ => return,
                 };
@@ -213,11 +215,11 @@ impl Draft {
             }
             ("drop", Err(())) => {
                 // A key that has no form field.
-                let Some((place, key)) = about.split_once(' ') else { return };
-                let (Ok(place), Some(written)) = (place.parse(), FormDocument::read(&self.text)) else {
+                let Some((section, key)) = about.split_once(' ') else { return };
+                let (Ok(section), Some(written)) = (section.parse(), FormDocument::read(&self.text)) else {
                     return;
                 };
-                self.text = written.without(place, key);
+                self.text = written.without(section, key);
             }
             _ => {}
         }
@@ -230,31 +232,31 @@ impl Draft {
     }
 
     /// Whether a section's form is expanded. Short lists are expanded entirely.
-    pub fn is_open(&self, place: SectionRef, count: usize) -> bool {
-        let few = match place.part {
+    pub fn is_open(&self, section: SectionRef, count: usize) -> bool {
+        let few = match section.part {
             SectionKind::Member | SectionKind::Resource | SectionKind::Monitor => 1,
             _ => 4,
         };
-        count <= few || self.open == Some(place)
+        count <= few || self.open == Some(section)
     }
 }
 
 /// The ticked values. Keeps the old value if only the order differs.
-fn chosen(ticked: Vec<&str>, was: &str) -> String {
+fn ticked_values(ticked: Vec<&str>, was: &str) -> String {
     let mut before = names(was);
-    let mut now: Vec<String> = ticked.iter().map(|word| (*word).to_owned()).collect();
+    let mut now: Vec<String> = ticked.iter().map(|value| (*value).to_owned()).collect();
     before.sort();
     now.sort();
     if before == now { was.to_owned() } else { listed(ticked) }
 }
 
-/// Finds the section that was at `place` under `name`: a direct edit of the text may have moved it.
-fn settled(written: &FormDocument<'_>, place: SectionRef, name: &str) -> SectionRef {
-    if name.is_empty() || written.name(place) == name {
-        return place;
+/// Finds the section that was at `section` under `name`: a direct edit of the text may have moved it.
+fn locate_section(written: &FormDocument<'_>, section: SectionRef, name: &str) -> SectionRef {
+    if name.is_empty() || written.name(section) == name {
+        return section;
     }
-    let all = written.places(place.part);
-    all.into_iter().find(|other| written.name(*other) == name).unwrap_or(place)
+    let all = written.places(section.part);
+    all.into_iter().find(|other| written.name(*other) == name).unwrap_or(section)
 }
 
 #[cfg(test)]
@@ -291,10 +293,10 @@ mod tests {
     #[test]
     fn boxes_keep_the_order_of_the_file() {
         let text = "[[network]]\nuse = [\"public\", \"mirror\"]\n";
-        let ticked = |words: &[&'static str]| {
-            let words = words.iter().map(|word| ("now network/0 use", *word));
+        let ticked = |values: &[&'static str]| {
+            let values = values.iter().map(|value| ("now network/0 use", *value));
             let fields: Vec<_> =
-                std::iter::once(("was network/0 use", "public, mirror")).chain(words).collect();
+                std::iter::once(("was network/0 use", "public, mirror")).chain(values).collect();
             sent(text, &fields).text
         };
         assert_eq!(ticked(&["mirror", "public"]), text);
@@ -348,7 +350,7 @@ mod tests {
     #[test]
     fn others_follow_a_name_as_soon_as_it_is_one_of_its_own() {
         let text = format!("{TEXT}\n[[group]]\nname = \"web\"\nservers = [\"lala\", \"kiki\"]\n");
-        let place = SectionRef::of(SectionKind::Server, 1);
+        let section = SectionRef::of(SectionKind::Server, 1);
         let typing = |text: &str, was: &str, called: &str, now: &str| {
             let fields =
                 [("was server/1 name", was), ("called server/1 name", called), ("now server/1 name", now)];
@@ -356,12 +358,12 @@ mod tests {
         };
         // While `kikimora` is being typed, the name collides with another server's.
         let mut draft = typing(&text, "lala", "lala", "kiki");
-        assert!(draft.text.contains("[\"lala\", \"kiki\"]") && draft.called(place, "kiki") == "lala");
+        assert!(draft.text.contains("[\"lala\", \"kiki\"]") && draft.called(section, "kiki") == "lala");
         draft = typing(&draft.text, "kiki", "lala", "");
         assert!(draft.text.contains("name = \"\"\n"), "its line stays where it is: {}", draft.text);
-        draft = typing(&draft.text, "", draft.called(place, ""), "kikimora");
+        draft = typing(&draft.text, "", draft.called(section, ""), "kikimora");
         assert!(draft.text.contains("[\"kikimora\", \"kiki\"]"), "{}", draft.text);
-        assert_eq!(draft.called(place, "kikimora"), "kikimora");
+        assert_eq!(draft.called(section, "kikimora"), "kikimora");
     }
 
     #[test]

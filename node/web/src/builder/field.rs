@@ -16,16 +16,16 @@ pub struct FieldView<'a> {
 }
 
 /// Turns a key such as `on_stop_failure.final` into a label.
-fn title(key: &str) -> String {
-    let words = match key.split_once('.') {
+fn key_label(key: &str) -> String {
+    let label = match key.split_once('.') {
         Some(("addresses", network)) => return format!("Address on {network}"),
         // Agent parameters keep their names.
         Some(("parameters", name)) => return name.to_owned(),
         Some((outer, entry)) => format!("{outer}: {entry}"),
         None => key.to_owned(),
     };
-    let words = words.replace('_', " ");
-    let mut letters = words.chars();
+    let label = label.replace('_', " ");
+    let mut letters = label.chars();
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }
 
@@ -40,11 +40,11 @@ pub fn words(text: &str) -> Markup {
         rest = after.split_once(')').map_or("", |(_, rest)| rest);
     }
     plain.push_str(rest);
-    marked(&plain)
+    render_code_spans(&plain)
 }
 
 /// Renders code spans.
-fn marked(text: &str) -> Markup {
+fn render_code_spans(text: &str) -> Markup {
     html! {
         @for (at, part) in text.split('`').enumerate() {
             @if at % 2 == 1 { code { (part) } } @else { (part) }
@@ -54,8 +54,8 @@ fn marked(text: &str) -> Markup {
 
 /// Renders an error or a warning.
 pub fn note(note: &Note) -> Markup {
-    let look = if note.warning { Badge::Caution } else { Badge::Bad };
-    html! { (look.says("")) (marked(&note.text)) " " small { "(" (note.code) ")" } }
+    let badge = if note.warning { Badge::Caution } else { Badge::Bad };
+    html! { (badge.says("")) (render_code_spans(&note.text)) " " small { "(" (note.code) ")" } }
 }
 
 impl FieldView<'_> {
@@ -73,7 +73,7 @@ impl FieldView<'_> {
         let group = matches!(field.input, Input::Several(_));
         html! {
             div.field.wrong[wrong] {
-                @let label = html! { (title(&field.key)) @if field.needed { " " small { "(required)" } } };
+                @let label = html! { (key_label(&field.key)) @if field.needed { " " small { "(required)" } } };
                 @if group { span.label id={ (id) "-l" } { (label) } } @else { label for=(id) { (label) } }
                 (self.control(&id, wrong))
                 div.notes id={ (id) "-n" } data-notes=(name("now", self.place, &field.key)) {
@@ -108,13 +108,13 @@ impl FieldView<'_> {
                     aria-describedby=(about) aria-invalid=[invalid] autofocus[self.first];
             }
         };
-        let choice = |words: &[Choice]| {
-            let known = value.is_empty() || words.iter().any(|one| one.word == value);
+        let choice = |choices: &[Choice]| {
+            let known = value.is_empty() || choices.iter().any(|one| one.word == value);
             html! {
                 select id=(id) name=(name) aria-describedby=(about) aria-invalid=[invalid] autofocus[self.first] {
                     option value="" { @if field.needed { "choose…" } @else { "not set" } }
                     @if !known { option value=(value) selected { (value) " (invalid)" } }
-                    @for one in words {
+                    @for one in choices {
                         option value=(one.word) selected[one.word == value] {
                             (one.word) @if !one.about.is_empty() { ": " (one.about) }
                         }
@@ -123,26 +123,26 @@ impl FieldView<'_> {
             }
         };
         match &field.input {
-            Input::Flag => choice(&["true", "false"].map(|word| {
-                let about = if word == "true" { "yes" } else { "no" };
-                Choice { word: word.to_owned(), about: about.to_owned() }
+            Input::Flag => choice(&["true", "false"].map(|literal| {
+                let about = if literal == "true" { "yes" } else { "no" };
+                Choice { word: literal.to_owned(), about: about.to_owned() }
             })),
-            Input::Word(words) => choice(words),
-            Input::Proposed(words) => {
+            Input::Word(choices) => choice(choices),
+            Input::Proposed(choices) => {
                 let list = format!("{id}-p");
                 html! {
                     (line(Some(&list)))
-                    datalist id=(list) { @for one in words { option value=(one.word) { (one.about) } } }
+                    datalist id=(list) { @for one in choices { option value=(one.word) { (one.about) } } }
                 }
             }
-            Input::Several(words) => several(id, &name, words, value, &about),
+            Input::Several(choices) => checkboxes(id, &name, choices, value, &about),
             Input::Names(there) => html! {
                 (line(None))
                 @if !there.is_empty() { small { "Order matters. Available: " (there.join(", ")) "." } }
             },
             Input::Command => html! {
                 (area(1))
-                (templates(id, self.place, field))
+                (template_selector(id, self.place, field))
             },
             Input::Pairs => html! { (area(2)) small { "One per line: " code { "NAME=value" } } },
             Input::Text | Input::Number | Input::Time | Input::Told | Input::Any if !value.contains('\n') => {
@@ -153,14 +153,14 @@ impl FieldView<'_> {
     }
 }
 
-/// A checkbox for each of `words`, and for each other value that is set.
-fn several(id: &str, name: &str, words: &[String], value: &str, about: &str) -> Markup {
+/// A checkbox for each of `options`, and for each other value that is set.
+fn checkboxes(id: &str, name: &str, options: &[String], value: &str, about: &str) -> Markup {
     let chosen = tasuki_config::form::names(value);
-    let others: Vec<&String> = chosen.iter().filter(|one| !words.contains(one)).collect();
+    let others: Vec<&String> = chosen.iter().filter(|one| !options.contains(one)).collect();
     html! {
         div.boxes role="group" aria-labelledby={ (id) "-l" } aria-describedby=(about) {
-            @if words.is_empty() && others.is_empty() { small { "There is nothing to choose from yet." } }
-            @for word in words {
+            @if options.is_empty() && others.is_empty() { small { "There is nothing to choose from yet." } }
+            @for word in options {
                 label { input type="checkbox" name=(name) value=(word) checked[chosen.contains(word)]; (word) }
             }
             @for word in others {
@@ -171,12 +171,12 @@ fn several(id: &str, name: &str, words: &[String], value: &str, about: &str) -> 
 }
 
 /// The selector of script templates.
-fn templates(id: &str, place: SectionRef, field: &Field) -> Markup {
+fn template_selector(id: &str, section: SectionRef, field: &Field) -> Markup {
     html! {
         details.template {
             summary { "Start from a template" }
             label for={ (id) "-t" } { "Template" }
-            select id={ (id) "-t" } name=(name("template", place, &field.key)) {
+            select id={ (id) "-t" } name=(name("template", section, &field.key)) {
                 option value="" { "none" }
                 @for (word, title, _) in Template::ALL { option value=(word) { (title) } }
             }
@@ -194,7 +194,7 @@ mod tests {
         let shown = |text: &str| words(text).into_string();
         assert_eq!(shown("as `a` or <b>"), "as <code>a</code> or &lt;b&gt;");
         assert_eq!(shown("see [here](#x), and [there](#y)."), "see here, and there.");
-        assert_eq!(title("on_stop_failure.final"), "On stop failure: final");
-        assert_eq!(title("addresses.lan_1"), "Address on lan_1");
+        assert_eq!(key_label("on_stop_failure.final"), "On stop failure: final");
+        assert_eq!(key_label("addresses.lan_1"), "Address on lan_1");
     }
 }

@@ -49,7 +49,7 @@ impl View<'_> {
                 input type="hidden" name="seen" value=(draft.seen);
                 @if let Some(open) = draft.open { input type="hidden" name="open" value=(open); }
                 @for (name, value) in &draft.waiting { input type="hidden" name=(name) value=(value); }
-                (self.steps())
+                (self.step_nav())
                 #here { (self.said) }
                 div.both {
                     div.forms {
@@ -62,24 +62,24 @@ impl View<'_> {
                             },
                             Some(written) => {
                                 @if draft.step == Step::Finish { (self.finish) }
-                                @for part in draft.step.parts() { (self.part(written, *part)) }
-                                @if draft.step == Step::Monitors { (self.automatic(written)) }
+                                @for part in draft.step.parts() { (self.render_sections(written, *part)) }
+                                @if draft.step == Step::Monitors { (self.implicit_monitors(written)) }
                             }
                         }
-                        (self.carried(written.as_ref()))
+                        (self.hidden_script_fields(written.as_ref()))
                         p.bar {
                             @if draft.step != Step::Cluster { button name="go" value="back" { "Back" } " " }
                             @if draft.step != Step::Finish { button.go name="go" value="next" { "Next" } " " }
                             button name="go" value="stay" { "Update the text" }
                         }
                     }
-                    (self.paper())
+                    (self.file_editor())
                 }
             }
         }
     }
 
-    fn steps(&self) -> Markup {
+    fn step_nav(&self) -> Markup {
         html! {
             div.steps role="group" aria-label="Steps" {
                 @for (number, step) in (1..).zip(Step::ALL) {
@@ -95,27 +95,27 @@ impl View<'_> {
     }
 
     /// All sections of a kind.
-    fn part(&self, written: &FormDocument<'_>, part: SectionKind) -> Markup {
-        if part.is_single() {
-            return self.item(written, SectionRef::of(part, 0), 1);
+    fn render_sections(&self, written: &FormDocument<'_>, render_sections: SectionKind) -> Markup {
+        if render_sections.is_single() {
+            return self.render_section(written, SectionRef::of(render_sections, 0), 1);
         }
-        if part != SectionKind::Member {
-            return self.list(written, part, 0);
+        if render_sections != SectionKind::Member {
+            return self.section_list(written, render_sections, 0);
         }
         let groups = written.places(SectionKind::Group);
         html! {
             @if groups.is_empty() { p { "There is no group yet: add one in the previous step." } }
             @for group in groups {
                 h3 { "Group " (written.name(group)) }
-                (self.list(written, part, group.number))
+                (self.section_list(written, render_sections, group.number))
             }
         }
     }
 
     /// Lists the implicit monitors.
-    fn automatic(&self, written: &FormDocument<'_>) -> Markup {
+    fn implicit_monitors(&self, written: &FormDocument<'_>) -> Markup {
         let own: Vec<String> =
-            written.places(SectionKind::Monitor).into_iter().map(|place| written.name(place)).collect();
+            written.places(SectionKind::Monitor).into_iter().map(|section| written.name(section)).collect();
         let all = self.loaded.iter().flat_map(|loaded| loaded.config.monitors.keys());
         let others: Vec<String> = all
             .map(ToString::to_string)
@@ -131,39 +131,42 @@ impl View<'_> {
         }
     }
 
-    fn list(&self, written: &FormDocument<'_>, part: SectionKind, group: usize) -> Markup {
+    fn section_list(&self, written: &FormDocument<'_>, part: SectionKind, group: usize) -> Markup {
         let count = written.count(part, group);
         let next = SectionRef { part, group, number: count };
         html! {
-            @for number in 0..count { (self.item(written, SectionRef { part, group, number }, count)) }
+            @for number in 0..count { (self.render_section(written, SectionRef { part, group, number }, count)) }
             p { button name="go" value={ "add " (next) } { "Add a " (noun(part)) } }
         }
     }
 
-    fn item(&self, written: &FormDocument<'_>, place: SectionRef, count: usize) -> Markup {
+    fn render_section(&self, written: &FormDocument<'_>, section: SectionRef, count: usize) -> Markup {
         let own =
-            self.notes.iter().filter(|note| note.about.as_ref().is_some_and(|(there, _)| *there == place));
+            self.notes.iter().filter(|note| note.about.as_ref().is_some_and(|(there, _)| *there == section));
         let wrong = own.filter(|note| !note.warning).count();
-        let name = written.name(place);
-        let title = match place.part {
-            SectionKind::Heartbeat => format!("{} {}", noun(place.part), place.number + 1),
+        let name = written.name(section);
+        let title = match section.part {
+            SectionKind::Heartbeat => format!("{} {}", noun(section.part), section.number + 1),
             part if part.is_single() => noun(part).to_owned(),
             part if name.is_empty() => format!("new {}", noun(part)),
             part => format!("{} {name}", noun(part)),
         };
-        let all =
-            if place.part == SectionKind::Member { written.places(SectionKind::Member).len() } else { count };
-        if !self.draft.is_open(place, all) {
-            let kind = written.text_of(place, "type");
+        let all = if section.part == SectionKind::Member {
+            written.places(SectionKind::Member).len()
+        } else {
+            count
+        };
+        if !self.draft.is_open(section, all) {
+            let kind = written.text_of(section, "type");
             return html! {
                 p.closed {
-                    button name="go" value={ "open " (place) } { "Edit " (title) }
-                    " " small { (kind) " " (written.text_of(place, "comment")) }
-                    span data-item=(place) { @if wrong > 0 { " " (Badge::Bad.says(wrong)) } }
+                    button name="go" value={ "open " (section) } { "Edit " (title) }
+                    " " small { (kind) " " (written.text_of(section, "comment")) }
+                    span data-item=(section) { @if wrong > 0 { " " (Badge::Bad.says(wrong)) } }
                 }
             };
         }
-        let fields = self.agents.fields(written, place);
+        let fields = self.agents.fields(written, section);
         let shelves = [
             (FieldGroup::Front, ""),
             (FieldGroup::Told, "Optional agent parameters"),
@@ -176,13 +179,13 @@ impl View<'_> {
                 legend { (title) }
                 @if fields.iter().any(|field| field.key == "name") {
                     // The name that references use until the new one is usable.
-                    input type="hidden" name={ "called " (place) " name" } value=(self.draft.called(place, &name));
+                    input type="hidden" name={ "called " (section) " name" } value=(self.draft.called(section, &name));
                 }
-                (self.others(written, place, &fields))
+                (self.section_notes(written, section, &fields))
                 @for (shelf, heading) in shelves {
                     @let here: Vec<&Field> = fields.iter().filter(|field| field.shelf == shelf).collect();
-                    @let shown: Vec<FieldView<'_>> = here.iter().map(|field| self.shown(written, place, field, &fields)).collect();
-                    @let content = html! { @for one in &shown { (one.markup()) (self.script(one)) } };
+                    @let shown: Vec<FieldView<'_>> = here.iter().map(|field| self.field_view(written, section, field, &fields)).collect();
+                    @let content = html! { @for one in &shown { (one.markup()) (self.script_editor(one)) } };
                     @if heading.is_empty() { (content) }
                     @else if !here.is_empty() {
                         details open[shown.iter().any(|one| !one.notes.is_empty())] {
@@ -195,19 +198,19 @@ impl View<'_> {
                         }
                     }
                 }
-                @if !place.part.is_single() {
+                @if !section.part.is_single() {
                     p.acts {
-                        @if place.number > 0 {
-                            button name="go" value={ "earlier " (place) } { "Move up" } " "
+                        @if section.number > 0 {
+                            button name="go" value={ "earlier " (section) } { "Move up" } " "
                         }
-                        button name="go" value={ "remove " (place) } { "Remove " (title) }
+                        button name="go" value={ "remove " (section) } { "Remove " (title) }
                     }
                 }
             }
         }
     }
 
-    fn shown<'b>(
+    fn field_view<'b>(
         &'b self,
         written: &FormDocument<'_>,
         place: SectionRef,
@@ -227,21 +230,21 @@ impl View<'_> {
     }
 
     /// Messages about the section itself, and about keys that have no field.
-    fn others(&self, written: &FormDocument<'_>, place: SectionRef, fields: &[Field]) -> Markup {
+    fn section_notes(&self, written: &FormDocument<'_>, section: SectionRef, fields: &[Field]) -> Markup {
         let has = |about: &str| {
             fields.iter().any(|field| {
                 field.key == about || field.key.split_once('.').is_some_and(|(outer, _)| outer == about)
             })
         };
         let own = self.notes.iter().filter_map(|note| Some((note, note.about.as_ref()?)));
-        let own: Vec<_> = own.filter(|(_, (there, about))| *there == place && !has(about)).collect();
+        let own: Vec<_> = own.filter(|(_, (there, about))| *there == section && !has(about)).collect();
         html! {
-            div.notes data-notes=(name("now", place, "")) {
+            div.notes data-notes=(name("now", section, "")) {
                 @for (one, (_, about)) in own {
                     p {
                         (note(one))
-                        @if written.has(place, about) && !one.warning {
-                            " " button name="go" value={ "drop " (place) " " (about) } { "Remove " (about) }
+                        @if written.has(section, about) && !one.warning {
+                            " " button name="go" value={ "drop " (section) " " (about) } { "Remove " (about) }
                         }
                     }
                 }
@@ -250,12 +253,12 @@ impl View<'_> {
     }
 
     /// An editor for the script that a command runs, if that is in the configuration's directory.
-    fn script(&self, shown: &FieldView<'_>) -> Markup {
-        let Some((folder, path)) = self.folder.zip(script_of(shown)) else { return html! {} };
+    fn script_editor(&self, shown: &FieldView<'_>) -> Markup {
+        let Some((dir, path)) = self.folder.zip(script_path(shown)) else { return html! {} };
         let own = self.draft.scripts.get(&path).cloned();
-        let (text, there) = match own.or_else(|| scripts::read(folder, &path)) {
+        let (text, there) = match own.or_else(|| scripts::read(dir, &path)) {
             Some(text) => (text, true),
-            None if folder.join(&path).exists() => return html! {},
+            None if dir.join(&path).exists() => return html! {},
             None => (String::new(), false),
         };
         let id = format!("s-{}-{}", shown.place, shown.field.key).replace(['/', '.', ' '], "-");
@@ -270,22 +273,22 @@ impl View<'_> {
     }
 
     /// Hidden fields for edited scripts that are not in view.
-    fn carried(&self, written: Option<&FormDocument<'_>>) -> Markup {
+    fn hidden_script_fields(&self, written: Option<&FormDocument<'_>>) -> Markup {
         let open = |path: &String| {
             let Some(written) = written else { return false };
             let parts = self.draft.step.parts().iter().flat_map(|part| written.places(*part));
-            let open = parts.filter(|place| {
-                let count = if place.part == SectionKind::Member {
+            let open = parts.filter(|section| {
+                let count = if section.part == SectionKind::Member {
                     written.places(SectionKind::Member).len()
                 } else {
-                    written.count(place.part, 0)
+                    written.count(section.part, 0)
                 };
-                self.draft.is_open(*place, count)
+                self.draft.is_open(*section, count)
             });
-            open.flat_map(|place| written.fields(place).into_iter().map(move |field| (place, field)))
+            open.flat_map(|section| written.fields(section).into_iter().map(move |field| (section, field)))
                 .filter(|(_, field)| field.input == Input::Command)
-                .any(|(place, field)| {
-                    scripts::of_command(&written.value(place, &field)).as_ref() == Some(path)
+                .any(|(section, field)| {
+                    scripts::of_command(&written.value(section, &field)).as_ref() == Some(path)
                 })
         };
         html! {
@@ -296,7 +299,7 @@ impl View<'_> {
     }
 
     /// The file's editor, with marks on the lines that have errors or warnings.
-    fn paper(&self) -> Markup {
+    fn file_editor(&self) -> Markup {
         let text = &self.draft.text;
         let count = text.split('\n').count();
         let marked = |line: usize| {
@@ -337,6 +340,6 @@ impl View<'_> {
     }
 }
 
-fn script_of(shown: &FieldView<'_>) -> Option<String> {
+fn script_path(shown: &FieldView<'_>) -> Option<String> {
     (shown.field.input == Input::Command).then(|| scripts::of_command(&shown.value))?
 }

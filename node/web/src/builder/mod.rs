@@ -27,7 +27,7 @@ use axum::{
     http::{HeaderValue, Response, StatusCode, header},
 };
 
-use super::{answer, file};
+use super::{build_response, static_file};
 
 const STYLE: &str = include_str!("build.css");
 const SCRIPT: &str = include_str!("build.js");
@@ -38,14 +38,15 @@ pub const LARGEST_FORM: usize = 1 << 20;
 /// Serves `build.css` or `build.js`.
 pub fn asset(name: &str) -> Response<Body> {
     match name {
-        "build.css" => file("text/css; charset=utf-8", STYLE),
-        _ => file("text/javascript; charset=utf-8", SCRIPT),
+        "build.css" => static_file("text/css; charset=utf-8", STYLE),
+        _ => static_file("text/javascript; charset=utf-8", SCRIPT),
     }
 }
 
 /// Serves the text as a download.
 fn as_download(text: &str) -> Response<Body> {
-    let mut response = answer(StatusCode::OK, "application/toml; charset=utf-8", Body::from(text.to_owned()));
+    let mut response =
+        build_response(StatusCode::OK, "application/toml; charset=utf-8", Body::from(text.to_owned()));
     let name = HeaderValue::from_static("attachment; filename=\"cluster.toml\"");
     response.headers_mut().insert(header::CONTENT_DISPOSITION, name);
     response

@@ -33,7 +33,7 @@ impl Note {
         let absent = about
             .as_ref()
             .zip(written)
-            .is_some_and(|((place, _), written)| written.count(place.part, place.group) == 0);
+            .is_some_and(|((section, _), written)| written.count(section.part, section.group) == 0);
         Self {
             about,
             line: problem.line.filter(|_| !absent).unwrap_or(0),
@@ -44,7 +44,7 @@ impl Note {
     }
 
     pub fn step(&self) -> Option<Step> {
-        self.about.as_ref().map(|(place, _)| Step::with(place.part))
+        self.about.as_ref().map(|(section, _)| Step::with(section.part))
     }
 }
 
@@ -63,14 +63,14 @@ pub fn read(text: &str) -> (Vec<Note>, Option<Loaded>) {
 /// The notes of a field. The first entry of a table also gets the notes of the whole table.
 pub fn at<'a>(
     notes: &'a [Note],
-    place: SectionRef,
+    section: SectionRef,
     key: &'a str,
     first: bool,
 ) -> impl Iterator<Item = &'a Note> {
     notes.iter().filter(move |note| {
         note.about.as_ref().is_some_and(|(there, about)| {
             let outer = key.split_once('.').map(|(outer, _)| outer);
-            *there == place && (about == key || first && outer == Some(about.as_str()))
+            *there == section && (about == key || first && outer == Some(about.as_str()))
         })
     })
 }
@@ -85,9 +85,10 @@ mod tests {
         let text = "[cluster]\nname = \"x\"\ndetect = \"soon\"\n";
         let (notes, config) = read(text);
         assert!(config.is_none());
-        let place = "cluster/0".parse().unwrap();
-        let said: Vec<_> = at(&notes, place, "detect", false).map(|note| (note.line, note.warning)).collect();
-        assert_eq!(said, [(3, false)]);
+        let section = "cluster/0".parse().unwrap();
+        let found: Vec<_> =
+            at(&notes, section, "detect", false).map(|note| (note.line, note.warning)).collect();
+        assert_eq!(found, [(3, false)]);
         let servers: Vec<_> = notes.iter().filter(|note| note.step() == Some(Step::Servers)).collect();
         assert_eq!(servers.len(), 1, "{notes:?}");
         let (torn, _) = read("x = ");

@@ -35,29 +35,34 @@ pub async fn begin(seen: &PageContext<'_>) -> Result<Page, AppError> {
 
 impl Web {
     /// Handles a submitted builder form.
-    pub(crate) async fn build(&self, by: &Caller, typed: FormPairs, host: &str) -> Response<Body> {
+    pub(crate) async fn handle_builder_post(
+        &self,
+        by: &Caller,
+        typed: FormPairs,
+        host: &str,
+    ) -> Response<Body> {
         let mut draft = Draft::read(typed, false);
         if draft.wish == ButtonAction::Take {
             return as_download(&draft.text);
         }
         let making = async {
-            let mut said = html! {};
+            let mut notice = html! {};
             if draft.wish == ButtonAction::Finish {
-                (draft, said) = finish(self.app(), by, draft).await;
+                (draft, notice) = push_draft(self.app(), by, draft).await;
             }
             let seen = PageContext::now(self.app(), by).await?;
-            let made = page(&seen, draft, said).await;
-            Ok::<_, AppError>(document(&seen, &made, HERE, &self.others(host)))
+            let made = page(&seen, draft, notice).await;
+            Ok::<_, AppError>(document(&seen, &made, HERE, &self.peer_urls(host)))
         };
         // Renders even without quorum, because the page holds the user's input.
         match tasuki_app::stale_reads::answered(true, making).await.0 {
-            Ok(markup) => super::super::page(axum::http::StatusCode::OK, markup),
-            Err(error) => self.failed(by, &error, HERE, host).await,
+            Ok(markup) => super::super::html_response(axum::http::StatusCode::OK, markup),
+            Err(error) => self.error_page(by, &error, HERE, host).await,
         }
     }
 }
 
-async fn page(seen: &PageContext<'_>, mut draft: Draft, said: Markup) -> Page {
+async fn page(seen: &PageContext<'_>, mut draft: Draft, notice: Markup) -> Page {
     let (app, by) = (seen.app, seen.by);
     let ask = |name| async move {
         let mut view = app.type_show(by, &name).await.map_err(|error| error.to_string())?;
@@ -69,7 +74,7 @@ async fn page(seen: &PageContext<'_>, mut draft: Draft, said: Markup) -> Page {
     notes.extend(FormDocument::read(&draft.text).map(|written| agents.notes(&written)).unwrap_or_default());
     let finish = match (draft.step, &loaded) {
         (Step::Finish, Some(loaded)) => {
-            let (digest, markup) = last_step(seen, &draft, loaded).await;
+            let (digest, markup) = review_step(seen, &draft, loaded).await;
             draft.seen = digest;
             markup
         }
@@ -85,7 +90,7 @@ async fn page(seen: &PageContext<'_>, mut draft: Draft, said: Markup) -> Page {
         to: HERE,
         folder: None,
         agents: &agents,
-        said,
+        said: notice,
         finish,
     };
     let part = Part { id: "builder", content: view.markup() };
@@ -100,18 +105,18 @@ struct PushDryRun {
     digest: String,
 }
 
-async fn planned(app: &App, by: &Caller, text: &str, loaded: &Loaded) -> Result<PushDryRun, AppError> {
+async fn dry_run(app: &App, by: &Caller, text: &str, loaded: &Loaded) -> Result<PushDryRun, AppError> {
     by.must_be(Role::Admin)?;
     let push = app.config_push(by, text, "", true).await?;
     let supposed = PlanScenario { config: Some(loaded.config.clone()), ..PlanScenario::default() };
     let plan = app.plan_forecast(by, &supposed).await?;
     // Omits the times, which vary with past measurements.
     let steps: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
-    let told = format!("{text}\n{steps:?} {:?} {:?} {}", push.consequences, plan.down, plan.ending);
-    Ok(PushDryRun { push, plan, digest: super::digest(&told) })
+    let digest_input = format!("{text}\n{steps:?} {:?} {:?} {}", push.consequences, plan.down, plan.ending);
+    Ok(PushDryRun { push, plan, digest: super::digest(&digest_input) })
 }
 
-async fn last_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> (String, Markup) {
+async fn review_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> (String, Markup) {
     let now = match seen.app.config_show(seen.by).await {
         Ok(shown) => shown.text,
         Err(error) => return (String::new(), failure(&error)),
@@ -123,7 +128,7 @@ async fn last_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> (S
         h3 { "Changes" }
         pre.difference tabindex="0" { (unified(&now, &draft.text, "active", "draft")) }
     };
-    match planned(seen.app, seen.by, &draft.text, loaded).await {
+    match dry_run(seen.app, seen.by, &draft.text, loaded).await {
         Ok(PushDryRun { push, plan, digest }) => {
             let markup = html! {
                 (difference)
@@ -142,11 +147,11 @@ async fn last_step(seen: &PageContext<'_>, draft: &Draft, loaded: &Loaded) -> (S
 }
 
 /// Pushes the draft, if its effect is still the one that was shown.
-async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
+async fn push_draft(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
     draft.step = Step::Finish;
     let (_, Some(loaded)) = notes::read(&draft.text) else { return (draft, html! {}) };
     let pushing = async {
-        match planned(app, by, &draft.text, &loaded).await {
+        match dry_run(app, by, &draft.text, &loaded).await {
             Ok(planned) if planned.digest == draft.seen => {
                 app.config_push(by, &draft.text, "", false).await.map(Some)
             }
@@ -156,17 +161,17 @@ async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
     };
     match pushing.await {
         Ok(None) => {
-            let said = html! {
+            let notice = html! {
                 p.changed role="alert" {
                     (Badge::Caution.says("The plan has changed since it was shown."))
                     " Nothing was pushed. The current plan is below."
                 }
             };
-            (draft, said)
+            (draft, notice)
         }
         Ok(Some(push)) => {
             let revision = push.revision.unwrap_or_default();
-            let said = html! {
+            let notice = html! {
                 div role="status" {
                     p { (Badge::Good.says(format!("The configuration is revision {revision}."))) }
                     (answers(&push))
@@ -176,7 +181,7 @@ async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
             if let Ok(shown) = app.config_show(by).await {
                 draft.text = shown.text;
             }
-            (draft, said)
+            (draft, notice)
         }
         Err(error) => (draft, failure(&error)),
     }

@@ -27,8 +27,8 @@ impl Template {
         ("postgres-stop", "stop PostgreSQL", Self::PostgresStop),
     ];
 
-    pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|(own, ..)| *own == word).map(|(.., template)| template)
+    pub fn of(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|(own, ..)| *own == name).map(|(.., template)| template)
     }
 
     pub fn text(self) -> &'static str {
@@ -65,8 +65,8 @@ pub fn of_command(command: &str) -> Option<String> {
 }
 
 /// Reads a script; `None` if it is missing, too large or not text.
-pub fn read(folder: &Path, path: &str) -> Option<String> {
-    let file = folder.join(path);
+pub fn read(dir: &Path, path: &str) -> Option<String> {
+    let file = dir.join(path);
     let fits = fs::metadata(&file).is_ok_and(|meta| meta.is_file() && meta.len() <= LARGEST);
     fits.then(|| fs::read_to_string(file).ok())?
 }
@@ -78,11 +78,11 @@ pub fn read(folder: &Path, path: &str) -> Option<String> {
 pub fn write(file: &Path, text: &str, mode: u32) -> io::Result<()> {
     // Writes through a symbolic link instead of replacing it.
     let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    fs::create_dir_all(folder)?;
+    let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    fs::create_dir_all(dir)?;
     let mut name = file.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.new", std::process::id()));
-    let new = folder.join(name);
+    let new = dir.join(name);
     let written = (|| {
         fs::write(&new, text)?;
         let mode = fs::metadata(file).map_or(mode, |meta| meta.permissions().mode() | mode & 0o111);
@@ -119,15 +119,15 @@ mod tests {
 
     #[test]
     fn a_file_is_replaced_as_a_whole_and_keeps_who_may_read_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("scripts/a.sh");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("scripts/a.sh");
         write(&file, "one", 0o755).unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o700)).unwrap();
         write(&file, "two", 0o755).unwrap();
         let mode = fs::metadata(&file).unwrap().permissions().mode() & 0o777;
         assert_eq!((fs::read_to_string(&file).unwrap().as_str(), mode), ("two", 0o711));
-        assert_eq!(fs::read_dir(folder.path().join("scripts")).unwrap().count(), 1);
-        assert_eq!(read(folder.path(), "scripts/a.sh").as_deref(), Some("two"));
-        assert_eq!(read(folder.path(), "scripts"), None);
+        assert_eq!(fs::read_dir(dir.path().join("scripts")).unwrap().count(), 1);
+        assert_eq!(read(dir.path(), "scripts/a.sh").as_deref(), Some("two"));
+        assert_eq!(read(dir.path(), "scripts"), None);
     }
 }

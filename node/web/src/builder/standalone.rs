@@ -35,9 +35,9 @@ use super::{
     steps::Step,
 };
 use crate::{
-    ICON, file,
+    ICON,
     page::{Badge, frame},
-    plainly, requests, secured,
+    rejection_response, requests, static_file, with_security_headers,
 };
 
 /// The file names to look for in a directory. A new file gets the last one.
@@ -53,7 +53,7 @@ pub type DescribeAgent = fn(TypeName) -> BoxFuture<'static, Result<Vec<Attribute
 pub struct StandaloneBuilder {
     describe: DescribeAgent,
     path: PathBuf,
-    word: String,
+    token: String,
 }
 
 impl StandaloneBuilder {
@@ -72,8 +72,8 @@ impl StandaloneBuilder {
         };
         let path = std::path::absolute(&path).unwrap_or(path);
         let describe: DescribeAgent = |_| Box::pin(async { Err("agents cannot be queried here".to_owned()) });
-        let alone = Self { describe, path, word: format!("{:032x}", rand::random::<u128>()) };
-        alone.text()?;
+        let alone = Self { describe, path, token: format!("{:032x}", rand::random::<u128>()) };
+        alone.read_text()?;
         Ok(alone)
     }
 
@@ -95,7 +95,7 @@ impl StandaloneBuilder {
         let busy = |error| AppError::Failed(format!("cannot listen on local port {port}: {error}"));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(busy)?;
         let address = listener.local_addr().map_err(busy)?;
-        Ok((listener, format!("http://{address}/{}", self.word)))
+        Ok((listener, format!("http://{address}/{}", self.token)))
     }
 
     /// Serves until the process exits.
@@ -111,7 +111,9 @@ impl StandaloneBuilder {
             let answering =
                 hyper_util::service::TowerToHyperService::new(tower::service_fn(move |request| {
                     let alone = alone.clone();
-                    async move { Ok::<_, Infallible>(secured(alone.answer(request).await, "")) }
+                    async move {
+                        Ok::<_, Infallible>(with_security_headers(alone.handle_request(request).await, ""))
+                    }
                 }));
             tokio::spawn(async move {
                 let mut builder = Builder::new(TokioExecutor::new());
@@ -122,7 +124,7 @@ impl StandaloneBuilder {
         }
     }
 
-    async fn answer<B>(&self, request: Request<B>) -> Response<Body>
+    async fn handle_request<B>(&self, request: Request<B>) -> Response<Body>
     where
         B: axum::body::HttpBody<Data = bytes::Bytes> + Send + 'static,
         B::Error: Into<axum::BoxError>,
@@ -132,17 +134,17 @@ impl StandaloneBuilder {
         if let Err(refused) =
             requests::check_host(requests::host(&head.uri, &head.headers).as_deref(), |_| false)
         {
-            return plainly(refused);
+            return rejection_response(refused);
         }
         let segments = requests::segments(head.uri.path());
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         match (&head.method, &segments[..]) {
-            (&Method::GET | &Method::HEAD, ["icon.svg"]) => file("image/svg+xml", ICON),
+            (&Method::GET | &Method::HEAD, ["icon.svg"]) => static_file("image/svg+xml", ICON),
             // Live updates need a cluster.
-            (&Method::GET | &Method::HEAD, ["live.js"]) => file("text/javascript; charset=utf-8", ""),
-            (&Method::GET | &Method::HEAD, [word]) if *word == self.word => match self.text() {
+            (&Method::GET | &Method::HEAD, ["live.js"]) => static_file("text/javascript; charset=utf-8", ""),
+            (&Method::GET | &Method::HEAD, [token]) if *token == self.token => match self.read_text() {
                 Ok(text) => {
-                    self.show(
+                    self.render_page(
                         Draft::new(
                             if text.is_empty() { "[cluster]\n".to_owned() } else { text.clone() },
                             super::digest(&text),
@@ -151,18 +153,20 @@ impl StandaloneBuilder {
                     )
                     .await
                 }
-                Err(error) => plainly(requests::HttpRejection(StatusCode::CONFLICT, error.to_string())),
+                Err(error) => {
+                    rejection_response(requests::HttpRejection(StatusCode::CONFLICT, error.to_string()))
+                }
             },
-            (&Method::POST, [word]) if *word == self.word => {
+            (&Method::POST, [token]) if *token == self.token => {
                 match requests::text(&head, Body::new(body), LARGEST_FORM).await {
                     Ok(text) => self.handle_draft(Draft::read(requests::pairs(&text), true)).await,
-                    Err(refused) => plainly(refused),
+                    Err(refused) => rejection_response(refused),
                 }
             }
             (&Method::GET | &Method::HEAD, [name @ ("build.css" | "build.js")]) => asset(name),
             _ => {
                 let text = "Open the link that `tasuki config build` has printed.".to_owned();
-                plainly(requests::HttpRejection(StatusCode::NOT_FOUND, text))
+                rejection_response(requests::HttpRejection(StatusCode::NOT_FOUND, text))
             }
         }
     }
@@ -170,11 +174,11 @@ impl StandaloneBuilder {
     async fn handle_draft(&self, mut draft: Draft) -> Response<Body> {
         match draft.wish {
             ButtonAction::Take => return as_download(&draft.text),
-            ButtonAction::Stay => return self.show(draft, html! {}).await,
+            ButtonAction::Stay => return self.render_page(draft, html! {}).await,
             ButtonAction::Finish => {}
         }
         draft.step = Step::Finish;
-        let said = match self.save(&mut draft) {
+        let notice = match self.save(&mut draft) {
             Ok(files) => html! {
                 div role="status" {
                     p { (Badge::Good.says("Saved:")) }
@@ -183,7 +187,7 @@ impl StandaloneBuilder {
             },
             Err(why) => html! { p.changed role="alert" { (Badge::Bad.says(why)) } },
         };
-        self.show(draft, said).await
+        self.render_page(draft, notice).await
     }
 
     fn directory(&self) -> &Path {
@@ -191,7 +195,7 @@ impl StandaloneBuilder {
     }
 
     /// The file's content; empty if it does not exist.
-    fn text(&self) -> Result<String, AppError> {
+    fn read_text(&self) -> Result<String, AppError> {
         let fault = |why: String| AppError::File(format!("{}: {why}", self.path.display()));
         match fs::metadata(&self.path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(String::new()),
@@ -205,9 +209,9 @@ impl StandaloneBuilder {
 
     /// Writes the file and the changed scripts, and returns their paths.
     fn save(&self, draft: &mut Draft) -> Result<Vec<String>, String> {
-        let old = self.text().map_err(|error| error.to_string())?;
+        let old = self.read_text().map_err(|error| error.to_string())?;
         let seen = super::digest(&old);
-        if seen != draft.seen && !same(&old, &draft.text) {
+        if seen != draft.seen && !same_lines(&old, &draft.text) {
             draft.seen = seen;
             return Err(format!(
                 "{} has changed on disk since you opened it. Nothing was saved; save again to overwrite it.",
@@ -234,19 +238,24 @@ impl StandaloneBuilder {
         Ok(saved)
     }
 
-    async fn show(&self, draft: Draft, said: Markup) -> Response<Body> {
+    async fn render_page(&self, draft: Draft, notice: Markup) -> Response<Body> {
         let agents = Agents::of(&draft.text, self.describe).await;
         let (mut notes, loaded) = notes::read(&draft.text);
         notes.extend(
             FormDocument::read(&draft.text).map(|written| agents.notes(&written)).unwrap_or_default(),
         );
         let finish = if draft.step == Step::Finish {
-            notes.extend(loaded.as_ref().map(|loaded| self.lacking(&draft, loaded)).unwrap_or_default());
-            self.finish(loaded.is_some())
+            notes.extend(
+                loaded
+                    .as_ref()
+                    .map(|loaded| self.missing_script_warnings(&draft, loaded))
+                    .unwrap_or_default(),
+            );
+            self.finish_step(loaded.is_some())
         } else {
             html! {}
         };
-        let to = format!("/{}", self.word);
+        let to = format!("/{}", self.token);
         let view = View {
             draft: &draft,
             notes,
@@ -254,18 +263,18 @@ impl StandaloneBuilder {
             to: &to,
             folder: Some(self.directory()),
             agents: &agents,
-            said,
+            said: notice,
             finish,
         };
         let body = html! {
             header { span.cluster { "Tasuki" } span { code { (self.path.display()) } } }
             main { h1 { "Build a configuration" } (view.markup()) }
         };
-        super::super::page(StatusCode::OK, frame("Build a configuration · Tasuki", body))
+        super::super::html_response(StatusCode::OK, frame("Build a configuration · Tasuki", body))
     }
 
     /// Reports missing scripts, as warnings only: they may exist on the servers.
-    fn lacking(&self, draft: &Draft, loaded: &Loaded) -> Vec<Note> {
+    fn missing_script_warnings(&self, draft: &Draft, loaded: &Loaded) -> Vec<Note> {
         let errors = loaded.check_scripts(self.directory()).err();
         let written = FormDocument::read(&draft.text);
         let problems = errors.iter().flat_map(|errors| errors.problems());
@@ -274,7 +283,7 @@ impl StandaloneBuilder {
         notes.filter(|note| draft.scripts.keys().all(|path| !note.text.contains(path.as_str()))).collect()
     }
 
-    fn finish(&self, is_right: bool) -> Markup {
+    fn finish_step(&self, is_right: bool) -> Markup {
         let file = self.path.display();
         html! {
             @if is_right {
@@ -293,7 +302,7 @@ impl StandaloneBuilder {
 }
 
 /// Whether two texts are equal apart from line endings.
-fn same(one: &str, other: &str) -> bool {
+fn same_lines(one: &str, other: &str) -> bool {
     one.lines().eq(other.lines())
 }
 
@@ -318,13 +327,13 @@ mod tests {
 
     #[test]
     fn a_directory_gets_its_file_and_scripts_and_no_change_is_lost() {
-        let folder = tempfile::tempdir().unwrap();
-        let alone = StandaloneBuilder::new(folder.path()).unwrap();
-        assert_eq!(alone.file(), folder.path().join("cluster.toml"));
+        let dir = tempfile::tempdir().unwrap();
+        let alone = StandaloneBuilder::new(dir.path()).unwrap();
+        assert_eq!(alone.file(), dir.path().join("cluster.toml"));
         let first =
             sent(&alone, "[cluster]\n", &super::super::digest(""), &[("script scripts/a.sh", "#!/bin/sh\n")]);
         assert_eq!(first.waiting[0].0, "true", "{first:?}");
-        assert_eq!(fs::read_to_string(folder.path().join("scripts/a.sh")).unwrap(), "#!/bin/sh\n");
+        assert_eq!(fs::read_to_string(dir.path().join("scripts/a.sh")).unwrap(), "#!/bin/sh\n");
         // Another program rewrites it, with other line endings.
         fs::write(alone.file(), "[cluster]\r\nname = \"x\"\r\n").unwrap();
         let refused = sent(&alone, "[cluster]\nname = \"y\"\n", &first.seen, &[]);
@@ -332,20 +341,20 @@ mod tests {
         let again = sent(&alone, "[cluster]\nname = \"y\"\n", &refused.seen, &[]);
         assert_eq!(again.waiting[0].0, "true");
         assert_eq!(fs::read_to_string(alone.file()).unwrap(), "[cluster]\r\nname = \"y\"\r\n");
-        let clp = folder.path().join("clp.conf");
+        let clp = dir.path().join("clp.conf");
         fs::write(&clp, "").unwrap();
-        assert_eq!(StandaloneBuilder::new(folder.path()).unwrap().file(), clp);
+        assert_eq!(StandaloneBuilder::new(dir.path()).unwrap().file(), clp);
     }
 
     #[tokio::test]
     async fn only_who_has_the_word_is_let_in() {
-        let folder = tempfile::tempdir().unwrap();
-        let alone = StandaloneBuilder::new(folder.path()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let alone = StandaloneBuilder::new(dir.path()).unwrap();
         let ask = |path: String, host: &'static str| {
             let request = Request::get(path).header("host", host).body(Body::empty()).unwrap();
-            alone.answer(request)
+            alone.handle_request(request)
         };
-        let right = format!("/{}", alone.word);
+        let right = format!("/{}", alone.token);
         assert_eq!(ask(right.clone(), "127.0.0.1:1").await.status(), StatusCode::OK);
         assert_eq!(ask("/".to_owned(), "127.0.0.1:1").await.status(), StatusCode::NOT_FOUND);
         assert_eq!(ask(right, "example.com").await.status(), StatusCode::MISDIRECTED_REQUEST);

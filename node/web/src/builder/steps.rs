@@ -48,8 +48,8 @@ impl Step {
         }
     }
 
-    pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|step| step.word() == word)
+    pub fn of(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|step| step.word() == name)
     }
 
     pub fn title(self) -> &'static str {

@@ -3,7 +3,7 @@
 
 use tasuki_core::mirror::geometry::{Geometry, LOG_SLOTS};
 
-use super::{Management, lock, read};
+use super::{Management, lock, read_block};
 use crate::volume::{
     area::Area,
     block::{AreaId, DecodedBlock, Head, Kind, open, seal},
@@ -42,7 +42,7 @@ impl Management {
     /// [`Management::log`].
     #[must_use]
     pub fn active(&self) -> &ActiveRegions {
-        &self.found
+        &self.active_at_open
     }
 
     /// Durably replaces the table of regions that may be written. The caller must include the regions found
@@ -52,18 +52,18 @@ impl Management {
     /// When the area fails, or there are more regions than the table has slots.
     pub fn log(&self, regions: &[u32]) -> Result<(), AreaError> {
         let superblock = lock(&self.head).sequence;
-        let mut newest = lock(&self.log);
+        let mut newest = lock(&self.log_sequence);
         let sequence = *newest + 1;
-        let place = layout::log_place(sequence);
-        let mut head = self.head_of(Kind::Log, sequence, superblock);
-        head.place = u32::try_from(place).unwrap_or_default();
+        let slot = layout::log_place(sequence);
+        let mut head = self.block_head(Kind::Log, sequence, superblock);
+        head.place = u32::try_from(slot).unwrap_or_default();
         let payload: Vec<u8> = regions.iter().flat_map(|region| region.to_le_bytes()).collect();
         let fits = regions.len() <= LOG_SLOTS;
         let Some(block) = fits.then(|| seal(&head, &payload)).flatten() else {
             let why = format!("{} regions do not fit in the activity log", regions.len());
             return Err(self.error("write", std::io::Error::new(std::io::ErrorKind::InvalidInput, why)));
         };
-        self.writing(|area| area.write_durable(&block, layout::log(place)))?;
+        self.write_unless_failed(|area| area.write_durable(&block, layout::log(slot)))?;
         *newest = sequence;
         Ok(())
     }
@@ -75,20 +75,20 @@ pub struct Ring {
     pub sequence: u64,
     /// The newest superblock that any block refers to.
     pub superblock: u64,
-    table: Vec<u32>,
-    whole: bool,
+    regions: Vec<u32>,
+    intact: bool,
 }
 
 impl Ring {
     pub fn read(area: &dyn Area, id: AreaId) -> Result<Self, AreaError> {
         let mut blocks: Vec<Option<(Head, Vec<u8>)>> = Vec::new();
         let mut blank = Vec::new();
-        for place in 0..LOG_BLOCKS {
-            let found = open(Kind::Log, &read(area, layout::log(place))?);
+        for slot in 0..LOG_BLOCKS {
+            let found = open(Kind::Log, &read_block(area, layout::log(slot))?);
             blank.push(found == DecodedBlock::Blank);
             blocks.push(match found {
                 DecodedBlock::Whole(head, table) => {
-                    let fits = head.area == id && layout::log_place(head.sequence) == place;
+                    let fits = head.area == id && layout::log_place(head.sequence) == slot;
                     fits.then_some((head, table))
                 }
                 _ => None,
@@ -98,10 +98,10 @@ impl Ring {
         let newest = whole().max_by_key(|(head, _)| head.sequence);
         let sequence = newest.map_or(0, |(head, _)| head.sequence);
         // All earlier blocks must be intact; only the slot after the newest can be torn.
-        let as_written = (0..LOG_BLOCKS).zip(&blocks).zip(&blank).all(|((place, block), blank)| {
+        let as_written = (0..LOG_BLOCKS).zip(&blocks).zip(&blank).all(|((slot, block), blank)| {
             let expected = (sequence.saturating_sub(LOG_BLOCKS - 1)..=sequence)
-                .find(|number| *number > 0 && layout::log_place(*number) == place);
-            let next = layout::log_place(sequence + 1) == place;
+                .find(|number| *number > 0 && layout::log_place(*number) == slot);
+            let next = layout::log_place(sequence + 1) == slot;
             match (block, expected) {
                 (Some((head, _)), Some(expected)) => head.sequence == expected,
                 (Some((head, _)), None) => next && head.sequence + LOG_BLOCKS == sequence + 1,
@@ -113,23 +113,23 @@ impl Ring {
         Ok(Self {
             sequence,
             superblock: whole().map(|(head, _)| head.superblock).max().unwrap_or_default(),
-            table: table
+            regions: table
                 .chunks_exact(4)
                 .filter_map(|region| Some(u32::from_le_bytes(region.try_into().ok()?)))
                 .collect(),
-            whole: as_written,
+            intact: as_written,
         })
     }
 
     pub fn active(&self, geometry: Geometry) -> ActiveRegions {
         let regions = geometry.regions();
-        if !self.whole {
+        if !self.intact {
             return ActiveRegions::All { regions };
         }
-        match self.table.is_empty() {
+        match self.regions.is_empty() {
             true => ActiveRegions::None,
             false => ActiveRegions::Regions(
-                self.table.iter().copied().filter(|region| *region < regions).collect(),
+                self.regions.iter().copied().filter(|region| *region < regions).collect(),
             ),
         }
     }

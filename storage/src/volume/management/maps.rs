@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tasuki_core::{ids::ServerName, mirror::geometry::Geometry};
 
-use super::{Management, lock, read};
+use super::{Management, lock, read_block};
 use crate::volume::{
     area::Area,
     block::{AreaId, DecodedBlock, Kind, PAYLOAD, open, seal},
@@ -14,7 +14,7 @@ use crate::volume::{
     superblock::{PeerSlot, Superblock},
 };
 
-const WORDS: usize = PAYLOAD / 8;
+const WORDS_PER_PAGE: usize = PAYLOAD / 8;
 
 /// A page of a dirty map to be written.
 #[derive(Clone, Copy, Debug)]
@@ -58,21 +58,21 @@ impl Management {
                 *peer = peer.take().filter(|peer| peers.contains(&peer.server));
             }
             for server in peers {
-                if superblock.place_of(server).is_some() {
+                if superblock.slot_of(server).is_some() {
                     continue;
                 }
                 let free = superblock.peers.iter().position(Option::is_none);
-                if let Some(place) = free
-                    && let Some(peer) = superblock.peers.get_mut(place)
+                if let Some(slot) = free
+                    && let Some(peer) = superblock.peers.get_mut(slot)
                 {
                     superblock.tenures += 1;
                     *peer = Some(PeerSlot { server: server.clone(), tenure: superblock.tenures });
-                    fresh.push(place);
+                    fresh.push(slot);
                 }
             }
         })?;
-        for place in fresh {
-            if let Some(pages) = pages.get_mut(place) {
+        for slot in fresh {
+            if let Some(pages) = pages.get_mut(slot) {
                 pages.0.clear();
             }
         }
@@ -95,20 +95,19 @@ impl Management {
             return Ok(());
         }
         let mut known = lock(&self.maps);
-        let (superblock, place, tenure, count) = {
+        let (superblock, slot, tenure, count) = {
             let head = lock(&self.head);
-            let place = head.superblock.place_of(peer).ok_or_else(|| self.no_peer(peer))?;
-            (head.sequence, place.0, place.1, head.superblock.geometry.map_pages())
+            let slot = head.superblock.slot_of(peer).ok_or_else(|| self.unknown_peer_error(peer))?;
+            (head.sequence, slot.0, slot.1, head.superblock.geometry.map_pages())
         };
-        let known = known.get_mut(place).ok_or_else(|| self.no_peer(peer))?;
+        let known = known.get_mut(slot).ok_or_else(|| self.unknown_peer_error(peer))?;
         // Write each page only once, so that one of its two copies stays intact.
         let pages: BTreeMap<u32, &[u64]> = pages.iter().map(|page| (page.page, page.words)).collect();
         let mut blocks = Vec::with_capacity(pages.len());
         for (page, words) in &pages {
-            let sequence = known.newest(*page) + 1;
-            let mut head = self.head_of(Kind::Map, sequence, superblock);
-            (head.place, head.number, head.tenure) =
-                (u32::try_from(place).unwrap_or_default(), *page, tenure);
+            let sequence = known.newest_sequence(*page) + 1;
+            let mut head = self.block_head(Kind::Map, sequence, superblock);
+            (head.place, head.number, head.tenure) = (u32::try_from(slot).unwrap_or_default(), *page, tenure);
             let payload: Vec<u8> = words.iter().flat_map(|word| word.to_le_bytes()).collect();
             let Some(block) = seal(&head, &payload).filter(|_| *page < count) else {
                 let why = format!("page {page} of {} words is not one of {count} pages", words.len());
@@ -116,17 +115,17 @@ impl Management {
             };
             blocks.push((*page, sequence, block));
         }
-        self.writing(|area| {
+        self.write_unless_failed(|area| {
             if let [(page, sequence, block)] = blocks.as_slice() {
-                return area.write_durable(block, layout::map(place, *page, *sequence));
+                return area.write_durable(block, layout::map(slot, *page, *sequence));
             }
             for (page, sequence, block) in &blocks {
-                area.write_at(block, layout::map(place, *page, *sequence))?;
+                area.write_at(block, layout::map(slot, *page, *sequence))?;
             }
             area.flush()
         })?;
         for (page, sequence, _) in blocks {
-            known.set(page, sequence);
+            known.set_sequence(page, sequence);
         }
         Ok(())
     }
@@ -138,11 +137,11 @@ impl Management {
     pub fn read_map(&self, peer: &ServerName) -> Result<StoredDirtyMap, AreaError> {
         let _nothing_is_written_meanwhile = lock(&self.maps);
         let superblock = self.superblock();
-        let (place, tenure) = superblock.place_of(peer).ok_or_else(|| self.no_peer(peer))?;
+        let (slot, tenure) = superblock.slot_of(peer).ok_or_else(|| self.unknown_peer_error(peer))?;
         let geometry = superblock.geometry;
         let mut found = StoredDirtyMap::default();
         for page in 0..geometry.map_pages() {
-            let newest = match newest(&*self.area, self.id, place, tenure, page)? {
+            let newest = match read_newest_page(&*self.area, self.id, slot, tenure, page)? {
                 Newest::Page(_, payload) => payload,
                 Newest::Never => Vec::new(),
                 Newest::Lost => {
@@ -154,14 +153,14 @@ impl Management {
                 .chunks_exact(8)
                 .filter_map(|word| Some(u64::from_le_bytes(word.try_into().ok()?)))
                 .collect();
-            words.resize(WORDS, 0);
+            words.resize(WORDS_PER_PAGE, 0);
             found.words.extend(words);
         }
         if superblock.maps_unsure {
             found.unsure = (0..geometry.map_pages()).collect();
             found.words.fill(u64::MAX);
         }
-        found.cut(geometry);
+        found.truncate_to(geometry);
         Ok(found)
     }
 
@@ -189,31 +188,32 @@ impl Management {
         }
         for peer in self.peers() {
             let words = maps.get(&peer).map(Vec::as_slice).unwrap_or_default();
-            let pages: Vec<MapPage<'_>> =
-                (0..geometry.map_pages()).map(|page| MapPage { page, words: page_of(words, page) }).collect();
+            let pages: Vec<MapPage<'_>> = (0..geometry.map_pages())
+                .map(|page| MapPage { page, words: page_words(words, page) })
+                .collect();
             self.write_map_pages(&peer, &pages)?;
         }
         self.store(|superblock| superblock.maps_unsure = false)
     }
 
-    fn no_peer(&self, peer: &ServerName) -> AreaError {
+    fn unknown_peer_error(&self, peer: &ServerName) -> AreaError {
         let why = format!("{peer} has no dirty map here");
         self.error("use", std::io::Error::new(std::io::ErrorKind::NotFound, why))
     }
 }
 
 /// The words of a page, out of those of a whole map.
-fn page_of(words: &[u64], page: u32) -> &[u64] {
-    let start = usize::try_from(page).unwrap_or(usize::MAX).saturating_mul(WORDS).min(words.len());
-    words.get(start..words.len().min(start + WORDS)).unwrap_or_default()
+fn page_words(words: &[u64], page: u32) -> &[u64] {
+    let start = usize::try_from(page).unwrap_or(usize::MAX).saturating_mul(WORDS_PER_PAGE).min(words.len());
+    words.get(start..words.len().min(start + WORDS_PER_PAGE)).unwrap_or_default()
 }
 
 impl StoredDirtyMap {
     /// Clears the bits beyond the last extent.
-    fn cut(&mut self, geometry: Geometry) {
+    fn truncate_to(&mut self, geometry: Geometry) {
         let extents = geometry.extents();
-        let words = usize::try_from(extents.div_ceil(64)).unwrap_or(usize::MAX);
-        self.words.truncate(words);
+        let word_count = usize::try_from(extents.div_ceil(64)).unwrap_or(usize::MAX);
+        self.words.truncate(word_count);
         let over = extents % 64;
         if let Some(last) = self.words.last_mut().filter(|_| over > 0) {
             *last &= (1 << over) - 1;
@@ -232,27 +232,27 @@ impl Pages {
     pub fn read(
         area: &dyn Area,
         id: AreaId,
-        place: usize,
+        slot: usize,
         tenure: u32,
         geometry: Geometry,
     ) -> Result<Self, AreaError> {
         let mut pages = Self::default();
         for page in 0..geometry.map_pages() {
-            match newest(area, id, place, tenure, page)? {
-                Newest::Page(sequence, _) => pages.set(page, sequence),
+            match read_newest_page(area, id, slot, tenure, page)? {
+                Newest::Page(sequence, _) => pages.set_sequence(page, sequence),
                 // The next two writes overwrite both copies.
-                Newest::Never | Newest::Lost => pages.set(page, 0),
+                Newest::Never | Newest::Lost => pages.set_sequence(page, 0),
             }
         }
         Ok(pages)
     }
 
-    fn newest(&self, page: u32) -> u64 {
+    fn newest_sequence(&self, page: u32) -> u64 {
         let at = usize::try_from(page).unwrap_or(usize::MAX);
         self.0.get(at).copied().unwrap_or_default()
     }
 
-    fn set(&mut self, page: u32, sequence: u64) {
+    fn set_sequence(&mut self, page: u32, sequence: u64) {
         let at = usize::try_from(page).unwrap_or_default();
         if self.0.len() <= at {
             self.0.resize(at + 1, 0);
@@ -269,10 +269,16 @@ enum Newest {
     Lost,
 }
 
-fn newest(area: &dyn Area, id: AreaId, place: usize, tenure: u32, page: u32) -> Result<Newest, AreaError> {
+fn read_newest_page(
+    area: &dyn Area,
+    id: AreaId,
+    slot: usize,
+    tenure: u32,
+    page: u32,
+) -> Result<Newest, AreaError> {
     let (mut newest, mut unreadable) = (Newest::Never, 0);
     for copy in 0..2 {
-        match open(Kind::Map, &read(area, layout::map(place, page, copy))?) {
+        match open(Kind::Map, &read_block(area, layout::map(slot, page, copy))?) {
             DecodedBlock::Whole(head, payload) if head.area == id && head.number == page => {
                 let newer = match &newest {
                     Newest::Page(sequence, _) => *sequence < head.sequence,
@@ -296,11 +302,11 @@ fn newest(area: &dyn Area, id: AreaId, place: usize, tenure: u32, page: u32) -> 
 /// The newest superblock that any page refers to.
 pub fn newest_superblock(area: &dyn Area, id: AreaId, superblock: &Superblock) -> Result<u64, AreaError> {
     let mut newest = 0;
-    for (place, _) in superblock.peers.iter().enumerate().filter(|(_, peer)| peer.is_some()) {
+    for (slot, _) in superblock.peers.iter().enumerate().filter(|(_, peer)| peer.is_some()) {
         for page in 0..superblock.geometry.map_pages() {
             for copy in 0..2 {
                 if let DecodedBlock::Whole(head, _) =
-                    open(Kind::Map, &read(area, layout::map(place, page, copy))?)
+                    open(Kind::Map, &read_block(area, layout::map(slot, page, copy))?)
                     && head.area == id
                 {
                     newest = newest.max(head.superblock);
@@ -319,6 +325,6 @@ mod tests {
 
     #[test]
     fn a_page_is_whole_words_and_what_a_block_holds() {
-        assert_eq!(MAP_PAGE_BITS, WORDS as u64 * 64);
+        assert_eq!(MAP_PAGE_BITS, WORDS_PER_PAGE as u64 * 64);
     }
 }

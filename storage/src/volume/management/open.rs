@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use tasuki_core::mirror::geometry::Geometry;
 
-use super::{Management, Numbered, log, maps, read};
+use super::{Management, Numbered, log, maps, read_block};
 use crate::volume::{
     area::Area,
     block::{AreaId, DecodedBlock, Head, Kind, open},
@@ -20,9 +20,9 @@ impl Management {
     /// # Errors
     /// When the area is not blank, is too small, or fails.
     pub fn create(area: Arc<dyn Area>, owner: &Owner, geometry: Geometry) -> Result<Self, AreaError> {
-        match look(&*area)? {
+        match scan_superblocks(&*area)? {
             SuperblockScan::Blank => {}
-            SuperblockScan::Here(_, found) => return Err(not_ours(&*area, found.owner, owner)),
+            SuperblockScan::Here(_, found) => return Err(wrong_owner_error(&*area, found.owner, owner)),
         }
         let error = |what| move |error| (what, error);
         let made = (|| {
@@ -35,10 +35,10 @@ impl Management {
         let management = Self {
             id,
             head: Mutex::new(Numbered { sequence: 2, superblock: Superblock::new(owner.clone(), geometry) }),
-            log: Mutex::default(),
+            log_sequence: Mutex::default(),
             maps: Mutex::default(),
-            found: log::ActiveRegions::default(),
-            failed: OnceLock::new(),
+            active_at_open: log::ActiveRegions::default(),
+            write_error: OnceLock::new(),
             area,
         };
         // Write both copies, so that from now on at most one can be torn.
@@ -53,12 +53,12 @@ impl Management {
     /// # Errors
     /// [`AreaError::Blank`] if it was never initialised; otherwise when it has another owner or is damaged.
     pub fn open(area: Arc<dyn Area>, owner: &Owner) -> Result<Self, AreaError> {
-        let (head, superblock) = match look(&*area)? {
+        let (head, superblock) = match scan_superblocks(&*area)? {
             SuperblockScan::Blank => return Err(AreaError::Blank(area.place().to_owned())),
             SuperblockScan::Here(head, superblock) => (head, *superblock),
         };
         if superblock.owner != *owner {
-            return Err(not_ours(&*area, superblock.owner, owner));
+            return Err(wrong_owner_error(&*area, superblock.owner, owner));
         }
         let ring = log::Ring::read(&*area, head.area)?;
         let newest = maps::newest_superblock(&*area, head.area, &superblock)?.max(ring.superblock);
@@ -69,18 +69,18 @@ impl Management {
         }
         let found = ring.active(superblock.geometry);
         let mut pages: [maps::Pages; PEERS] = Default::default();
-        for (place, peer) in superblock.peers.iter().enumerate() {
-            if let (Some(peer), Some(pages)) = (peer, pages.get_mut(place)) {
-                *pages = maps::Pages::read(&*area, head.area, place, peer.tenure, superblock.geometry)?;
+        for (slot, peer) in superblock.peers.iter().enumerate() {
+            if let (Some(peer), Some(pages)) = (peer, pages.get_mut(slot)) {
+                *pages = maps::Pages::read(&*area, head.area, slot, peer.tenure, superblock.geometry)?;
             }
         }
         Ok(Self {
             id: head.area,
             head: Mutex::new(Numbered { sequence: head.sequence, superblock }),
-            log: Mutex::new(ring.sequence),
+            log_sequence: Mutex::new(ring.sequence),
             maps: Mutex::new(pages),
-            found,
-            failed: OnceLock::new(),
+            active_at_open: found,
+            write_error: OnceLock::new(),
             area,
         })
     }
@@ -90,7 +90,7 @@ impl Management {
     /// # Errors
     /// When it holds something else, is damaged, or fails.
     pub fn owner_of(area: &dyn Area) -> Result<Option<Owner>, AreaError> {
-        Ok(match look(area)? {
+        Ok(match scan_superblocks(area)? {
             SuperblockScan::Blank => None,
             SuperblockScan::Here(_, superblock) => Some(superblock.owner),
         })
@@ -103,7 +103,7 @@ enum SuperblockScan {
 }
 
 /// Reads the newest intact superblock.
-fn look(area: &dyn Area) -> Result<SuperblockScan, AreaError> {
+fn scan_superblocks(area: &dyn Area) -> Result<SuperblockScan, AreaError> {
     let path = || area.place().to_owned();
     if area.size() < MANAGEMENT_LEAST {
         let expected = format!("a management area needs at least {MANAGEMENT_LEAST}");
@@ -112,7 +112,7 @@ fn look(area: &dyn Area) -> Result<SuperblockScan, AreaError> {
     let mut newest: Option<(Head, Vec<u8>)> = None;
     let (mut blank, mut torn, mut strange) = (0, 0, false);
     for copy in 0..2 {
-        match open(Kind::Superblock, &read(area, layout::superblock(copy))?) {
+        match open(Kind::Superblock, &read_block(area, layout::superblock(copy))?) {
             DecodedBlock::Blank => blank += 1,
             DecodedBlock::Torn => torn += 1,
             DecodedBlock::Strange => strange = true,
@@ -155,6 +155,6 @@ fn look(area: &dyn Area) -> Result<SuperblockScan, AreaError> {
     Ok(SuperblockScan::Here(head, Box::new(superblock)))
 }
 
-fn not_ours(area: &dyn Area, found: Owner, expected: &Owner) -> AreaError {
+fn wrong_owner_error(area: &dyn Area, found: Owner, expected: &Owner) -> AreaError {
     AreaError::NotOurs { path: area.place().to_owned(), found, expected: expected.clone() }
 }

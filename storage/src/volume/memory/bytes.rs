@@ -41,8 +41,8 @@ impl WriteRecord {
                 _ if at >= end => return None,
                 WriteContent::Zeroes(_) => WriteContent::Zeroes(next - at),
                 WriteContent::Bytes(bytes) => {
-                    let place = |at: u64| usize::try_from(at - self.offset).unwrap_or(usize::MAX);
-                    WriteContent::Bytes(bytes.get(place(at)..place(next)).unwrap_or_default().to_vec())
+                    let index_of = |at: u64| usize::try_from(at - self.offset).unwrap_or(usize::MAX);
+                    WriteContent::Bytes(bytes.get(index_of(at)..index_of(next)).unwrap_or_default().to_vec())
                 }
             };
             let part = Self { number: self.number, offset: at, what, durable: self.durable };

@@ -18,7 +18,7 @@ fn new(path: &Path, lineage: &str) -> Result<Header, VoteError> {
     create(path, &owner(lineage), WallTime(1), Overwrite::Blank)
 }
 
-fn folder() -> tempfile::TempDir {
+fn dir() -> tempfile::TempDir {
     tempfile::tempdir_in("/var/tmp").unwrap()
 }
 
@@ -38,7 +38,7 @@ fn scribble(path: &Path, at: u64, bytes: &[u8]) {
 
 #[test]
 fn servers_read_each_others_blocks() {
-    let dir = folder();
+    let dir = dir();
     let path = dir.path().join("vote");
     assert_eq!(examine(&path).unwrap(), FileInspection::Absent);
     let header = new(&path, "one").unwrap();
@@ -60,7 +60,7 @@ fn servers_read_each_others_blocks() {
 
 #[test]
 fn a_server_that_comes_later_is_found_among_all_slots() {
-    let dir = folder();
+    let dir = dir();
     let path = dir.path().join("vote");
     new(&path, "one").unwrap();
     let mut a = open_as(&path, 1);
@@ -77,7 +77,7 @@ fn a_server_that_comes_later_is_found_among_all_slots() {
 
 #[test]
 fn r17_a_foreign_file_is_refused_and_not_overwritten() {
-    let dir = folder();
+    let dir = dir();
     let path = dir.path().join("vote");
     new(&path, "one").unwrap();
     let foreign = VotingFile::open(&path, &Lineage::from("two"), 1);
@@ -112,17 +112,17 @@ fn r17_a_foreign_file_is_refused_and_not_overwritten() {
 
 #[test]
 fn r18_a_torn_block_is_left_out_and_the_one_before_it_counts() {
-    let dir = folder();
+    let dir = dir();
     let path = dir.path().join("vote");
     new(&path, "one").unwrap();
     let (mut a, mut b) = (open_as(&path, 1), open_as(&path, 2));
     a.exchange(&Beat(1)).unwrap();
     a.register(Some(&block(1))).unwrap();
     a.register(Some(&block(2))).unwrap();
-    let place = |block: u64| block * BLOCK as u64;
+    let offset_of = |block: u64| block * BLOCK as u64;
     // The third write overwrites the first, and is torn.
-    scribble(&path, place(register(1, 3)) + 60, b"torn");
-    scribble(&path, place(beat(1)) + 60, b"torn");
+    scribble(&path, offset_of(register(1, 3)) + 60, b"torn");
+    scribble(&path, offset_of(beat(1)) + 60, b"torn");
     assert_eq!(b.exchange(&Beat(9)).unwrap(), []);
     assert_eq!(b.register::<u64>(None).unwrap().get(&1), Some(&block(2)));
     // Its owner writes over the torn one.
@@ -130,14 +130,14 @@ fn r18_a_torn_block_is_left_out_and_the_one_before_it_counts() {
     again.register(Some(&block(4))).unwrap();
     assert_eq!(b.register::<u64>(None).unwrap().get(&1), Some(&block(4)));
     // With both copies damaged, that server's block is unknown.
-    scribble(&path, place(register(1, 0)) + 60, b"damage");
-    scribble(&path, place(register(1, 1)) + 60, b"damage");
+    scribble(&path, offset_of(register(1, 0)) + 60, b"damage");
+    scribble(&path, offset_of(register(1, 1)) + 60, b"damage");
     assert!(matches!(b.register::<u64>(None), Err(VoteError::Damaged { .. })));
 }
 
 #[test]
 fn r18_a_file_that_was_restored_from_a_copy_or_made_again_is_noticed() {
-    let dir = folder();
+    let dir = dir();
     let path = dir.path().join("vote");
     new(&path, "one").unwrap();
     let (mut a, mut b) = (open_as(&path, 1), open_as(&path, 2));
@@ -156,7 +156,7 @@ fn r18_a_file_that_was_restored_from_a_copy_or_made_again_is_noticed() {
 
 #[test]
 fn r18_a_block_of_an_earlier_life_of_the_file_is_not_its_own() {
-    let dir = folder();
+    let dir = dir();
     let path = dir.path().join("vote");
     let before = new(&path, "one").unwrap();
     create(&path, &owner("one"), WallTime(2), Overwrite::Own).unwrap();

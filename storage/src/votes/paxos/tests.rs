@@ -100,7 +100,7 @@ impl World {
     fn run(&mut self, who: usize, task: Task<u64>) -> Result<(), String> {
         let mut round = Round::new(slot(who), self.disks.len(), task.clone());
         if self.fault == Fault::NoMajority {
-            round.need = 1;
+            round.quorum = 1;
         }
         let actions = round.start();
         self.begun += 1;
@@ -109,7 +109,7 @@ impl World {
         self.perform(who, actions)
     }
 
-    fn tell(&mut self, who: usize, event: Event<u64>) -> Result<(), String> {
+    fn deliver(&mut self, who: usize, event: Event<u64>) -> Result<(), String> {
         let Some(operation) = &mut self.proposers[who].operation else { return Ok(()) };
         let actions = operation.round.on(event);
         self.perform(who, actions)
@@ -123,7 +123,7 @@ impl World {
                     let queue = self.proposers[who].files.entry(file).or_default();
                     let stuck = queue.iter().any(|access| access.abandoned);
                     if stuck || self.dead == Some(file) {
-                        self.tell(who, Event::Failed { file, step })?;
+                        self.deliver(who, Event::Failed { file, step })?;
                         continue;
                     }
                     let (read, written) = (Blocks::new(), write.is_none());
@@ -135,14 +135,14 @@ impl World {
                         operation.waits = true;
                     }
                 }
-                Action::Done(outcome) => self.judge(who, outcome)?,
+                Action::Done(outcome) => self.check_outcome(who, outcome)?,
             }
         }
         Ok(())
     }
 
     /// Checks the safety properties at the end of each operation.
-    fn judge(&mut self, who: usize, outcome: Outcome<u64>) -> Result<(), String> {
+    fn check_outcome(&mut self, who: usize, outcome: Outcome<u64>) -> Result<(), String> {
         let Some(operation) = self.proposers[who].operation.take() else { return Ok(()) };
         let known = match &outcome {
             Outcome::NoMajority | Outcome::Unclear => return Ok(()),
@@ -205,7 +205,7 @@ impl World {
             if let Some(operation) = &mut self.proposers[who].operation {
                 operation.waits = false;
             }
-            return self.tell(who, Event::Again);
+            return self.deliver(who, Event::Again);
         }
         if self.proposers[who].operation.is_none() && !calm {
             return self.begin(who);
@@ -234,7 +234,7 @@ impl World {
             } else {
                 self.proposers[who].files.entry(file).or_default().pop_front();
             }
-            return if current { self.tell(who, Event::Failed { file, step }) } else { Ok(()) };
+            return if current { self.deliver(who, Event::Failed { file, step }) } else { Ok(()) };
         }
         let reads = access.next < servers;
         if !access.written && (self.fault != Fault::ReadFirst || !reads) {
@@ -256,7 +256,7 @@ impl World {
         if access.abandoned || !current {
             return Ok(());
         }
-        self.tell(who, Event::Answered { file, step, blocks: access.read })
+        self.deliver(who, Event::Answered { file, step, blocks: access.read })
     }
 
     fn story(seed: u64, fault: Fault) -> Result<usize, String> {

@@ -24,9 +24,9 @@ struct Place(tempfile::TempDir);
 
 impl Place {
     fn new(names: &[&str]) -> Self {
-        let place = Self(tempfile::tempdir_in("/var/tmp").unwrap());
-        place.files(names).iter().for_each(|file| place.make(file));
-        place
+        let fixture = Self(tempfile::tempdir_in("/var/tmp").unwrap());
+        fixture.files(names).iter().for_each(|file| fixture.make(file));
+        fixture
     }
 
     fn make(&self, file: &Path) {
@@ -46,8 +46,8 @@ fn server(slot: u32) -> Files {
 #[tokio::test]
 async fn r14_of_two_claims_at_once_exactly_one_wins() {
     for names in [&["a"][..], &["a", "b", "c"]] {
-        let place = Place::new(names);
-        let files = place.files(names);
+        let fixture = Place::new(names);
+        let files = fixture.files(names);
         let (one, two) = (server(1), server(2));
         assert_eq!(one.read(&files).await.unwrap(), None);
         assert_eq!(one.swap(&files, None, &pair(1)).await.unwrap(), SwapResult::Done);
@@ -71,8 +71,8 @@ async fn r14_of_two_claims_at_once_exactly_one_wins() {
 
 #[tokio::test]
 async fn r18_a_minority_of_lost_files_is_borne_and_a_majority_is_not() {
-    let place = Place::new(&["a", "b", "c"]);
-    let files = place.files(&["a", "b", "c"]);
+    let fixture = Place::new(&["a", "b", "c"]);
+    let files = fixture.files(&["a", "b", "c"]);
     assert_eq!(server(1).swap(&files, None, &pair(1)).await.unwrap(), SwapResult::Done);
     std::fs::remove_file(&files[0]).unwrap();
     let two = server(2);
@@ -90,8 +90,8 @@ async fn r18_a_minority_of_lost_files_is_borne_and_a_majority_is_not() {
 
 #[tokio::test]
 async fn r14_a_register_that_moves_to_other_files_is_one_all_the_time() {
-    let place = Place::new(&["a", "b", "c", "d"]);
-    let (old, new) = (place.files(&["a", "b", "c"]), place.files(&["d", "b", "a"]));
+    let fixture = Place::new(&["a", "b", "c", "d"]);
+    let (old, new) = (fixture.files(&["a", "b", "c"]), fixture.files(&["d", "b", "a"]));
     let (one, two) = (server(1), server(2));
     one.swap(&old, None, &pair(1)).await.unwrap();
     one.settle(&old, &new).await.unwrap();
@@ -104,7 +104,7 @@ async fn r14_a_register_that_moves_to_other_files_is_one_all_the_time() {
     assert_eq!(two.read(&old).await.unwrap(), now);
     // And with the last old file taken away, and back again as a new one.
     retire(&old[2], &Lineage::from("one")).unwrap();
-    place.make(&old[2]);
+    fixture.make(&old[2]);
     assert_eq!(server(3).read(&old).await.unwrap(), now);
     two.settle(&new, &old).await.unwrap();
     assert_eq!(one.read(&new).await.unwrap(), now);
@@ -113,8 +113,8 @@ async fn r14_a_register_that_moves_to_other_files_is_one_all_the_time() {
 
 #[tokio::test]
 async fn a_register_whose_mover_fell_is_found_by_the_next_reader() {
-    let place = Place::new(&["a", "b"]);
-    let (old, new) = (place.files(&["a"]), place.files(&["b"]));
+    let fixture = Place::new(&["a", "b"]);
+    let (old, new) = (fixture.files(&["a"]), fixture.files(&["b"]));
     let one = server(1);
     one.swap(&old, None, &pair(1)).await.unwrap();
     let now = RegisterValue { home: old.clone(), record: Some(pair(1)) };
@@ -123,14 +123,14 @@ async fn a_register_whose_mover_fell_is_found_by_the_next_reader() {
     assert_eq!(server(2).read(&old).await.unwrap(), Some(pair(1)));
     assert_eq!(server(2).read(&new).await.unwrap(), Some(pair(1)));
     // The change is refused if one new file does not answer: it would be missing from the start.
-    let absent = place.files(&["b", "c", "d"]);
+    let absent = fixture.files(&["b", "c", "d"]);
     assert!(one.settle(&new, &absent).await.is_err());
 }
 
 #[tokio::test]
 async fn blank_registers_move_too() {
-    let place = Place::new(&["a", "b"]);
-    let (old, new) = (place.files(&["a"]), place.files(&["b"]));
+    let fixture = Place::new(&["a", "b"]);
+    let (old, new) = (fixture.files(&["a"]), fixture.files(&["b"]));
     let one = server(1);
     one.settle(&old, &new).await.unwrap();
     assert_eq!(one.read(&new).await.unwrap(), None);
@@ -140,8 +140,8 @@ async fn blank_registers_move_too() {
 
 #[tokio::test]
 async fn r18_after_a_time_out_nothing_more_until_it_returned() {
-    let place = Place::new(&["a"]);
-    let file = place.files(&["a"]).remove(0);
+    let fixture = Place::new(&["a"]);
+    let file = fixture.files(&["a"]).remove(0);
     let worker = Worker::start(&file).unwrap();
     let lineage = Lineage::from("one");
     let whose = (&lineage, 1);

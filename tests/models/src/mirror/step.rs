@@ -208,16 +208,16 @@ impl Mirror {
     }
 
     /// Whether "UpToDate" has been proposed and its outcome is still unknown.
-    fn is_unclear(&self, world: &World) -> bool {
+    fn is_indeterminate(&self, world: &World) -> bool {
         let now = |it: &Proposal| it.epoch == world.epoch && it.revision == world.revision;
         world.proposals.iter().flatten().any(now)
     }
 
     fn lose_the_peer(&self, world: &mut World, sides: impl IntoIterator<Item = Side>) {
         (world.connected, world.resync) = (false, false);
-        let unclear = self.rules.r26_acts_as_if_committed && self.is_unclear(world);
+        let indeterminate = self.rules.r26_acts_as_if_committed && self.is_indeterminate(world);
         for side in sides {
-            if world.copies[side].active && (unclear || world.good != bit(side)) {
+            if world.copies[side].active && (indeterminate || world.good != bit(side)) {
                 world.copies[side].held = true;
             }
         }
@@ -227,7 +227,7 @@ impl Mirror {
         let possible = !world.connected
             && world.link
             && world.copies.iter().all(|copy| copy.up && copy.disk)
-            && !(self.rules.r26_waits_for_the_outcome && self.is_unclear(world));
+            && !(self.rules.r26_waits_for_the_outcome && self.is_indeterminate(world));
         possible.then_some(())?;
         let primary = usize::from(world.owner);
         let target = 1 - primary;
@@ -284,8 +284,9 @@ impl Mirror {
         let it = world.copies[side];
         let takes_back =
             |it: &Proposal| it.good == 3 && it.epoch == world.epoch && it.revision == world.revision;
-        let unclear = self.rules.r26_acts_as_if_committed && world.proposals.iter().flatten().any(takes_back);
-        let needed = it.active && it.held && !world.connected && (world.good != bit(side) || unclear);
+        let indeterminate =
+            self.rules.r26_acts_as_if_committed && world.proposals.iter().flatten().any(takes_back);
+        let needed = it.active && it.held && !world.connected && (world.good != bit(side) || indeterminate);
         needed.then_some(())?;
         world.propose(Proposal { good: bit(side), epoch: it.epoch, revision: world.revision })
     }
@@ -313,8 +314,10 @@ impl Mirror {
         let it = world.copies[side];
         let both_good =
             |it: &Proposal| it.good == 3 && it.epoch == world.epoch && it.revision == world.revision;
-        let unclear = self.rules.r26_acts_as_if_committed && world.proposals.iter().flatten().any(both_good);
-        let may = it.active && it.held && world.good == bit(side) && it.epoch == world.epoch && !unclear;
+        let indeterminate =
+            self.rules.r26_acts_as_if_committed && world.proposals.iter().flatten().any(both_good);
+        let may =
+            it.active && it.held && world.good == bit(side) && it.epoch == world.epoch && !indeterminate;
         may.then_some(())?;
         let it = &mut world.copies[side];
         it.held = false;
@@ -388,8 +391,8 @@ impl World {
         let it = &self.copies[side];
         (it.active && it.disk && usize::from(self.owner) == side).then_some(())?;
         let seen = it.holds[extent];
-        let under_way = self.flight.filter(|flight| flight.extent == extent).map(|flight| flight.number);
-        if seen == TORN || seen < self.acknowledged[extent] && under_way != Some(seen) {
+        let in_flight = self.flight.filter(|flight| flight.extent == extent).map(|flight| flight.number);
+        if seen == TORN || seen < self.acknowledged[extent] && in_flight != Some(seen) {
             self.broken = SafetyViolation::LostWrite;
             return Some(());
         }

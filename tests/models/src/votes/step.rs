@@ -356,7 +356,7 @@ impl Model for Votes {
                     _ => Claim::Frozen,
                 };
             }
-            Step::Forge(server) => self.forge(&mut world, server),
+            Step::Forge(server) => self.force_reconfiguration(&mut world, server),
             Step::Lose => {
                 world.losses += 1;
                 // Once the record has expired, any server may claim it.
@@ -576,7 +576,7 @@ impl Votes {
         Some(())
     }
 
-    fn forge(&self, world: &mut World, server: Id) {
+    fn force_reconfiguration(&self, world: &mut World, server: Id) {
         let clock = world.clock(server);
         let it = &mut world.servers[server];
         it.claim = Claim::Nothing;

@@ -45,7 +45,7 @@ pub struct Machine {
     name: ServerName,
     inner: Arc<Mutex<Inner>>,
     renewed: Arc<Notify>,
-    pub(super) looks: ProbeResults,
+    pub(super) probes: ProbeResults,
     mirrors: Mutex<Option<MirrorsHandle>>,
 }
 
@@ -105,7 +105,7 @@ impl Machine {
         let inner = Arc::new(Mutex::new(inner));
         let renewed: Arc<Notify> = Arc::default();
         drop(tokio::spawn(guard(Arc::downgrade(&inner), renewed.clone())));
-        Self { name, inner, renewed, looks: ProbeResults::default(), mirrors: Mutex::default() }
+        Self { name, inner, renewed, probes: ProbeResults::default(), mirrors: Mutex::default() }
     }
 
     /// Attaches the machine's disks.
@@ -132,7 +132,7 @@ impl Machine {
         }
         for which in std::mem::take(&mut inner.mirrored) {
             if inner.running.remove(&which).is_some() {
-                inner.say(MachineEvent::Stopped(which));
+                inner.record(MachineEvent::Stopped(which));
             }
         }
     }
@@ -183,7 +183,7 @@ impl Machine {
         let which = (group.into(), resource.into());
         let mut inner = self.inner();
         if let Some(watchers) = inner.running.remove(&which) {
-            inner.say(MachineEvent::Stopped(which));
+            inner.record(MachineEvent::Stopped(which));
             for watcher in watchers {
                 let _ = watcher.send("killed by SIGKILL".into());
             }
@@ -200,13 +200,13 @@ impl Inner {
         Timestamp(u64::try_from(self.zero.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    fn say(&mut self, what: MachineEvent) {
+    fn record(&mut self, what: MachineEvent) {
         self.log.push((self.zero.elapsed(), what));
     }
 
     fn stop_all(&mut self) {
         for which in std::mem::take(&mut self.running).into_keys() {
-            self.say(MachineEvent::Stopped(which));
+            self.record(MachineEvent::Stopped(which));
         }
     }
 
@@ -214,18 +214,18 @@ impl Inner {
         self.lease = None;
         // Stop all writes first (R10, R34).
         if let Some((server, disks)) = &self.disks {
-            disks.stands_down(server);
+            disks.self_fence(server);
         }
         self.stop_all();
-        self.say(MachineEvent::StoodDown(why.into()));
+        self.record(MachineEvent::StoodDown(why.into()));
     }
 
     fn run(&mut self, which: ResourceKey) -> oneshot::Receiver<String> {
-        let (tell, ended) = oneshot::channel();
+        let (tx, ended) = oneshot::channel();
         if !self.running.contains_key(&which) {
-            self.say(MachineEvent::Started(which.clone()));
+            self.record(MachineEvent::Started(which.clone()));
         }
-        self.running.entry(which).or_default().push(tell);
+        self.running.entry(which).or_default().push(tx);
         ended
     }
 }
@@ -279,25 +279,28 @@ impl Guard for Machine {
 
     fn reset(&self, why: &str) {
         let mut inner = self.inner();
-        inner.say(MachineEvent::Reset(why.into()));
+        inner.record(MachineEvent::Reset(why.into()));
         inner.boots += 1;
         inner.lease = None;
         inner.stop_all();
     }
 
     fn leave(&self, _: AfterStop) {
-        self.inner().say(MachineEvent::Left);
+        self.inner().record(MachineEvent::Left);
     }
 }
 
 #[async_trait]
 impl ResourceAgent for Machine {
-    async fn start(&self, order: &ResourceRequest) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
-        if let ResourceKind::MirrorDisk(_) = order.kind {
-            let volume = VolumeName::from(order.resource.as_str());
-            let promoted = self.mirrors().await.promote(&volume, order.epoch).await;
+    async fn start(
+        &self,
+        request: &ResourceRequest,
+    ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        if let ResourceKind::MirrorDisk(_) = request.kind {
+            let volume = VolumeName::from(request.resource.as_str());
+            let promoted = self.mirrors().await.promote(&volume, request.epoch).await;
             let promoted = promoted.map_err(|error| AgentError::Failed(error.to_string()))?;
-            let which = (order.group.clone(), order.resource.clone());
+            let which = (request.group.clone(), request.resource.clone());
             let mut inner = self.inner();
             inner.mirrored.insert(which.clone());
             let _watched_by_the_volume = inner.run(which);
@@ -315,22 +318,22 @@ impl ResourceAgent for Machine {
         assert!(
             inner.lease.is_some_and(|end| inner.now() < end),
             "{} started without a lease",
-            order.resource
+            request.resource
         );
-        Ok(Some(inner.run((order.group.clone(), order.resource.clone()))))
+        Ok(Some(inner.run((request.group.clone(), request.resource.clone()))))
     }
 
-    async fn stop(&self, order: &ResourceRequest) -> Result<(), AgentError> {
-        if let ResourceKind::MirrorDisk(_) = order.kind {
-            let volume = VolumeName::from(order.resource.as_str());
+    async fn stop(&self, request: &ResourceRequest) -> Result<(), AgentError> {
+        if let ResourceKind::MirrorDisk(_) = request.kind {
+            let volume = VolumeName::from(request.resource.as_str());
             let demoted = self.mirrors().await.demote(&volume).await;
             demoted.map_err(|error| AgentError::Failed(error.to_string()))?;
         }
-        self.clean(&order.group, &order.resource).await
+        self.clean(&request.group, &request.resource).await
     }
 
-    async fn probe(&self, order: &ResourceRequest) -> Result<RunStatus, AgentError> {
-        let which = (order.group.clone(), order.resource.clone());
+    async fn probe(&self, request: &ResourceRequest) -> Result<RunStatus, AgentError> {
+        let which = (request.group.clone(), request.resource.clone());
         let mut inner = self.inner();
         if !inner.running.contains_key(&which) {
             return Ok(RunStatus::Stopped);
@@ -346,7 +349,7 @@ impl ResourceAgent for Machine {
         let which = (group.clone(), resource.clone());
         let mut inner = self.inner();
         if inner.running.remove(&which).is_some() {
-            inner.say(MachineEvent::Stopped(which));
+            inner.record(MachineEvent::Stopped(which));
         }
         Ok(())
     }

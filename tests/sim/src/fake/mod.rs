@@ -184,8 +184,8 @@ impl TestCluster {
     }
 
     /// Like `form`, with registries and journals in this directory. Disk I/O takes real time.
-    pub async fn form_in(folder: &Path, config: ClusterConfig) -> Self {
-        Self::formed(config, |server| folder.join(server.as_str()).into()).await
+    pub async fn form_in(dir: &Path, config: ClusterConfig) -> Self {
+        Self::formed(config, |server| dir.join(server.as_str()).into()).await
     }
 
     async fn formed(config: ClusterConfig, store: impl Fn(&ServerName) -> StoreLocation) -> Self {
@@ -198,7 +198,7 @@ impl TestCluster {
         let zero = Instant::now();
         let machines = servers.iter().map(|s| (s.clone(), Arc::new(Machine::new(s.clone(), zero))));
         let wire = Arc::new(Wire::default());
-        let twin = Self {
+        let cluster = Self {
             disks: Arc::new(Disks::new(wire.clone())),
             wire,
             machines: machines.collect(),
@@ -210,15 +210,15 @@ impl TestCluster {
             incarnations: Mutex::default(),
             seen: Mutex::new((None, Revision(0))),
         };
-        twin.shared.power.plug(twin.wire.clone(), twin.machines.clone());
-        for (server, machine) in &twin.machines {
-            machine.has_disks(server, &twin.disks);
+        cluster.shared.power.plug(cluster.wire.clone(), cluster.machines.clone());
+        for (server, machine) in &cluster.machines {
+            machine.has_disks(server, &cluster.disks);
         }
         let founder = servers[0].clone();
-        twin.boot(&founder).await;
-        twin.until("the registry is founded", |state| state.lineage.is_some()).await;
+        cluster.boot(&founder).await;
+        cluster.until("the registry is founded", |state| state.lineage.is_some()).await;
         for server in &servers[1..] {
-            let handle = twin.node(&founder).expect("the founder runs");
+            let handle = cluster.node(&founder).expect("the founder runs");
             let by = || Author::Operator("twin".into());
             let (id, digest) = (server.to_string(), "digest".to_owned());
             let expires = tasuki_core::time::WallTime(u64::MAX);
@@ -226,9 +226,9 @@ impl TestCluster {
             handle.propose(by(), issue, None, Vec::new()).await.expect("a token");
             let join = Command::Join { token: id, digest, server: server.clone() };
             handle.propose(by(), join, None, Vec::new()).await.expect("a place");
-            twin.boot(server).await;
+            cluster.boot(server).await;
         }
-        twin
+        cluster
     }
 
     /// Starts or restarts a server's node. Panics if it does not start.
@@ -249,7 +249,7 @@ impl TestCluster {
             lineage: Lineage::new("twin"),
             incarnation: Incarnation(incarnation),
             journal: match &store {
-                StoreLocation::Folder(folder) => Some(folder.with_extension("journal")),
+                StoreLocation::Folder(dir) => Some(dir.with_extension("journal")),
                 StoreLocation::Memory(_) => None,
             },
             store,
@@ -361,7 +361,7 @@ impl TestCluster {
             loop {
                 if !self.nodes().is_empty() {
                     let newest = self.newest();
-                    if self.goes_on(&newest) && holds(&newest) {
+                    if self.is_not_stale(&newest) && holds(&newest) {
                         return;
                     }
                 }
@@ -383,7 +383,7 @@ impl TestCluster {
 
     /// Whether a state is at least as new as any seen so far. After the most advanced node is killed, the
     /// others may still lag behind it.
-    fn goes_on(&self, state: &State) -> bool {
+    fn is_not_stale(&self, state: &State) -> bool {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let older = seen.0 == state.lineage && state.revision < seen.1;
         if !older {

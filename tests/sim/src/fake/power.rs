@@ -80,25 +80,25 @@ impl Power {
         self.inner().most
     }
 
-    pub(super) async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
+    pub(super) async fn act(&self, attempt: &FenceAttempt) -> Result<(), String> {
         let takes = {
             let mut inner = self.inner();
-            let busy = inner.busy.entry(order.target.clone()).or_default();
+            let busy = inner.busy.entry(attempt.target.clone()).or_default();
             *busy += 1;
             let busy = *busy;
             inner.most = inner.most.max(busy);
             inner.takes
         };
-        let _busy = Busy(self, order.target.clone());
+        let _busy = Busy(self, attempt.target.clone());
         tokio::time::sleep(takes).await;
-        let works = !self.inner().broken.contains(&order.device);
-        if order.action == FenceAction::Off {
-            self.inner().tries.push((order.device.clone(), order.target.clone(), works));
+        let works = !self.inner().broken.contains(&attempt.device);
+        if attempt.action == FenceAction::Off {
+            self.inner().tries.push((attempt.device.clone(), attempt.target.clone(), works));
             if works {
-                self.cut(&order.target).await;
+                self.cut(&attempt.target).await;
             }
         }
-        if works { Ok(()) } else { Err(format!("{} does not answer", order.device)) }
+        if works { Ok(()) } else { Err(format!("{} does not answer", attempt.device)) }
     }
 
     /// Kills the machine and everything on it.

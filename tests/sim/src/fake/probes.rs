@@ -21,7 +21,7 @@ pub(super) struct ProbeResults {
 struct Inner {
     silent: BTreeSet<String>,
     programs: BTreeMap<String, ProbeOutput>,
-    looked: BTreeMap<String, usize>,
+    probe_counts: BTreeMap<String, usize>,
 }
 
 impl ProbeResults {
@@ -33,24 +33,24 @@ impl ProbeResults {
 impl Machine {
     /// Sets whether an address answers this machine's pings. All do by default.
     pub fn answers(&self, address: IpAddr, answers: bool) {
-        let mut looks = self.looks.inner();
+        let mut probes = self.probes.inner();
         if answers {
-            looks.silent.remove(&address.to_string());
+            probes.silent.remove(&address.to_string());
         } else {
-            looks.silent.insert(address.to_string());
+            probes.silent.insert(address.to_string());
         }
     }
 
     /// Sets a program's result on this machine. The default is exit code 0 and no output.
     pub fn program(&self, name: &str, code: i32, first_line: &str) {
         let answer = ProbeOutput { code, first_line: first_line.to_owned() };
-        self.looks.inner().programs.insert(name.to_owned(), answer);
+        self.probes.inner().programs.insert(name.to_owned(), answer);
     }
 
     /// How often this machine ran a program or pinged an address.
     #[must_use]
     pub fn looked(&self, what: &str) -> usize {
-        self.looks.inner().looked.get(what).copied().unwrap_or(0)
+        self.probes.inner().probe_counts.get(what).copied().unwrap_or(0)
     }
 }
 
@@ -58,23 +58,23 @@ impl Machine {
 /// all others by kind.
 #[async_trait]
 impl Prober for Machine {
-    async fn look(&self, order: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
-        let addresses: Vec<&str> = order.what.names("addresses").collect();
-        let program = order.program.as_ref().and_then(|program| program.command.first());
-        let word = program.map_or(order.kind(), String::as_str);
+    async fn look(&self, request: &ProbeRequest) -> Result<ProbeOutput, ProbeError> {
+        let addresses: Vec<&str> = request.what.names("addresses").collect();
+        let program = request.program.as_ref().and_then(|program| program.command.first());
+        let name = program.map_or(request.kind(), String::as_str);
         let (answer, silent) = {
-            let mut looks = self.looks.inner();
-            let asked = if addresses.is_empty() { &[word][..] } else { &addresses };
+            let mut probes = self.probes.inner();
+            let asked = if addresses.is_empty() { &[name][..] } else { &addresses };
             for one in asked {
-                *looks.looked.entry((*one).to_owned()).or_default() += 1;
+                *probes.probe_counts.entry((*one).to_owned()).or_default() += 1;
             }
-            let silent = addresses.iter().filter(|address| looks.silent.contains(**address)).copied();
-            (looks.programs.get(word).cloned().unwrap_or_default(), silent.collect::<Vec<_>>())
+            let silent = addresses.iter().filter(|address| probes.silent.contains(**address)).copied();
+            (probes.programs.get(name).cloned().unwrap_or_default(), silent.collect::<Vec<_>>())
         };
-        let may_be_silent = if order.what.flag("any") { addresses.len().saturating_sub(1) } else { 0 };
+        let may_be_silent = if request.what.flag("any") { addresses.len().saturating_sub(1) } else { 0 };
         if silent.len() > may_be_silent {
-            tokio::time::sleep(order.limit).await; // as long as the real one waits
-            let why = format!("{} does not answer an echo within {:?}", silent.join(", "), order.limit);
+            tokio::time::sleep(request.limit).await; // as long as the real one waits
+            let why = format!("{} does not answer an echo within {:?}", silent.join(", "), request.limit);
             return Err(ProbeError::Failed(why));
         }
         Ok(answer)

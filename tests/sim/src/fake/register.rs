@@ -21,12 +21,12 @@ struct Inner {
     records: BTreeMap<String, Record>,
     swaps: Vec<(ServerName, Record)>,
     cut: BTreeSet<ServerName>,
-    unclear: u32,
+    indeterminate: u32,
     cut_after_swap: bool,
 }
 
-fn key(place: &RegisterLocation) -> String {
-    match place {
+fn key(location: &RegisterLocation) -> String {
+    match location {
         RegisterLocation::Witness(witness) => witness.server.to_string(),
         RegisterLocation::Files(files) => format!("{files:?}"),
     }
@@ -61,7 +61,7 @@ impl Register {
 
     /// The next `count` swaps succeed, but their replies are lost.
     pub fn lose_answers(&self, count: u32) {
-        self.inner().unclear = count;
+        self.inner().indeterminate = count;
     }
 
     /// The next server to swap gets no reply and loses access.
@@ -98,31 +98,31 @@ impl Way {
 
 #[async_trait]
 impl TieBreakRegister for Way {
-    async fn read(&self, place: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
+    async fn read(&self, location: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
         self.reach().await?;
-        Ok(self.register.inner().records.get(&key(place)).cloned())
+        Ok(self.register.inner().records.get(&key(location)).cloned())
     }
 
     async fn swap(
         &self,
-        place: &RegisterLocation,
+        location: &RegisterLocation,
         from: Option<&Record>,
         to: &Record,
     ) -> Result<Swap, RegisterError> {
         self.reach().await?;
         let mut inner = self.register.inner();
-        let known = inner.records.get(&key(place)).cloned();
+        let known = inner.records.get(&key(location)).cloned();
         if known.as_ref() != from {
             return Ok(Swap::Other(known));
         }
-        inner.records.insert(key(place), to.clone());
+        inner.records.insert(key(location), to.clone());
         inner.swaps.push((self.from.clone(), to.clone()));
         let cut = std::mem::take(&mut inner.cut_after_swap);
         if cut {
             inner.cut.insert(self.from.clone());
         }
-        if cut || inner.unclear > 0 {
-            inner.unclear = inner.unclear.saturating_sub(1);
+        if cut || inner.indeterminate > 0 {
+            inner.indeterminate = inner.indeterminate.saturating_sub(1);
             return Err(RegisterError::Unreachable("the answer is lost".into()));
         }
         Ok(Swap::Done)

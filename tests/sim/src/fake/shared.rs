@@ -54,7 +54,7 @@ impl VotingFiles for Shared {
 
 #[async_trait]
 impl Fencer for Shared {
-    async fn act(&self, order: &FenceAttempt) -> Result<(), String> {
-        self.power.act(order).await
+    async fn act(&self, attempt: &FenceAttempt) -> Result<(), String> {
+        self.power.act(attempt).await
     }
 }

@@ -117,7 +117,7 @@ impl Copy {
         }
     }
 
-    fn says(&self) -> LocalCopy {
+    fn local_copy(&self) -> LocalCopy {
         LocalCopy {
             geometry: Geometry::of(BLOCKS as u64 * 4096),
             epoch: self.epoch,
@@ -177,7 +177,7 @@ impl Disks {
     }
 
     /// A server's guard has self-fenced: its volumes neither write nor answer.
-    pub(super) fn stands_down(&self, server: &ServerName) {
+    pub(super) fn self_fence(&self, server: &ServerName) {
         for ((of, _), live) in &mut self.inner().open {
             if of == server && live.role == Role::Primary {
                 (live.failed, live.device) = (true, false);
@@ -292,10 +292,11 @@ impl Disks {
             copy.blocks[block] = value;
         }
         let mut waits = false;
-        let mut lacks = Vec::new();
+        let mut unwritten_peers = Vec::new();
         for (peer, mode) in &modes {
-            let reached =
-                *mode != PeerMode::Absent && self.stands(&inner, which, peer) && inner.is_set(which, peer);
+            let reached = *mode != PeerMode::Absent
+                && self.is_connected(&inner, which, peer)
+                && inner.is_set(which, peer);
             if reached && let Some(copy) = inner.copies.get_mut(&(peer.clone(), which.1.clone())) {
                 copy.blocks[block] = value;
                 if diskless.is_some() {
@@ -305,14 +306,14 @@ impl Disks {
             } else if *mode == PeerMode::Required {
                 waits = true;
             } else {
-                lacks.push(peer.clone());
+                unwritten_peers.push(peer.clone());
             }
         }
         let Some(copy) = inner.copies.get_mut(which) else { return Tried::Failed };
-        if waits || diskless.as_ref().is_some_and(|through| lacks.contains(through)) {
+        if waits || diskless.as_ref().is_some_and(|through| unwritten_peers.contains(through)) {
             return Tried::Waits;
         }
-        for peer in lacks {
+        for peer in unwritten_peers {
             copy.dirty.entry(peer).or_default().insert(block);
         }
         copy.log.remove(&block);
@@ -320,7 +321,7 @@ impl Disks {
     }
 
     /// Whether a primary's stream to a peer currently works.
-    fn stands(&self, inner: &Inner, which: &ReplicaKey, peer: &ServerName) -> bool {
+    fn is_connected(&self, inner: &Inner, which: &ReplicaKey, peer: &ServerName) -> bool {
         let Some(met) = inner.open.get(which).and_then(|live| live.met.get(peer)) else { return false };
         let there = (peer.clone(), which.1.clone());
         let same = inner.open.get(&there).is_some_and(|live| live.life == met.life);
@@ -344,25 +345,25 @@ struct OfServer {
 
 #[async_trait]
 impl Volumes for OfServer {
-    async fn open(&self, order: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
-        let which = (self.server.clone(), order.volume.clone());
+    async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
+        let which = (self.server.clone(), spec.volume.clone());
         let (events, receiver) = mpsc::unbounded_channel();
         let mut inner = self.disks.inner();
         if !inner.copies.contains_key(&which) {
-            if !order.may_be_new {
-                return Err(VolumeError::Lost(order.config.metadata));
+            if !spec.may_be_new {
+                return Err(VolumeError::Lost(spec.config.metadata));
             }
             inner.copies.insert(which.clone(), Copy::blank());
         }
-        if let Some(copy) = inner.copies.get_mut(&which).filter(|_| order.start_over) {
+        if let Some(copy) = inner.copies.get_mut(&which).filter(|_| spec.start_over) {
             (copy.disk, copy.history, copy.crashed) = (DiskState::Inconsistent, History::default(), false);
         }
-        let copy = inner.copies[&which].says();
+        let copy = inner.copies[&which].local_copy();
         inner.lives += 1;
         let live = OpenReplica {
             life: inner.lives,
-            lineage: order.lineage,
-            at: order.at,
+            lineage: spec.lineage,
+            at: spec.at,
             events,
             role: Role::Secondary,
             device: false,

@@ -5,7 +5,7 @@ use std::{future::Future, time::Duration};
 /// Longer than any wait of a passing test.
 const LIMIT: Duration = Duration::from_secs(30);
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Awaits a future. Panics after 30 s.
 pub async fn in_time<T>(what: &str, happens: impl Future<Output = T>) -> T {
@@ -19,7 +19,7 @@ pub async fn in_time<T>(what: &str, happens: impl Future<Output = T>) -> T {
 pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     in_time(what, waiting).await;

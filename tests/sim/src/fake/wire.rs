@@ -88,7 +88,7 @@ impl Wire {
     }
 
     /// The transit time of `length` bytes.
-    fn way(&self, from: &ServerName, to: &ServerName, length: usize) -> Duration {
+    fn transit_time(&self, from: &ServerName, to: &ServerName, length: usize) -> Duration {
         let plugs = self.plugs();
         let lines = [from, to].into_iter().filter_map(|server| plugs.lines.get(server));
         lines.map(|line| line.away + Duration::from_secs(length as u64) / line.bytes_a_second).sum()
@@ -141,14 +141,14 @@ impl PeerTransport for Transport {
         };
         self.wire.plugs().sent.entry(self.me.clone()).or_default().calls += 1;
         let answered = async {
-            tokio::time::sleep(self.wire.way(&self.me, &to.server, body.len())).await;
+            tokio::time::sleep(self.wire.transit_time(&self.me, &to.server, body.len())).await;
             match reached() {
                 // A dead process refuses at once; a cut link never answers.
                 Some(None) => Err(PeerError::Unreachable("nobody is there".into())),
                 Some(Some(node)) => {
                     let answer = node.serve_peer(&self.me, method, body).await;
                     let length = answer.as_ref().map_or(0, bytes::Bytes::len);
-                    tokio::time::sleep(self.wire.way(&to.server, &self.me, length)).await;
+                    tokio::time::sleep(self.wire.transit_time(&to.server, &self.me, length)).await;
                     if reached().is_some() { answer } else { silence(method).await }
                 }
                 None => silence(method).await,
@@ -178,7 +178,7 @@ struct Socket {
 
 impl LinkSocket for Socket {
     fn send(&self, to: &ServerName, path: &NetworkName, body: &[u8]) {
-        let way = self.wire.way(&self.me, to, body.len());
+        let transit = self.wire.transit_time(&self.me, to, body.len());
         let mut plugs = self.wire.plugs();
         let sent = plugs.sent.entry(self.me.clone()).or_default();
         sent.datagrams += 1;
@@ -190,11 +190,11 @@ impl LinkSocket for Socket {
             let body = bytes::Bytes::copy_from_slice(body);
             let datagram = Datagram { from: self.me.clone(), path: path.clone(), body };
             // A full queue drops the datagram, as a real network does.
-            if way.is_zero() {
+            if transit.is_zero() {
                 let _ = socket.try_send(datagram);
             } else {
                 tokio::spawn(async move {
-                    tokio::time::sleep(way).await;
+                    tokio::time::sleep(transit).await;
                     let _ = socket.try_send(datagram);
                 });
             }

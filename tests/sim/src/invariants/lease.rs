@@ -17,7 +17,7 @@ pub struct Lease {
     lease: u64,
     budget: u64,
     /// The latest declaration of death that was checked, by machine.
-    judged: Vec<u64>,
+    declared_dead: Vec<u64>,
     /// The incarnation that each machine's node has registered.
     presented: Vec<u64>,
     /// The machines whose present boot the registry has accepted.
@@ -32,7 +32,7 @@ impl Lease {
         Self {
             lease: nanos(timing.lease),
             budget: nanos(timing.guard_budget),
-            judged: Vec::new(),
+            declared_dead: Vec::new(),
             presented: Vec::new(),
             accepted: BTreeSet::new(),
             bare: Vec::new(),
@@ -42,13 +42,13 @@ impl Lease {
 
 impl Lease {
     /// R4: an incarnation that was declared dead never regains its lease.
-    fn renewed_after_judgement(&self, world: &State) -> Result<(), String> {
+    fn renewed_after_declared_dead(&self, world: &State) -> Result<(), String> {
         for (at, machine) in world.machines.iter().enumerate() {
             let presented = self.presented.get(at).copied().unwrap_or(0);
-            let judged = presented > 0 && self.judged.get(at) == Some(&presented);
+            let declared_dead = presented > 0 && self.declared_dead.get(at) == Some(&presented);
             let stood =
                 machine.thawed.is_some_and(|(thawed, _)| world.now <= thawed + self.budget + self.lease);
-            if judged
+            if declared_dead
                 && !stood
                 && machine.moves()
                 && let Some(end) = machine.lease()
@@ -103,15 +103,15 @@ impl Invariant for Lease {
             _ => {}
         }
         let FactKind::Applied(state) = &fact.what else { return Ok(()) };
-        self.judged.resize(world.machines.len(), 0);
+        self.declared_dead.resize(world.machines.len(), 0);
         for (at, machine) in world.machines.iter().enumerate() {
             let Some(presence) = state.presence(&machine.name) else { continue };
             let incarnation = presence.incarnation.0;
             let lost = matches!(presence.down_because, Some(Reason::LeaseRanOut { .. }));
-            if presence.up || !lost || self.judged[at] >= incarnation {
+            if presence.up || !lost || self.declared_dead[at] >= incarnation {
                 continue;
             }
-            self.judged[at] = incarnation;
+            self.declared_dead[at] = incarnation;
             // R38 covers a stopped clock; a frozen machine executes nothing (R36).
             let stood = machine.thawed.is_some_and(|(thawed, how)| {
                 let jump = how == Freeze::Clock;
@@ -136,7 +136,7 @@ impl Invariant for Lease {
     }
 
     fn tick(&mut self, world: &State) -> Result<(), String> {
-        self.renewed_after_judgement(world)?;
+        self.renewed_after_declared_dead(world)?;
         self.bare.resize(world.machines.len(), None);
         for (at, machine) in world.machines.iter().enumerate() {
             let stopped = machine.running.keys().all(|which| machine.cleaner.stuck.contains(which));

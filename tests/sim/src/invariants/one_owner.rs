@@ -56,8 +56,8 @@ impl Invariant for OneOwner {
         match &fact.what {
             FactKind::Started { which, .. } => self.runs.entry(which.clone()).or_default().push(fact.machine),
             FactKind::Stopped { which, .. } => {
-                if let Some(places) = self.runs.get_mut(which) {
-                    places.retain(|at| *at != fact.machine);
+                if let Some(machines) = self.runs.get_mut(which) {
+                    machines.retain(|at| *at != fact.machine);
                 }
             }
             _ => {}
@@ -66,9 +66,9 @@ impl Invariant for OneOwner {
     }
 
     fn tick(&mut self, world: &State) -> Result<(), String> {
-        for (which, places) in self.runs.iter().filter(|(_, places)| places.len() > 1) {
+        for (which, machines) in self.runs.iter().filter(|(_, machines)| machines.len() > 1) {
             // All but one must be excused, because they were frozen when the other started.
-            let bold: Vec<usize> = places
+            let bold: Vec<usize> = machines
                 .iter()
                 .copied()
                 .filter(|at| !self.excused(world, *at) && !world.machines[*at].cannot_end(which))

@@ -8,7 +8,7 @@ use tasuki_core::{membership::reset::with_watchdog, registry::Command, timing::T
 use super::{
     super::{
         driver::Driver,
-        faults::{self, name, say, wires},
+        faults::{self, log_fault, name, wires},
         members,
         rng::SeededRng,
     },
@@ -38,7 +38,7 @@ fn millis(span: Duration) -> u64 {
 /// Pushes a `detect` through another server than `avoided`.
 fn push(driver: &mut Driver, avoided: usize, detect: u64) {
     let Some(mut config) = driver.newest.config() else { return };
-    say(driver, &format!("`detect` is set to {detect} ms"));
+    log_fault(driver, &format!("`detect` is set to {detect} ms"));
     config.settings.timing = timing(detect, config.settings.timing.watchdog);
     members::decide(driver, avoided, Command::SetConfig { config });
 }
@@ -56,7 +56,7 @@ fn push_several(driver: &mut Driver, dice: &mut SeededRng, avoided: usize, value
     for at in (0..driver.hosts.len()).filter(|at| *at != avoided) {
         if all || dice.permille(300) {
             driver.later(after + dice.between(30, 300), move |driver| {
-                say(driver, &format!("the node of {} is killed", name(driver, at)));
+                log_fault(driver, &format!("the node of {} is killed", name(driver, at)));
                 driver.kill_node(at);
             });
         }
@@ -73,7 +73,7 @@ fn victim(driver: &mut Driver, dice: &mut SeededRng) -> Option<usize> {
 }
 
 fn cut_off(driver: &mut Driver, at: usize, lasts: u64) {
-    say(driver, &format!("{} is cut off for {lasts} ms", name(driver, at)));
+    log_fault(driver, &format!("{} is cut off for {lasts} ms", name(driver, at)));
     wires(driver, alone(at, driver), lasts, |quality| quality.cut = true);
 }
 
@@ -117,7 +117,7 @@ pub fn while_guard_fails(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
             machine.lease().is_some_and(|end| at_once || millis(end.since(machine.now())) < 10)
         };
         when(driver, LONG, due, move |driver| {
-            say(driver, &format!("the guard of {} is killed and stays down", name(driver, at)));
+            log_fault(driver, &format!("the guard of {} is killed and stays down", name(driver, at)));
             driver.crash_guard(at);
         });
     });

@@ -8,12 +8,12 @@ use tasuki_core::registry::Command;
 use super::{
     super::{
         driver::Driver,
-        faults::{name, say, tell},
+        faults::{log_fault, name, tell},
         machine::Freeze,
         network::{GOOD, Quality},
         rng::SeededRng,
     },
-    alone, leader, leased, mend, other, set, when,
+    alone, heal, leader, leased, other, set, when,
 };
 
 /// The maximum drift of a clock that Linux slews, in ppm: one twelfth, rounded down.
@@ -58,7 +58,7 @@ pub fn drift(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(at) = owner(driver, dice, leads) else { return 600 };
     let (slewed, cut) = (dice.between(300, 900), dice.between(1800, 3000));
     let gone = driver.config.settings.timing.lease / 50;
-    say(driver, &format!("the clock of {} runs slow, those of all others fast", name(driver, at)));
+    log_fault(driver, &format!("the clock of {} runs slow, those of all others fast", name(driver, at)));
     set_rates(driver, |one| if one == at { -SLEWED } else { SLEWED });
     driver.world.state().machines[at].whole_budget = true;
     driver.later(slewed, move |driver| {
@@ -67,10 +67,10 @@ pub fn drift(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
             1000, // as the clocks drift apart, rounds of every age occur
             move |driver| just_renewed(driver, at, gone),
             move |driver| {
-                say(driver, &format!("{} is cut off for {cut} ms", name(driver, at)));
-                let cables = alone(at, driver);
-                set(driver, &cables, |quality| *quality = Quality { cut: true, ..GOOD });
-                driver.later(cut, move |driver| mend(driver, &cables));
+                log_fault(driver, &format!("{} is cut off for {cut} ms", name(driver, at)));
+                let links = alone(at, driver);
+                set(driver, &links, |quality| *quality = Quality { cut: true, ..GOOD });
+                driver.later(cut, move |driver| heal(driver, &links));
             },
         );
     });
@@ -95,11 +95,14 @@ pub fn jump(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         1000,
         move |driver| just_renewed(driver, at, gone),
         move |driver| {
-            say(driver, &format!("{} is paused, and cut off for {} ms", name(driver, at), still + deaf));
-            let cables = alone(at, driver);
-            set(driver, &cables, |quality| *quality = Quality { cut: true, ..GOOD });
+            log_fault(
+                driver,
+                &format!("{} is paused, and cut off for {} ms", name(driver, at), still + deaf),
+            );
+            let links = alone(at, driver);
+            set(driver, &links, |quality| *quality = Quality { cut: true, ..GOOD });
             driver.freeze(at, Freeze::Clock, still);
-            driver.later(still + deaf, move |driver| mend(driver, &cables));
+            driver.later(still + deaf, move |driver| heal(driver, &links));
         },
     );
     1000 + still + deaf + dice.between(1500, 2500)
@@ -123,10 +126,10 @@ pub fn unanswered(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         500,
         move |driver| has_applied_all(driver, leads),
         move |driver| {
-            say(driver, &format!("no call passes from or to {} for {millis} ms", name(driver, leads)));
-            let cables = alone(leads, driver);
-            set(driver, &cables, |quality| quality.stuck = (8000, 8000));
-            driver.later(millis, move |driver| mend(driver, &cables));
+            log_fault(driver, &format!("no call passes from or to {} for {millis} ms", name(driver, leads)));
+            let links = alone(leads, driver);
+            set(driver, &links, |quality| quality.stuck = (8000, 8000));
+            driver.later(millis, move |driver| heal(driver, &links));
         },
     );
     driver.later(500 + millis, |driver| driver.quiet = None);

@@ -9,7 +9,7 @@ use super::{
         cleanup::{ADDRESS, DAEMON, Obstacle},
         driver::Driver,
         fact::{FactKind, ResourceKey},
-        faults::{self, name, say, wires},
+        faults::{self, log_fault, name, wires},
         rng::SeededRng,
     },
     alone, leased,
@@ -39,7 +39,10 @@ pub fn obstruct(driver: &mut Driver, dice: &mut SeededRng, at: usize, lasts: u64
         ADDRESS => Obstacle::StopHangs,
         _ => Obstacle::Unkillable,
     };
-    say(driver, &format!("{}/{} on {}: {obstacle:?} for {lasts} ms", which.0, which.1, name(driver, at)));
+    log_fault(
+        driver,
+        &format!("{}/{} on {}: {obstacle:?} for {lasts} ms", which.0, which.1, name(driver, at)),
+    );
     driver.world.state().machines[at].obstacles.insert(which.clone(), obstacle);
     let cured = which.clone();
     driver.later(lasts, move |driver| {
@@ -64,9 +67,9 @@ pub fn lease_expires(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let lasts = cut + REJOINS + dice.between(1, 1000);
     let Some((group, _)) = obstruct(driver, dice, at, lasts) else { return 300 };
     let cut_off: Vec<usize> = if dice.permille(500) { vec![at] } else { (0..driver.hosts.len()).collect() };
-    say(driver, &format!("{cut_off:?} are cut off for {cut} ms"));
-    let cables = cut_off.into_iter().flat_map(|one| alone(one, driver)).collect();
-    wires(driver, cables, cut, |quality| quality.cut = true);
+    log_fault(driver, &format!("{cut_off:?} are cut off for {cut} ms"));
+    let links = cut_off.into_iter().flat_map(|one| alone(one, driver)).collect();
+    wires(driver, links, cut, |quality| quality.cut = true);
     driver.later(cut + REJOINS, move |driver| {
         let server = driver.world.state().machines[at].name.clone();
         let up = driver.newest.presence(&server).is_some_and(|presence| presence.up);
@@ -91,7 +94,7 @@ pub fn among_faults(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     obstruct(driver, dice, at, lasts);
     if dice.permille(500) {
         let cut = dice.between(500, 3000);
-        say(driver, &format!("{} is cut off for {cut} ms", name(driver, at)));
+        log_fault(driver, &format!("{} is cut off for {cut} ms", name(driver, at)));
         wires(driver, alone(at, driver), cut, |quality| quality.cut = true);
     }
     faults::one(driver, dice);
@@ -108,7 +111,10 @@ pub fn guard_restarts(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         machine.guard.is_some() && machine.frozen.is_none() && left > Some(Duration::from_millis(2 * pause))
     };
     when(driver, 200, has_time, move |driver| {
-        say(driver, &format!("the guard of {} is killed, and restarted after {pause} ms", name(driver, at)));
+        log_fault(
+            driver,
+            &format!("the guard of {} is killed, and restarted after {pause} ms", name(driver, at)),
+        );
         driver.crash_guard(at);
         driver.later(pause, faults::restart_guards);
     });

@@ -13,7 +13,7 @@ use super::{
     super::{
         driver::Driver,
         fact::FactKind,
-        faults::{machine, name, networks, say},
+        faults::{log_fault, machine, name, networks},
         network::{GOOD, Quality},
         rng::SeededRng,
     },
@@ -24,7 +24,7 @@ use super::{
 /// losing the leader, doubled to allow for a second election.
 const USUAL: u64 = 5_000;
 /// The polling interval.
-const LOOK: u64 = 20;
+const POLL_MS: u64 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Blocked {
@@ -45,8 +45,11 @@ pub fn cut(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let all = networks(driver);
     let one = dice.pick(&all).cloned().filter(|_| dice.permille(300));
     let nets: Vec<NetworkName> = one.map_or(all, |one| vec![one]);
-    let way = if inward { "into" } else { "out of" };
-    say(driver, &format!("{blocked:?} do not get {way} {} on {nets:?} for {lasts} ms", name(driver, at)));
+    let direction = if inward { "into" } else { "out of" };
+    log_fault(
+        driver,
+        &format!("{blocked:?} do not get {direction} {} on {nets:?} for {lasts} ms", name(driver, at)),
+    );
     let others = (0..driver.hosts.len()).filter(|other| *other != at);
     let wires: Vec<_> = others.map(|other| if inward { (other, at) } else { (at, other) }).collect();
     set(driver, &wires, &nets, |quality| match blocked {
@@ -82,15 +85,15 @@ pub fn unserved(driver: &Driver) -> BTreeSet<GroupName> {
     wanted.map(|(group, _)| group).filter(|group| !runs(group)).cloned().collect()
 }
 
-/// The groups in `down` have been down for `looks` consecutive polls.
-fn watch(driver: &mut Driver, end: u64, down: BTreeSet<GroupName>, looks: u64) {
+/// The groups in `down` have been down for `polls` consecutive polls.
+fn watch(driver: &mut Driver, end: u64, down: BTreeSet<GroupName>, polls: u64) {
     let now = unserved(driver);
     let still: BTreeSet<GroupName> = down.intersection(&now).cloned().collect();
-    let (down, looks) = if still.is_empty() { (now, 0) } else { (still, looks + 1) };
-    if looks * LOOK >= USUAL {
+    let (down, polls) = if still.is_empty() { (now, 0) } else { (still, polls + 1) };
+    if polls * POLL_MS >= USUAL {
         let why = format!("{down:?} ran nowhere for {USUAL} ms while one direction was cut");
         driver.world.state().happened(0, FactKind::Settled(Err(why)));
     } else if driver.now() < end {
-        driver.later(LOOK, move |driver| watch(driver, end, down, looks));
+        driver.later(POLL_MS, move |driver| watch(driver, end, down, polls));
     }
 }

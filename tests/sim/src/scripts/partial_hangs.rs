@@ -3,10 +3,10 @@
 use super::{
     super::{
         driver::Driver,
-        faults::{machine, name, say},
+        faults::{log_fault, machine, name},
         rng::SeededRng,
     },
-    leader, mend, other, set,
+    heal, leader, other, set,
 };
 
 /// R8: a machine's disk hangs.
@@ -14,7 +14,7 @@ pub fn behind(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let at = other(driver, dice, leads);
     let (sync, millis) = (dice.between(2500, 6000), dice.between(2000, 5000));
-    say(driver, &format!("a sync takes {sync} ms on {}, for {millis} ms", name(driver, at)));
+    log_fault(driver, &format!("a sync takes {sync} ms on {}, for {millis} ms", name(driver, at)));
     driver.paces[at].set_sync(sync);
     driver.later(millis, move |driver| driver.paces[at].set_sync(0));
     millis + sync + dice.between(0, 1000)
@@ -23,7 +23,7 @@ pub fn behind(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
 /// R8: a node's group actors hang.
 pub fn hangs(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let at = machine(driver, dice);
-    say(driver, &format!("the group actors of {} hang", name(driver, at)));
+    log_fault(driver, &format!("the group actors of {} hang", name(driver, at)));
     driver.hang_groups(at);
     dice.between(3500, 6000)
 }
@@ -33,11 +33,11 @@ pub fn black_hole(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let at = other(driver, dice, leads);
     let millis = dice.between(2500, 7000);
-    say(driver, &format!("only what is short reaches {}, for {millis} ms", name(driver, at)));
-    let ways: Vec<_> = (0..driver.hosts.len()).filter(|from| *from != at).map(|from| (from, at)).collect();
+    log_fault(driver, &format!("only what is short reaches {}, for {millis} ms", name(driver, at)));
+    let links: Vec<_> = (0..driver.hosts.len()).filter(|from| *from != at).map(|from| (from, at)).collect();
     // The heartbeat's numbers have grown by a few digits; an entry is still larger.
     let short = driver.world.state().network.beat + 40;
-    set(driver, &ways, |quality| quality.most = short);
-    driver.later(millis, move |driver| mend(driver, &ways));
+    set(driver, &links, |quality| quality.most = short);
+    driver.later(millis, move |driver| heal(driver, &links));
     millis + dice.between(500, 1500)
 }

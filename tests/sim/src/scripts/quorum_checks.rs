@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{
     super::{
         driver::Driver,
-        faults::{name, say, wires},
+        faults::{log_fault, name, wires},
         machine::Freeze,
         rng::SeededRng,
     },
@@ -39,7 +39,10 @@ fn when_idle(
 /// R2a: the next leader must count the old leases from the last quorum check, not from Raft's last round.
 pub fn leader_cut_off(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     when_idle(driver, dice, |driver, leads, lasts| {
-        say(driver, &format!("{} leads an idle cluster and is cut off for {lasts} ms", name(driver, leads)));
+        log_fault(
+            driver,
+            &format!("{} leads an idle cluster and is cut off for {lasts} ms", name(driver, leads)),
+        );
         wires(driver, alone(leads, driver), lasts, |quality| quality.cut = true);
     })
 }
@@ -49,7 +52,10 @@ pub fn leader_cut_off(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
 pub fn leader_replaced(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let stalls = percent(driver, dice.between(40, 62));
     when_idle(driver, dice, move |driver, leads, lasts| {
-        say(driver, &format!("{} stalls, and none of its calls pass for {lasts} ms", name(driver, leads)));
+        log_fault(
+            driver,
+            &format!("{} stalls, and none of its calls pass for {lasts} ms", name(driver, leads)),
+        );
         wires(driver, alone(leads, driver), lasts, |quality| quality.no_calls = true);
         driver.freeze(leads, Freeze::Node, stalls);
     })

@@ -13,12 +13,12 @@ use tasuki_core::{
 use super::{
     super::{
         driver::Driver,
-        faults::{machine, name, pair, say, tell},
+        faults::{log_fault, machine, name, pair, tell},
         members,
         network::between,
         rng::SeededRng,
     },
-    alone, leader, mend, other, power_cycle, set, when,
+    alone, heal, leader, other, power_cycle, set, when,
 };
 
 /// Whether every store is a voter, so that the others have whatever one loses.
@@ -41,7 +41,7 @@ pub fn store_lost(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     if !is_whole(driver) {
         return 300;
     }
-    say(driver, &format!("{} loses its power and its store", name(driver, at)));
+    log_fault(driver, &format!("{} loses its power and its store", name(driver, at)));
     driver.power_off(at, 0, None);
     driver.lose_store(at);
     driver.later(dice.between(500, 4000), move |driver| join_anew(driver, at));
@@ -121,9 +121,9 @@ pub fn forgets(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(third) = (0..driver.hosts.len()).find(|at| *at != leads && *at != follows) else { return 300 };
     let (sync, behind, back) = (dice.between(500, 1000), dice.between(500, 1500), dice.between(20, 120));
     let soon = dice.between(30, sync / 2);
-    say(driver, &format!("{third} is cut off, and a sync takes {sync} ms on {follows}"));
-    let cables = alone(third, driver);
-    set(driver, &cables, |quality| quality.cut = true);
+    log_fault(driver, &format!("{third} is cut off, and a sync takes {sync} ms on {follows}"));
+    let links = alone(third, driver);
+    set(driver, &links, |quality| quality.cut = true);
     driver.later(behind, move |driver| {
         driver.paces[follows].set_sync(sync);
         let id = format!("forget-{}", driver.now());
@@ -132,11 +132,11 @@ pub fn forgets(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
         driver.later(soon, move |driver| {
             power_cycle(driver, follows, back);
             driver.paces[follows].set_sync(0);
-            say(driver, &format!("{leads} is cut off instead"));
-            mend(driver, &cables);
-            let cables = alone(leads, driver);
-            set(driver, &cables, |quality| quality.cut = true);
-            driver.later(2500, move |driver| mend(driver, &cables));
+            log_fault(driver, &format!("{leads} is cut off instead"));
+            heal(driver, &links);
+            let links = alone(leads, driver);
+            set(driver, &links, |quality| quality.cut = true);
+            driver.later(2500, move |driver| heal(driver, &links));
         });
     });
     behind + soon + 5000 + dice.between(0, 1000)
@@ -148,18 +148,18 @@ pub fn restored(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
     let Some(before) = pair_number(driver).filter(|_| is_whole(driver)) else { return 300 };
     let (at, by) = pair(driver, dice);
     let all = driver.hosts.len();
-    let cables = between(&BTreeSet::from([at]), all);
+    let links = between(&BTreeSet::from([at]), all);
     let copy = driver.world.state().machines[at].disk.copied();
     let cut = dice.between(2000, 3500);
-    say(
+    log_fault(
         driver,
         &format!("{at} is copied; then cables are cut for {cut} ms, and {at} does not reach the votes"),
     );
     driver.world.state().votes.unreachable.insert(at, true);
-    set(driver, &cables, |quality| quality.cut = true);
-    let mended = cables.clone();
+    set(driver, &links, |quality| quality.cut = true);
+    let mended = links.clone();
     driver.later(cut, move |driver| {
-        mend(driver, &mended);
+        heal(driver, &mended);
         driver.world.state().votes.unreachable.remove(&at);
     });
     let alone = dice.between(2500, 5000);
@@ -168,8 +168,8 @@ pub fn restored(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
             pair_number(driver).is_some_and(|number| number > before) && is_whole(driver)
         };
         when(driver, 8000, newer, move |driver| {
-            say(driver, &format!("{at} is put back to its copy, and {by} does not reach the votes"));
-            set(driver, &cables, |quality| quality.cut = true);
+            log_fault(driver, &format!("{at} is put back to its copy, and {by} does not reach the votes"));
+            set(driver, &links, |quality| quality.cut = true);
             driver.power_off(at, 0, Some(200));
             {
                 let mut state = driver.world.state();
@@ -177,10 +177,10 @@ pub fn restored(driver: &mut Driver, dice: &mut SeededRng) -> u64 {
                 (state.machines[at].disk, state.machines[at].restored) = (copy, true);
             }
             driver.later(alone, move |driver| {
-                say(driver, &format!("somebody has seen that {at} was put back"));
+                log_fault(driver, &format!("somebody has seen that {at} was put back"));
                 give_up_copy(driver, at);
                 driver.world.state().votes.unreachable.remove(&by);
-                mend(driver, &cables);
+                heal(driver, &links);
             });
         });
     });

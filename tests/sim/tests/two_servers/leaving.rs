@@ -15,70 +15,71 @@ use super::{kiki, lala, listen, propose, token, two, until_voters, voters, with,
 
 #[tokio::test(start_paused = true)]
 async fn r22_one_that_leaves_narrows_the_voters_first_and_comes_back() {
-    let twin = two(witness()).await;
+    let cluster = two(witness()).await;
     for (round, leaver) in [lala(), kiki(), lala()].into_iter().enumerate() {
         let stayer = if leaver == kiki() { lala() } else { kiki() };
-        let mut events = twin.node(&stayer).unwrap().events();
+        let mut events = cluster.node(&stayer).unwrap().events();
         let leave = Command::ServerLeave { server: leaver.clone(), after: AfterStop::Nothing };
-        propose(&twin, &stayer, leave).await;
+        propose(&cluster, &stayer, leave).await;
         until("the leaver has left", || {
-            let log = twin.machine(&leaver).log();
+            let log = cluster.machine(&leaver).log();
             log.last().is_some_and(|(_, what)| *what == MachineEvent::Left)
         })
         .await;
-        assert_eq!(voters(&twin, &stayer), BTreeSet::from([stayer.clone()]), "narrowed before it stopped");
-        twin.kill_node(&leaver).await;
-        twin.until_online("web", std::slice::from_ref(&stayer)).await;
-        propose(&twin, &stayer, token(&format!("after round {round}"))).await;
+        assert_eq!(voters(&cluster, &stayer), BTreeSet::from([stayer.clone()]), "narrowed before it stopped");
+        cluster.kill_node(&leaver).await;
+        cluster.until_online("web", std::slice::from_ref(&stayer)).await;
+        propose(&cluster, &stayer, token(&format!("after round {round}"))).await;
         while let Ok(event) = events.try_recv() {
             let claims = event.kind.starts_with("tie-break-asked");
             assert!(!claims, "nobody claims: {event:?}");
         }
-        twin.boot(&leaver).await;
-        until_voters(&twin, &["kiki", "lala"], true).await;
-        twin.until_whole().await;
+        cluster.boot(&leaver).await;
+        until_voters(&cluster, &["kiki", "lala"], true).await;
+        cluster.until_whole().await;
     }
-    twin.assert_one_owner_at_a_time();
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn r22_both_that_stop_together_stay_the_two_that_they_are() {
-    let twin = two(witness()).await;
-    let before = twin.register().record();
-    propose(&twin, &lala(), Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) }).await;
-    let left =
-        |server: ServerName| twin.machine(&server).log().iter().any(|(_, what)| *what == MachineEvent::Left);
+    let cluster = two(witness()).await;
+    let before = cluster.register().record();
+    propose(&cluster, &lala(), Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Nothing) }).await;
+    let left = |server: ServerName| {
+        cluster.machine(&server).log().iter().any(|(_, what)| *what == MachineEvent::Left)
+    };
     until("both leave", || left(kiki()) && left(lala())).await;
-    assert_eq!(twin.register().record(), before);
+    assert_eq!(cluster.register().record(), before);
     for server in [kiki(), lala()] {
-        twin.kill_node(&server).await;
+        cluster.kill_node(&server).await;
     }
     for server in [kiki(), lala()] {
-        twin.boot(&server).await;
+        cluster.boot(&server).await;
     }
-    twin.until_online("web", &[kiki()]).await;
-    assert_eq!(twin.register().record(), before);
-    twin.assert_one_owner_at_a_time();
+    cluster.until_online("web", &[kiki()]).await;
+    assert_eq!(cluster.register().record(), before);
+    cluster.assert_one_owner_at_a_time();
 }
 
 #[tokio::test(start_paused = true)]
 async fn r15_three_become_two_and_the_record_lets_both_claim() {
     listen();
-    let twin = TestCluster::form(with(3, witness())).await;
-    twin.until_whole().await;
-    until_voters(&twin, &["kiki", "lala", "mimi"], true).await;
+    let cluster = TestCluster::form(with(3, witness())).await;
+    cluster.until_whole().await;
+    until_voters(&cluster, &["kiki", "lala", "mimi"], true).await;
     let mimi = ServerName::from("mimi");
-    twin.kill_machine(&mimi).await;
-    twin.until("mimi is gone", |state| state.presence(&"mimi".into()).is_some_and(|p| !p.up)).await;
-    let mut config = twin.node(&kiki()).unwrap().state().config().unwrap();
+    cluster.kill_machine(&mimi).await;
+    cluster.until("mimi is gone", |state| state.presence(&"mimi".into()).is_some_and(|p| !p.up)).await;
+    let mut config = cluster.node(&kiki()).unwrap().state().config().unwrap();
     config.servers.remove(&mimi);
     for group in config.groups.values_mut() {
         group.servers.retain(|server| *server != mimi);
     }
-    propose(&twin, &kiki(), Command::RemoveServer { server: mimi, config, text: None }).await;
-    until_voters(&twin, &["kiki", "lala"], true).await;
-    twin.kill_machine(&kiki()).await;
-    until_voters(&twin, &["lala"], true).await;
-    twin.until_online("web", &[lala()]).await;
-    twin.assert_one_owner_at_a_time();
+    propose(&cluster, &kiki(), Command::RemoveServer { server: mimi, config, text: None }).await;
+    until_voters(&cluster, &["kiki", "lala"], true).await;
+    cluster.kill_machine(&kiki()).await;
+    until_voters(&cluster, &["lala"], true).await;
+    cluster.until_online("web", &[lala()]).await;
+    cluster.assert_one_owner_at_a_time();
 }

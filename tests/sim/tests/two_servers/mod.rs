@@ -40,7 +40,7 @@ fn with(count: usize, tie_break: TieBreak) -> ClusterConfig {
     let mut config = config(count, DETECT);
     config.settings.votes.tie_break = tie_break;
     config.settings.votes.files = vec!["/votes/a".into()];
-    let keeper = ServerConfig {
+    let witness_config = ServerConfig {
         number: 100,
         comment: String::new(),
         addresses: BTreeMap::from([("public".into(), [127, 9, 2, 100].into())]),
@@ -63,12 +63,12 @@ fn with(count: usize, tie_break: TieBreak) -> ClusterConfig {
             server.fencing = vec![vec![name.as_str().into()]];
         }
     }
-    config.servers.insert("wit".into(), keeper);
+    config.servers.insert("wit".into(), witness_config);
     config
 }
 
-fn voters(twin: &TestCluster, at: &ServerName) -> BTreeSet<ServerName> {
-    twin.node(at).map(|node| node.status().raft.voters.into_iter().collect()).unwrap_or_default()
+fn voters(cluster: &TestCluster, at: &ServerName) -> BTreeSet<ServerName> {
+    cluster.node(at).map(|node| node.status().raft.voters.into_iter().collect()).unwrap_or_default()
 }
 
 fn set(names: &[&str]) -> BTreeSet<ServerName> {
@@ -76,11 +76,11 @@ fn set(names: &[&str]) -> BTreeSet<ServerName> {
 }
 
 /// Waits until each of these servers, and the record if there is one, lists them as the voters.
-async fn until_voters(twin: &TestCluster, names: &[&str], has_record: bool) {
+async fn until_voters(cluster: &TestCluster, names: &[&str], has_record: bool) {
     let wanted = set(names);
     until(&format!("{names:?} vote"), || {
-        let all = wanted.iter().all(|server| voters(twin, server) == wanted);
-        let record = twin.register().record();
+        let all = wanted.iter().all(|server| voters(cluster, server) == wanted);
+        let record = cluster.register().record();
         let fits = match (names.len(), record.map(|record| record.mode)) {
             _ if !has_record => true,
             (1, Some(Mode::Sole(_))) | (2, Some(Mode::Pair(..))) => true,
@@ -112,31 +112,31 @@ async fn two_that_wait_at_a_boot(tie_break: TieBreak) -> TestCluster {
 async fn two_of(config: ClusterConfig) -> TestCluster {
     listen();
     let has_record = has_record(&config.settings.votes.tie_break);
-    let twin = TestCluster::form(config).await;
-    twin.until_whole().await;
-    twin.until_online("web", &servers(&["kiki"])).await;
-    until_voters(&twin, &["kiki", "lala"], has_record).await;
+    let cluster = TestCluster::form(config).await;
+    cluster.until_whole().await;
+    cluster.until_online("web", &servers(&["kiki"])).await;
+    until_voters(&cluster, &["kiki", "lala"], has_record).await;
     // R19: a stateless tie-break counts only after these two voters have replicated entries.
-    propose(&twin, &lala(), token("to and fro")).await;
+    propose(&cluster, &lala(), token("to and fro")).await;
     // Wait until the follower has applied that, and the committed state of the record.
-    let applied = |server: &ServerName| twin.node(server).map(|node| node.status().raft.applied);
+    let applied = |server: &ServerName| cluster.node(server).map(|node| node.status().raft.applied);
     let noted = |server: &ServerName| {
-        let note = twin.node(server).and_then(|node| node.state().tie_break.clone());
+        let note = cluster.node(server).and_then(|node| node.state().tie_break.clone());
         !has_record || note.is_some_and(|note| note.value.made)
     };
     until("both have applied all of it", || {
         applied(&kiki()) == applied(&lala()) && noted(&kiki()) && noted(&lala())
     })
     .await;
-    twin
+    cluster
 }
 
 fn has_record(tie_break: &TieBreak) -> bool {
     matches!(tie_break, TieBreak::Witness { .. } | TieBreak::VotingFiles)
 }
 
-async fn propose(twin: &TestCluster, through: &ServerName, command: Command) {
-    twin.command(through, command).await;
+async fn propose(cluster: &TestCluster, through: &ServerName, command: Command) {
+    cluster.command(through, command).await;
 }
 
 fn token(id: &str) -> Command {
@@ -145,11 +145,11 @@ fn token(id: &str) -> Command {
 }
 
 /// Asserts that neither server continues alone, for longer than any claim takes.
-async fn nobody_goes_on(twin: &TestCluster, at: &ServerName) {
-    until("it has read its log", || !twin.node(at).unwrap().status().raft.voters.is_empty()).await;
-    let before = twin.node(at).unwrap().status().raft;
+async fn assert_neither_continues(cluster: &TestCluster, at: &ServerName) {
+    until("it has read its log", || !cluster.node(at).unwrap().status().raft.voters.is_empty()).await;
+    let before = cluster.node(at).unwrap().status().raft;
     tokio::time::sleep(DETECT * 3).await; // nothing must happen, and that takes time to see
-    let node = twin.node(at).unwrap();
+    let node = cluster.node(at).unwrap();
     assert_eq!(node.status().raft.voters, before.voters);
     let written = node.propose(Author::Operator("test".into()), token("alone"), None, Vec::new()).await;
     assert!(written.is_err(), "{written:?}");

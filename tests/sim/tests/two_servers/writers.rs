@@ -18,10 +18,10 @@ pub struct Writers {
 }
 
 impl Writers {
-    pub fn start(twin: &TestCluster, name: &str) -> Self {
+    pub fn start(cluster: &TestCluster, name: &str) -> Self {
         let acknowledged: Arc<Mutex<BTreeSet<String>>> = Arc::default();
         let tasks = [kiki(), lala()].into_iter().filter_map(|server| {
-            let (node, acknowledged) = (twin.node(&server)?, acknowledged.clone());
+            let (node, acknowledged) = (cluster.node(&server)?, acknowledged.clone());
             let name = format!("{name}-{server}");
             Some(tokio::spawn(async move {
                 for n in 0_u32.. {
@@ -42,11 +42,11 @@ impl Writers {
     }
 
     /// Stops writing, and asserts that every acknowledged write is present.
-    pub async fn find_all(self, twin: &TestCluster, at: &ServerName) {
+    pub async fn find_all(self, cluster: &TestCluster, at: &ServerName) {
         for task in &self.tasks {
             task.abort();
         }
-        let state = twin.read(at).await;
+        let state = cluster.read(at).await;
         let acknowledged = self.acknowledged.lock().unwrap();
         assert!(!acknowledged.is_empty());
         let lost: Vec<&String> = acknowledged.iter().filter(|id| !state.tokens.contains_key(*id)).collect();

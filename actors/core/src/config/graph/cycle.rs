@@ -14,12 +14,12 @@ pub(super) fn check(graph: &Graph<'_>, problems: &mut Vec<GraphProblem>) {
     for side in [Side::Start, Side::Stop] {
         let mut peel = Peel::new(graph, side);
         peel.drain_ready();
-        while let Some(begin) = peel.gone.iter().position(|gone| !gone) {
-            let circle = peel.find_cycle(begin);
-            problems.extend(report(graph, side, &circle));
+        while let Some(begin) = peel.removed.iter().position(|gone| !gone) {
+            let cycle = peel.find_cycle(begin);
+            problems.extend(report(graph, side, &cycle));
             // Remove the cycle, so that it is reported once and its dependants are not.
-            for (node, _) in circle {
-                peel.let_go(node);
+            for (node, _) in cycle {
+                peel.remove_node(node);
             }
             peel.drain_ready();
         }
@@ -30,7 +30,7 @@ pub(super) fn check(graph: &Graph<'_>, problems: &mut Vec<GraphProblem>) {
 pub(super) fn order(graph: &Graph<'_>) -> Vec<usize> {
     let mut peel = Peel::new(graph, Side::Start);
     peel.drain_ready();
-    let rest = (0..peel.gone.len()).filter(|node| !peel.gone[*node]);
+    let rest = (0..peel.removed.len()).filter(|node| !peel.removed[*node]);
     peel.order.iter().copied().chain(rest).collect()
 }
 
@@ -39,7 +39,7 @@ struct Edge {
     index: usize,
     target: usize,
     /// Another instance of the same node can satisfy it.
-    own_counts: bool,
+    sibling_satisfies: bool,
 }
 
 /// Repeatedly removes the nodes that have no unmet dependency.
@@ -50,13 +50,13 @@ struct Peel {
     members: Vec<Vec<usize>>,
     dependents: Vec<Vec<usize>>,
     /// The targets of which a node is a member.
-    serves: Vec<Vec<usize>>,
+    member_of: Vec<Vec<usize>>,
     /// For each target, the number of members not yet removed.
-    left: Vec<usize>,
+    remaining: Vec<usize>,
     /// For each node, the number of unmet dependencies.
     unmet: Vec<usize>,
     met: Vec<bool>,
-    gone: Vec<bool>,
+    removed: Vec<bool>,
     ready: VecDeque<usize>,
     order: Vec<usize>,
 }
@@ -69,24 +69,24 @@ impl Peel {
             edges: Vec::new(),
             members: Vec::new(),
             dependents: Vec::new(),
-            serves: vec![Vec::new(); count],
-            left: Vec::new(),
+            member_of: vec![Vec::new(); count],
+            remaining: Vec::new(),
             unmet: vec![0; count],
             met: Vec::new(),
-            gone: vec![false; count],
+            removed: vec![false; count],
             ready: VecDeque::new(),
             order: Vec::new(),
         };
         let mut known: BTreeMap<&DependencyTarget, usize> = BTreeMap::new();
         for at in 0..count {
             let mut edges = Vec::new();
-            for (index, on, own_counts) in waits(graph, at, side) {
-                let target = *known.entry(on).or_insert_with(|| peel.target(graph, on));
+            for (index, on, own_counts) in blocking_dependencies(graph, at, side) {
+                let target = *known.entry(on).or_insert_with(|| peel.add_target(graph, on));
                 let members = &peel.members[target];
                 let own = members.binary_search(&at).is_ok() && !own_counts;
                 let others = members.len() - usize::from(own);
                 if others > 0 {
-                    edges.push(Edge { index, target, own_counts });
+                    edges.push(Edge { index, target, sibling_satisfies: own_counts });
                     peel.dependents[target].push(at);
                 }
             }
@@ -97,13 +97,13 @@ impl Peel {
         peel
     }
 
-    fn target(&mut self, graph: &Graph<'_>, on: &DependencyTarget) -> usize {
+    fn add_target(&mut self, graph: &Graph<'_>, on: &DependencyTarget) -> usize {
         let members = graph.members_of(on).to_vec();
         let target = self.members.len();
         for member in &members {
-            self.serves[*member].push(target);
+            self.member_of[*member].push(target);
         }
-        self.left.push(members.len());
+        self.remaining.push(members.len());
         self.members.push(members);
         self.dependents.push(Vec::new());
         self.met.push(false);
@@ -112,29 +112,29 @@ impl Peel {
 
     fn drain_ready(&mut self) {
         while let Some(node) = self.ready.pop_front() {
-            self.let_go(node);
+            self.remove_node(node);
         }
     }
 
-    fn let_go(&mut self, node: usize) {
-        if std::mem::replace(&mut self.gone[node], true) {
+    fn remove_node(&mut self, node: usize) {
+        if std::mem::replace(&mut self.removed[node], true) {
             return;
         }
         self.order.push(node);
-        for target in std::mem::take(&mut self.serves[node]) {
-            self.left[target] -= 1;
-            let enough = self.side == Side::Start || self.left[target] == 0;
+        for target in std::mem::take(&mut self.member_of[node]) {
+            self.remaining[target] -= 1;
+            let enough = self.side == Side::Start || self.remaining[target] == 0;
             if enough && !std::mem::replace(&mut self.met[target], true) {
                 for dependent in self.dependents[target].clone() {
-                    self.one_less(dependent, target);
+                    self.mark_met(dependent, target);
                 }
-            } else if self.side == Side::Stop && self.left[target] == 1 {
+            } else if self.side == Side::Stop && self.remaining[target] == 1 {
                 // The last remaining member does not wait for itself.
-                let last = self.members[target].iter().copied().find(|member| !self.gone[*member]);
-                let alone = |edge: &&Edge| edge.target == target && !edge.own_counts;
+                let last = self.members[target].iter().copied().find(|member| !self.removed[*member]);
+                let alone = |edge: &&Edge| edge.target == target && !edge.sibling_satisfies;
                 if let Some(last) = last {
                     let count = self.edges[last].iter().filter(alone).count();
-                    self.edges[last].retain(|edge| edge.target != target || edge.own_counts);
+                    self.edges[last].retain(|edge| edge.target != target || edge.sibling_satisfies);
                     self.unmet[last] -= count;
                     if self.unmet[last] == 0 {
                         self.ready.push_back(last);
@@ -145,7 +145,7 @@ impl Peel {
     }
 
     /// Marks a node's dependency on a target as met.
-    fn one_less(&mut self, node: usize, target: usize) {
+    fn mark_met(&mut self, node: usize, target: usize) {
         let Some(at) = self.edges[node].iter().position(|edge| edge.target == target) else { return };
         self.edges[node].remove(at);
         self.unmet[node] -= 1;
@@ -157,27 +157,31 @@ impl Peel {
     /// Follows the remaining edges until a node repeats. Returns the nodes of the cycle, each with the index
     /// of its dependency.
     fn find_cycle(&self, begin: usize) -> Vec<(usize, usize)> {
-        let mut way: Vec<(usize, usize)> = Vec::new();
+        let mut path: Vec<(usize, usize)> = Vec::new();
         let mut seen: BTreeMap<usize, usize> = BTreeMap::new();
         let mut at = begin;
         while !seen.contains_key(&at) {
             let next = self.edges[at].iter().find_map(|edge| {
                 let mut members = self.members[edge.target].iter().copied();
-                let next = members.find(|to| !self.gone[*to] && (*to != at || edge.own_counts))?;
+                let next = members.find(|to| !self.removed[*to] && (*to != at || edge.sibling_satisfies))?;
                 Some((edge.index, next))
             });
             let Some((index, to)) = next else { return vec![(at, 0)] };
-            seen.insert(at, way.len());
-            way.push((at, index));
+            seen.insert(at, path.len());
+            path.push((at, index));
             at = to;
         }
-        way.split_off(seen[&at])
+        path.split_off(seen[&at])
     }
 }
 
 /// The dependencies that make a node wait: index, target, and whether another instance of the node can
 /// satisfy it.
-fn waits<'a>(graph: &'a Graph<'_>, at: usize, side: Side) -> Vec<(usize, &'a DependencyTarget, bool)> {
+fn blocking_dependencies<'a>(
+    graph: &'a Graph<'_>,
+    at: usize,
+    side: Side,
+) -> Vec<(usize, &'a DependencyTarget, bool)> {
     let node = &graph.nodes[at];
     if side == Side::Stop {
         // An instance bound to a server matches its siblings only through a `global` dependency.
@@ -198,13 +202,13 @@ fn waits<'a>(graph: &'a Graph<'_>, at: usize, side: Side) -> Vec<(usize, &'a Dep
     waiting.map(|(index, dependency)| (index, &dependency.on, own_counts)).collect()
 }
 
-fn report(graph: &Graph<'_>, side: Side, circle: &[(usize, usize)]) -> Option<GraphProblem> {
-    let place = |(node, index): &(usize, usize)| DependencyLocation {
+fn report(graph: &Graph<'_>, side: Side, cycle: &[(usize, usize)]) -> Option<GraphProblem> {
+    let location = |(node, index): &(usize, usize)| DependencyLocation {
         owner: graph.nodes[*node].owner.clone(),
         side,
         index: *index,
     };
-    let mut path: Vec<DependencyLocation> = circle.iter().map(place).collect();
+    let mut path: Vec<DependencyLocation> = cycle.iter().map(location).collect();
     // Rotate to a canonical start, so that a cycle is always reported at the same place.
     let first = path.iter().enumerate().min_by(|(_, a), (_, b)| a.cmp(b)).map_or(0, |(at, _)| at);
     path.rotate_left(first);

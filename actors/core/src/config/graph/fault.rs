@@ -1,7 +1,7 @@
 //! The errors and warnings of dependency validation. R1 is the resource that has the dependency, and R2 is
 //! the one that it names.
 
-use super::{DependencyLocation, words};
+use super::{DependencyLocation, quoted_list};
 use crate::{
     config::{DependencyTarget, dependency_syntax::Side, spelling::one_of},
     ids::{ResourceName, ServerName, TypeName},
@@ -78,7 +78,7 @@ fn never_together(on: &DependencyTarget, every: bool, never: &[ServerName], why:
     if every {
         return format!("it can never start: it must be on the same server as `{on}`, but {why}");
     }
-    let servers = words(never.iter().map(ServerName::as_str));
+    let servers = quoted_list(never.iter().map(ServerName::as_str));
     format!(
         "its instances on {servers} can never start: they must be on the same server as `{on}`, but {why}"
     )

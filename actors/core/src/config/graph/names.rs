@@ -40,7 +40,7 @@ impl fmt::Display for NameKind {
 
 /// Two names in one namespace that are equal, or differ only by case.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}", self.sentence())]
+#[error("{}", self.message())]
 pub struct NameProblem {
     pub kind: NameKind,
     /// The later one.
@@ -50,7 +50,7 @@ pub struct NameProblem {
 }
 
 impl NameProblem {
-    fn sentence(&self) -> String {
+    fn message(&self) -> String {
         let Self { kind, name, other } = self;
         if name == other {
             format!("two {kind}s are called `{name}`")

@@ -135,13 +135,13 @@ pub fn pool_problems(config: &ClusterConfig) -> Vec<PoolProblem> {
             problems.push(PoolProblem { pool, owner, fault: PoolFault::Unknown { near } });
         }
     }
-    minima(config, &mut problems);
+    check_minima(config, &mut problems);
     problems
 }
 
 /// Checks that all minima can be met at once with all servers up, in the order in which pools are filled.
-fn minima(config: &ClusterConfig, problems: &mut Vec<PoolProblem>) {
-    let kept = kept_by_generic(config);
+fn check_minima(config: &ClusterConfig, problems: &mut Vec<PoolProblem>) {
+    let kept = reserved_for_generic(config);
     let servers: Vec<&ServerName> =
         config.runners().into_iter().map(|(name, _)| name).filter(|name| !kept.contains(name)).collect();
     let mut pools: Vec<(&PoolName, &PoolConfig)> =
@@ -149,7 +149,7 @@ fn minima(config: &ClusterConfig, problems: &mut Vec<PoolProblem>) {
     pools.sort_by_key(|(name, pool)| (Reverse(pool.importance), *name));
     let mut matching = Matching { holder: vec![None; servers.len()], servers: &servers, pools: &pools };
     for (at, (name, pool)) in pools.iter().enumerate() {
-        let got = (0..pool.min).take_while(|_| matching.one_more(at)).count();
+        let got = (0..pool.min).take_while(|_| matching.add_server(at)).count();
         let got = u32::try_from(got).unwrap_or(u32::MAX);
         if got < pool.min {
             let before = pools[..at].iter().filter(|(_, pool)| pool.min > 0);
@@ -161,7 +161,7 @@ fn minima(config: &ClusterConfig, problems: &mut Vec<PoolProblem>) {
 }
 
 /// The servers reserved for `Generic`: those listed by the groups and resources placed in it.
-fn kept_by_generic(config: &ClusterConfig) -> BTreeSet<&ServerName> {
+fn reserved_for_generic(config: &ClusterConfig) -> BTreeSet<&ServerName> {
     let generic = |pools: &[PoolName]| pools.iter().any(|pool| pool.as_str() == GENERIC);
     let groups =
         config.groups.values().filter(|group| generic(&group.pools)).flat_map(|group| &group.servers);
@@ -178,12 +178,12 @@ struct Matching<'a> {
 
 impl Matching<'_> {
     /// Gives a pool one more server along an augmenting path. Returns whether there was one.
-    fn one_more(&mut self, pool: usize) -> bool {
+    fn add_server(&mut self, pool: usize) -> bool {
         let mut tried = vec![false; self.servers.len()];
-        self.find(pool, &mut tried)
+        self.augment(pool, &mut tried)
     }
 
-    fn find(&mut self, pool: usize, tried: &mut [bool]) -> bool {
+    fn augment(&mut self, pool: usize, tried: &mut [bool]) -> bool {
         for server in 0..self.servers.len() {
             let list = &self.pools[pool].1.servers;
             let listed = list.is_empty() || list.contains(self.servers[server]);
@@ -193,7 +193,7 @@ impl Matching<'_> {
             tried[server] = true;
             let free = match self.holder[server] {
                 None => true,
-                Some(holder) => self.find(holder, tried),
+                Some(holder) => self.augment(holder, tried),
             };
             if free {
                 self.holder[server] = Some(pool);

@@ -260,7 +260,7 @@ fn the_way_back_is_warned_about() {
     assert_eq!(warned(&["resource db", "resource app stop=hard(shutdown:db)"]), 0);
 }
 
-fn circle(names: &str) -> String {
+fn cycle_error(names: &str) -> String {
     format!("dependency cycle: {names}; remove one of these dependencies")
 }
 
@@ -270,7 +270,7 @@ fn cycles_are_shown_once_with_their_path() {
         told(&["resource a start=hard(b)", "resource b start=weak(c)", "resource c start=pullup(a)"]),
         [format!(
             "start[0] resource `a`: {}",
-            circle("resource `a` -> resource `b` -> resource `c` -> resource `a`")
+            cycle_error("resource `a` -> resource `b` -> resource `c` -> resource `a`")
         )]
     );
     // A resource that depends on a cycle is not part of it; the error names the dependency that closes it.
@@ -280,7 +280,7 @@ fn cycles_are_shown_once_with_their_path() {
             "group y has=b start=hard(a)",
             "resource behind start=hard(a)",
         ]),
-        [format!("start[1] group `x`: {}", circle("group `x` -> group `y` -> group `x`"))]
+        [format!("start[1] group `x`: {}", cycle_error("group `x` -> group `y` -> group `x`"))]
     );
     assert_eq!(
         told(&[
@@ -291,7 +291,7 @@ fn cycles_are_shown_once_with_their_path() {
         .into_iter()
         .filter(|line| !line.starts_with("warning"))
         .collect::<Vec<_>>(),
-        [format!("stop[1] resource `a`: {}", circle("resource `a` -> resource `c` -> resource `a`"))]
+        [format!("stop[1] resource `a`: {}", cycle_error("resource `a` -> resource `c` -> resource `a`"))]
     );
 }
 
@@ -322,13 +322,13 @@ fn one_other_resource_of_the_type_breaks_a_cycle() {
         ["resource a start=hard(type:vip)", "resource b type=vip start=hard(a)", "type vip floating_ip"];
     assert_eq!(
         told(&closed),
-        [format!("start[0] resource `a`: {}", circle("resource `a` -> resource `b` -> resource `a`"))]
+        [format!("start[0] resource `a`: {}", cycle_error("resource `a` -> resource `b` -> resource `a`"))]
     );
     assert_eq!(told(&[&closed[..], &["resource c type=vip"]].concat()), NOTHING);
     // Of two instances one can be the other's; neither starts first.
     assert_eq!(
         told(&["resource v many type=vip start=hard(type:vip)", "type vip floating_ip"]),
-        [format!("start[0] resource `v`: {}", circle("resource `v` -> resource `v`"))]
+        [format!("start[0] resource `v`: {}", cycle_error("resource `v` -> resource `v`"))]
     );
 }
 
@@ -343,7 +343,7 @@ fn when_all_stops_every_back_edge_is_a_cycle() {
     let errors: Vec<String> = told(&lines).into_iter().filter(|line| line.starts_with("stop")).collect();
     assert_eq!(
         errors,
-        [format!("stop[0] resource `a`: {}", circle("resource `a` -> resource `b` -> resource `a`"))]
+        [format!("stop[0] resource `a`: {}", cycle_error("resource `a` -> resource `b` -> resource `a`"))]
     );
     // Bound instances do not depend on their peers on other servers.
     let alone = |scope: &str| {
@@ -526,7 +526,7 @@ fn names_that_people_take_for_one_another() {
     );
 }
 
-fn pools_told(lines: &[&str]) -> Vec<String> {
+fn pool_errors(lines: &[&str]) -> Vec<String> {
     let found = pool_problems(&cluster(lines));
     found.iter().map(|problem| format!("{problem}; {}", problem.fault.remedy())).collect()
 }
@@ -534,7 +534,7 @@ fn pools_told(lines: &[&str]) -> Vec<String> {
 #[test]
 fn pools_that_cannot_be() {
     assert_eq!(
-        pools_told(&[
+        pool_errors(&[
             "pool free",
             "pool Generic",
             "pool gold min=2 max=1",
@@ -558,8 +558,8 @@ fn pools_that_cannot_be() {
 #[test]
 fn minima_that_no_cluster_of_this_size_can_meet() {
     let too_few = |lines: &[&str]| {
-        let told = pools_told(lines);
-        told.into_iter().map(|line| line.split("; ").next().unwrap().to_owned()).collect::<Vec<_>>()
+        let errors = pool_errors(lines);
+        errors.into_iter().map(|line| line.split("; ").next().unwrap().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(too_few(&["pool a min=2", "pool b min=1"]), NOTHING);
     assert_eq!(
@@ -614,10 +614,10 @@ fn a_big_configuration_is_checked_quickly() {
 fn can_all_be_met(config: &ClusterConfig) -> bool {
     let servers: Vec<&ServerName> = config.servers.keys().collect();
     let pools: Vec<&PoolConfig> = config.pools.values().collect();
-    let ways = (pools.len() + 1).pow(3);
-    (0..ways).any(|way| {
+    let assignments = (pools.len() + 1).pow(3);
+    (0..assignments).any(|assignment| {
         let mut count = vec![0; pools.len()];
-        let mut rest = way;
+        let mut rest = assignment;
         for server in &servers {
             let pool = rest % (pools.len() + 1);
             rest /= pools.len() + 1;

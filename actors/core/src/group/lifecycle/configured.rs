@@ -17,7 +17,12 @@ use crate::{
 
 impl Lifecycle {
     /// Switches to a new configuration. Returns whether it differs.
-    pub(super) fn configured(&mut self, new: GroupConfig, now: Timestamp, actions: &mut Vec<Action>) -> bool {
+    pub(super) fn reconfigure(
+        &mut self,
+        new: GroupConfig,
+        now: Timestamp,
+        actions: &mut Vec<Action>,
+    ) -> bool {
         if new == self.wanted {
             return false;
         }
@@ -60,19 +65,19 @@ impl Lifecycle {
         let runs_on = |name: &ResourceName| {
             self.resources.get(name).is_some_and(Resource::is_up) && !self.restart.contains(name)
         };
-        let told = reloadable.into_keys().chain(learning.into_keys());
-        actions.extend(told.filter(runs_on).map(Action::Reload));
+        let to_reload = reloadable.into_keys().chain(learning.into_keys());
+        actions.extend(to_reload.filter(runs_on).map(Action::Reload));
         // The change may fix the failure, so retry.
         let failed = self.failed.as_ref().map(|failed| &failed.resource);
         if failed.is_some_and(|name| changes.contains_key(name) || !self.resources.contains_key(name)) {
             self.resources.values_mut().for_each(|resource| resource.retries = 0);
-            self.try_again(now);
+            self.retry_failed(now);
         }
         true
     }
 
     /// Records a successful reload, unless that configuration has been superseded.
-    pub(super) fn reloaded(&mut self, name: &ResourceName, kind: &ResourceKind) {
+    pub(super) fn on_reloaded(&mut self, name: &ResourceName, kind: &ResourceKind) {
         let Some(wanted) = self.wanted.resources.get(name) else { return };
         if EndPointsFile::of(wanted).is_some() {
             // Only the attributes were reloaded; the programs are unchanged.
@@ -86,21 +91,21 @@ impl Lifecycle {
     }
 
     /// Restarts a listener that cannot reload its new end points, together with its dependants.
-    pub(super) fn learns_by_a_start(&mut self, name: &ResourceName) {
+    pub(super) fn restart_to_reload(&mut self, name: &ResourceName) {
         self.restart.extend(self.order.with_dependents(std::slice::from_ref(name)));
     }
 
     /// Whether a resource was removed from the configuration.
-    pub(super) fn leaves(&self, name: &ResourceName) -> bool {
+    pub(super) fn is_removed(&self, name: &ResourceName) -> bool {
         !self.wanted.resources.contains_key(name)
     }
 
     /// Drops the removed resources that have stopped.
-    pub(super) fn forget_what_left(&mut self) {
+    pub(super) fn prune_removed(&mut self) {
         let gone: Vec<ResourceName> = self
             .resources
             .keys()
-            .filter(|name| self.leaves(name) && self.is(name, ResourceState::Offline))
+            .filter(|name| self.is_removed(name) && self.is_in_state(name, ResourceState::Offline))
             .cloned()
             .collect();
         if gone.is_empty() {
@@ -115,7 +120,7 @@ impl Lifecycle {
     }
 
     /// Gives the resources that are about to start their latest configuration.
-    pub(super) fn as_configured(&mut self, actions: &[Action]) {
+    pub(super) fn refresh_config_for_starts(&mut self, actions: &[Action]) {
         for action in actions {
             let Action::Start(name) = action else { continue };
             if let Some(wanted) = self.wanted.resources.get(name)

@@ -16,7 +16,7 @@ use crate::{
 
 impl Lifecycle {
     /// Handles a failed start, or the failure of a running resource.
-    pub(super) fn start_failed(
+    pub(super) fn on_start_failed(
         &mut self,
         name: &ResourceName,
         kind: FailureKind,
@@ -36,7 +36,7 @@ impl Lifecycle {
         // Retrying a misconfigured resource is useless.
         let misconfigured = kind == FailureKind::Misconfigured;
         if misconfigured || too_often || !retry || stuck {
-            self.set(name, ResourceState::OnlineFailure, why, now);
+            self.set_state(name, ResourceState::OnlineFailure, why, now);
             let kind = if too_often && !misconfigured { FailureKind::TooOften } else { kind };
             self.give_up(FailedResource { resource: name.clone(), kind, monitor: None }, now);
         } else {
@@ -59,14 +59,14 @@ impl Lifecycle {
     }
 
     /// Uses up the local retries, so that the failure escalates at once.
-    pub(super) fn spend_retries(&mut self, name: &ResourceName) {
+    pub(super) fn exhaust_retries(&mut self, name: &ResourceName) {
         let all = self.config.resources.get(name).map_or(0, |config| config.on_start_failure.retries);
         if let Some(resource) = self.resources.get_mut(name) {
             resource.retries = resource.retries.max(all);
         }
     }
 
-    pub(super) fn stop_failed(
+    pub(super) fn on_stop_failed(
         &mut self,
         name: &ResourceName,
         why: String,
@@ -82,16 +82,16 @@ impl Lifecycle {
             actions.push(Action::CountRetry(name.clone(), FailureKind::Stop));
             actions.push(Action::Stop(name.clone()));
         } else {
-            self.set(name, ResourceState::OfflineFailure, why, now);
+            self.set_state(name, ResourceState::OfflineFailure, why, now);
             self.restart.clear();
             self.failed =
                 Some(FailedResource { resource: name.clone(), kind: FailureKind::Stop, monitor: None });
-            self.again = self.resources.get_mut(name).map(|resource| now + resource.rests());
+            self.retry_at = self.resources.get_mut(name).map(|resource| now + resource.rests());
         }
     }
 
     /// Handles the expired timers. Returns whether anything changed.
-    pub(super) fn try_what_is_due(&mut self, now: Timestamp, actions: &mut Vec<Action>) -> bool {
+    pub(super) fn run_due_timers(&mut self, now: Timestamp, actions: &mut Vec<Action>) -> bool {
         let is_over = |at: Option<Timestamp>| at.is_some_and(|at| at <= now);
         let mut changed = false;
         if self.phase == Phase::Up {
@@ -106,25 +106,25 @@ impl Lifecycle {
                     }
                 } else if resource.settles() && is_over(resource.patience) {
                     let why = format!("{}, and its start_timeout has expired", resource.detail);
-                    self.start_failed(&name, FailureKind::Start, why, now, actions);
+                    self.on_start_failed(&name, FailureKind::Start, why, now, actions);
                     changed = true;
                 }
             }
         }
-        if !is_over(self.again) || self.failed.is_none() {
+        if !is_over(self.retry_at) || self.failed.is_none() {
             return changed;
         }
-        if let Some(failed) = self.failed.clone().filter(|failed| self.others_get_their_turn(failed)) {
+        if let Some(failed) = self.failed.clone().filter(|failed| self.should_retry_elsewhere(failed)) {
             self.resources.values_mut().for_each(|resource| resource.retries = 0);
             actions.push(Action::ClimbAnew(failed.resource));
         }
-        self.try_again(now);
+        self.retry_failed(now);
         true
     }
 
     /// Whether the other servers should be tried again too. Not while a program of the group is running: each
     /// failover would interrupt it for a failure that occurs everywhere.
-    fn others_get_their_turn(&self, failed: &FailedResource) -> bool {
+    fn should_retry_elsewhere(&self, failed: &FailedResource) -> bool {
         let is_program = |name: &ResourceName| {
             let config = self.config.resources.get(name);
             config.is_some_and(|config| config.kind.program_user().is_some())
@@ -136,8 +136,8 @@ impl Lifecycle {
 
     /// Retries the failed resources now. Running resources are left alone unless they depend on one that
     /// restarts.
-    pub(super) fn try_again(&mut self, now: Timestamp) {
-        (self.failed, self.again) = (None, None);
+    pub(super) fn retry_failed(&mut self, now: Timestamp) {
+        (self.failed, self.retry_at) = (None, None);
         let mut restart = Vec::new();
         for (name, resource) in &mut self.resources {
             let config = self.config.resources.get(name);
@@ -180,15 +180,15 @@ impl Lifecycle {
         let all = self.order.with_dependents(&targets);
         let moving = all.iter().any(|name| !self.resources.get(name).is_some_and(super::Resource::is_up));
         let counter = self.monitors.entry(monitor.clone()).or_default();
-        (counter.bad, counter.targets, counter.last) = (true, targets, now);
+        (counter.failing, counter.targets, counter.last_change) = (true, targets, now);
         if moving || self.failed.is_some() || !self.restart.is_empty() {
             return false;
         }
-        counter.waits = None;
+        counter.deferred = None;
         let why = format!("monitor {monitor}: {why}");
         if local_step(restarts, counter.restarts) == LocalStep::Retry {
             counter.restarts += 1;
-            counter.counted = true;
+            counter.has_counters = true;
             actions.push(Action::CountRestart { monitor: monitor.clone(), resource: first.clone() });
             self.restart = all;
         } else {
@@ -202,9 +202,9 @@ impl Lifecycle {
     }
 
     /// Handles the monitor failures that were deferred during another operation.
-    pub(super) fn found_meanwhile(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
+    pub(super) fn handle_deferred_failures(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         let waiting = self.monitors.iter().filter_map(|(monitor, findings)| {
-            let (why, restarts) = findings.waits.clone()?;
+            let (why, restarts) = findings.deferred.clone()?;
             Some((monitor.clone(), findings.targets.clone(), why, restarts))
         });
         for (monitor, targets, why, restarts) in waiting.collect::<Vec<_>>() {
@@ -215,8 +215,8 @@ impl Lifecycle {
     /// Clears a monitor's failure; the group continues without a restart. Returns whether anything changed.
     pub(super) fn on_monitor_recovered(&mut self, monitor: &MonitorName, now: Timestamp) -> bool {
         let Some(counter) = self.monitors.get_mut(monitor) else { return false };
-        if counter.bad {
-            (counter.bad, counter.waits, counter.last) = (false, None, now);
+        if counter.failing {
+            (counter.failing, counter.deferred, counter.last_change) = (false, None, now);
         }
         let gave_up = self.failed.as_ref().filter(|failed| failed.monitor.as_ref() == Some(monitor));
         let Some(failed) = gave_up else { return false };
@@ -237,7 +237,7 @@ impl Lifecycle {
         // meant to end all attempts, and a configuration error is not transient.
         let passes = matches!(failed.kind, FailureKind::Start | FailureKind::Ended);
         let resource = self.resources.get_mut(&failed.resource).filter(|_| passes);
-        self.again = resource.map(|resource| now + resource.rests());
+        self.retry_at = resource.map(|resource| now + resource.rests());
         self.failed = Some(failed);
     }
 
@@ -248,7 +248,7 @@ impl Lifecycle {
 
     /// Resets the counters of resources that have been up for UPTIME_THRESHOLD, and of healthy monitors whose
     /// targets have all been up that long since the failure.
-    pub(super) fn steady(&mut self, now: Timestamp) -> Vec<Action> {
+    pub(super) fn reset_stable_counters(&mut self, now: Timestamp) -> Vec<Action> {
         let threshold =
             |config: Option<&ResourceConfig>| config.map_or_else(Default::default, |c| c.uptime_threshold);
         if self.phase != Phase::Up {
@@ -264,7 +264,7 @@ impl Lifecycle {
                 steady.entry(name.clone()).or_default();
             }
         }
-        for (monitor, counter) in self.monitors.iter_mut().filter(|(_, c)| c.counted && !c.bad) {
+        for (monitor, counter) in self.monitors.iter_mut().filter(|(_, c)| c.has_counters && !c.failing) {
             let all: BTreeSet<&ResourceName> = if counter.targets.is_empty() {
                 self.resources.keys().collect()
             } else {
@@ -275,18 +275,18 @@ impl Lifecycle {
                 let resource = self.resources.get(*name);
                 let up =
                     resource.is_some_and(|r| r.is_steady(threshold, now)) && !self.restart.contains(*name);
-                up && now.since(counter.last) >= threshold
+                up && now.since(counter.last_change) >= threshold
             });
             if let Some(first) = all.first().filter(|_| long_enough) {
                 steady.entry((*first).clone()).or_default().push(monitor.clone());
-                (counter.restarts, counter.counted) = (0, false);
+                (counter.restarts, counter.has_counters) = (0, false);
             }
         }
         steady.into_iter().map(|(resource, monitors)| Action::Steady { resource, monitors }).collect()
     }
 
     /// Resets all counters.
-    pub(super) fn reset(&mut self) {
+    pub(super) fn reset_counters(&mut self) {
         for resource in self.resources.values_mut() {
             (resource.retries, resource.stop_retries, resource.counted) = (0, 0, false);
             resource.rounds = 0;
@@ -295,7 +295,7 @@ impl Lifecycle {
             resource.due = resource.due.map(|_| Timestamp::default());
         }
         for counter in self.monitors.values_mut() {
-            (counter.restarts, counter.counted) = (0, false);
+            (counter.restarts, counter.has_counters) = (0, false);
         }
     }
 }

@@ -51,7 +51,7 @@ impl Resource {
 
     /// Whether it is running, even if not in service.
     pub fn is_up(&self) -> bool {
-        up(self.state)
+        is_up_state(self.state)
     }
 
     /// It runs or may run: also while it is being stopped, and after a stop that failed.
@@ -67,12 +67,12 @@ impl Resource {
 
     pub fn set(&mut self, state: ResourceState, detail: impl Into<String>, now: Timestamp) {
         // A change between running states does not reset the uptime.
-        if !(up(self.state) && up(state)) {
+        if !(is_up_state(self.state) && is_up_state(state)) {
             self.since = now;
         }
         (self.state, self.detail) = (state, detail.into());
         (self.due, self.patience) = (None, None);
-        if !up(state) {
+        if !is_up_state(state) {
             self.missing = None; // reported again at its next start
         }
     }
@@ -105,6 +105,6 @@ impl Resource {
     }
 }
 
-fn up(state: ResourceState) -> bool {
+fn is_up_state(state: ResourceState) -> bool {
     matches!(state, ResourceState::Online | ResourceState::Intermediate | ResourceState::Unknown)
 }

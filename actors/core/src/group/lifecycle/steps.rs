@@ -12,7 +12,7 @@ impl Lifecycle {
     }
 
     /// Records the check result of a running resource. Returns whether it changed.
-    pub(super) fn checked(
+    pub(super) fn on_checked(
         &mut self,
         name: &ResourceName,
         state: &CheckedState,
@@ -35,7 +35,7 @@ impl Lifecycle {
 
     /// Records a missing external prerequisite. Returns whether it changed. This is not a failure: a running
     /// resource stays up, and a start continues when it can.
-    pub(super) fn misses(&mut self, name: &ResourceName, what: Option<String>) -> bool {
+    pub(super) fn set_missing_prerequisite(&mut self, name: &ResourceName, what: Option<String>) -> bool {
         let Some(resource) = self.resources.get_mut(name) else { return false };
         let concerned = resource.is_up() || resource.state == ResourceState::OnlinePending;
         if !concerned || resource.missing == what {
@@ -54,23 +54,23 @@ impl Lifecycle {
 
     /// Reports the missing prerequisite if it has changed since the last report.
     pub(super) fn report_missing_prerequisite(&mut self, actions: &mut Vec<Action>) {
-        let lack = self.lack().map(|(name, what)| (name.clone(), what.clone()));
-        if lack == self.told || self.phase != Phase::Up {
+        let missing = self.lack().map(|(name, what)| (name.clone(), what.clone()));
+        if missing == self.reported_missing || self.phase != Phase::Up {
             return;
         }
-        let before = self.told.take().map(|(name, _)| name);
-        if let Some(name) = before.filter(|before| lack.as_ref().is_none_or(|(name, _)| name != before)) {
+        let before = self.reported_missing.take().map(|(name, _)| name);
+        if let Some(name) = before.filter(|before| missing.as_ref().is_none_or(|(name, _)| name != before)) {
             actions.push(Action::Lacks(name, None));
         }
-        if let Some((name, what)) = &lack {
+        if let Some((name, what)) = &missing {
             actions.push(Action::Lacks(name.clone(), Some(what.clone())));
         }
-        self.told = lack;
+        self.reported_missing = missing;
     }
 
     /// The state of a running resource without a check. An address away from its home server is
     /// `Intermediate`.
-    pub(super) fn in_service(&self, name: &ResourceName) -> (ResourceState, String) {
+    pub(super) fn running_state(&self, name: &ResourceName) -> (ResourceState, String) {
         let extras = self.config.resources.get(name).and_then(|config| config.kind.extras());
         match extras.and_then(|extras| extras.short_of(&self.server)) {
             Some(why) => (ResourceState::Intermediate, why),
@@ -80,17 +80,17 @@ impl Lifecycle {
 
     /// Records a successful start. A long-running program with a check is online only after that check
     /// succeeds.
-    pub(super) fn started(&mut self, name: &ResourceName, now: Timestamp) {
-        let patience = self.config.resources.get(name).and_then(|config| match &config.kind {
+    pub(super) fn on_started(&mut self, name: &ResourceName, now: Timestamp) {
+        let deadline = self.config.resources.get(name).and_then(|config| match &config.kind {
             ResourceKind::Exec(exec) if !exec.wait && exec.check.is_some() => Some(now + exec.start_timeout),
             _ => None,
         });
-        let (up, short) = self.in_service(name);
+        let (up, short) = self.running_state(name);
         let Some(resource) = self.resources.get_mut(name) else { return };
         let missing = resource.missing.take();
-        if patience.is_some() {
+        if deadline.is_some() {
             resource.set(ResourceState::OnlinePending, "its check has not succeeded yet", now);
-            resource.patience = patience;
+            resource.patience = deadline;
         } else {
             resource.set(up, short, now);
         }
@@ -99,7 +99,7 @@ impl Lifecycle {
 
     /// Records the check result of a resource that has not passed its first check. Returns whether it
     /// changed.
-    pub(super) fn settling(
+    pub(super) fn on_startup_check(
         &mut self,
         name: &ResourceName,
         state: &CheckedState,
@@ -119,15 +119,15 @@ impl Lifecycle {
             CheckedState::Unknown => detail,
             CheckedState::Failed(why) => why.clone(),
         };
-        let said = format!("its check has not succeeded yet: {detail}");
-        let news = resource.detail != said;
-        resource.detail = said;
-        news
+        let new_detail = format!("its check has not succeeded yet: {detail}");
+        let changed = resource.detail != new_detail;
+        resource.detail = new_detail;
+        changed
     }
 
     /// The disks that are down under running dependants, with those dependants. A restarted node finds its
     /// programs, but not its devices (R34).
-    pub(super) fn on_lost_disks(&self) -> BTreeSet<ResourceName> {
+    pub(super) fn affected_by_lost_disks(&self) -> BTreeSet<ResourceName> {
         let is_up = |name: &ResourceName| self.resources.get(name).is_some_and(Resource::is_up);
         let disks = self.config.resources.iter().filter(|(_, resource)| resource.kind.is_storage());
         let lost = disks.filter(|(name, _)| !is_up(name));
@@ -143,21 +143,21 @@ impl Lifecycle {
             .iter()
             .filter(|name| {
                 let resource = self.resources.get(*name);
-                let starts = |r: &Resource| r.state == ResourceState::OnlinePending && self.leaves(name);
+                let starts = |r: &Resource| r.state == ResourceState::OnlinePending && self.is_removed(name);
                 resource.is_some_and(|r| r.is_up() || r.state == ResourceState::OnlineFailure || starts(r))
                     // Do not wait for dependants that stay up: an address changes under its programs.
                     && self.order.needed_by(name).all(|user| {
-                        !self.restart.contains(user) || self.is(user, ResourceState::Offline)
+                        !self.restart.contains(user) || self.is_in_state(user, ResourceState::Offline)
                     })
             })
             .cloned()
             .collect();
         for name in ready {
             let why = self.resources.get(&name).map(|r| r.detail.clone()).unwrap_or_default();
-            self.set(&name, ResourceState::OfflinePending, why, now);
+            self.set_state(&name, ResourceState::OfflinePending, why, now);
             actions.push(Action::Stop(name));
         }
-        if self.restart.iter().all(|name| self.is(name, ResourceState::Offline)) {
+        if self.restart.iter().all(|name| self.is_in_state(name, ResourceState::Offline)) {
             self.restart.clear();
         }
     }
@@ -165,7 +165,7 @@ impl Lifecycle {
     /// Starts every resource whose dependencies are online, unless a failure blocks it.
     pub(super) fn start_next(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         // An added resource may be a removed one under a new name, so wait for removals first.
-        if self.is_stuck() || self.resources.keys().any(|name| self.leaves(name)) {
+        if self.is_stuck() || self.resources.keys().any(|name| self.is_removed(name)) {
             return;
         }
         let ready: Vec<ResourceName> = self
@@ -174,12 +174,12 @@ impl Lifecycle {
             .filter(|(name, r)| {
                 r.state == ResourceState::Offline
                     && !self.restart.contains(*name)
-                    && self.order.needs(name).all(|need| self.is(need, ResourceState::Online))
+                    && self.order.needs(name).all(|need| self.is_in_state(need, ResourceState::Online))
             })
             .map(|(name, _)| name.clone())
             .collect();
         for name in ready {
-            self.set(&name, ResourceState::OnlinePending, "", now);
+            self.set_state(&name, ResourceState::OnlinePending, "", now);
             actions.push(Action::Start(name));
         }
     }
@@ -193,12 +193,12 @@ impl Lifecycle {
             .filter(|(name, r)| {
                 let may_run = matches!(r.state, ResourceState::OnlinePending | ResourceState::OnlineFailure);
                 (r.is_up() || may_run)
-                    && self.order.needed_by(name).all(|user| self.is(user, ResourceState::Offline))
+                    && self.order.needed_by(name).all(|user| self.is_in_state(user, ResourceState::Offline))
             })
             .map(|(name, _)| name.clone())
             .collect();
         for name in ready {
-            self.set(&name, ResourceState::OfflinePending, "", now);
+            self.set_state(&name, ResourceState::OfflinePending, "", now);
             actions.push(Action::Stop(name));
         }
     }

@@ -70,8 +70,8 @@ fn group() -> Lifecycle {
     Lifecycle::new(config, &"kiki".into(), &Failures::default(), Timestamp(0))
 }
 
-fn say(actions: &[Action]) -> String {
-    let words = actions.iter().map(|action| match action {
+fn describe(actions: &[Action]) -> String {
+    let parts = actions.iter().map(|action| match action {
         Action::Start(name) => format!("start {name}"),
         Action::Stop(name) => format!("stop {name}"),
         Action::Reload(name) => format!("reload {name}"),
@@ -86,12 +86,12 @@ fn say(actions: &[Action]) -> String {
         Action::Lacks(name, what) => format!("{name} lacks {}", what.as_deref().unwrap_or("nothing")),
         Action::Released => "released".into(),
     });
-    words.collect::<Vec<_>>().join(", ")
+    parts.collect::<Vec<_>>().join(", ")
 }
 
-fn play(group: &mut Lifecycle, story: &[(Event, &str)]) {
+fn run_scenario(group: &mut Lifecycle, story: &[(Event, &str)]) {
     for (event, expected) in story {
-        assert_eq!(say(&group.on(event.clone(), Timestamp(1))), *expected, "after {event:?}");
+        assert_eq!(describe(&group.on(event.clone(), Timestamp(1))), *expected, "after {event:?}");
     }
 }
 
@@ -110,7 +110,7 @@ fn stopped(name: &str) -> Event {
 #[test]
 fn resources_start_in_order_and_stop_in_reverse() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&[]), "start ip, report"),
@@ -120,7 +120,7 @@ fn resources_start_in_order_and_stop_in_reverse() {
         ],
     );
     assert_eq!(group.state(), GroupState::Online);
-    play(
+    run_scenario(
         &mut group,
         &[
             (Event::Release, "stop watch, report"),
@@ -135,20 +135,20 @@ fn resources_start_in_order_and_stop_in_reverse() {
 #[test]
 fn r6_running_resources_are_adopted_without_stop_or_start() {
     let mut group = group();
-    play(&mut group, &[(begin(&["ip", "db", "watch"]), "report")]);
+    run_scenario(&mut group, &[(begin(&["ip", "db", "watch"]), "report")]);
     assert_eq!(group.state(), GroupState::Online);
 }
 
 #[test]
 fn resources_missing_after_adoption_are_started() {
-    play(&mut group(), &[(begin(&["ip", "watch"]), "start db, report")]);
+    run_scenario(&mut group(), &[(begin(&["ip", "watch"]), "start db, report")]);
 }
 
 #[test]
 fn a_program_that_ends_is_restarted_and_then_given_up() {
     let mut group = group();
     let ended = || Event::Ended("db".into(), "killed".into());
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -159,7 +159,7 @@ fn a_program_that_ends_is_restarted_and_then_given_up() {
     );
     assert_eq!(group.state(), GroupState::Error);
     assert_eq!(group.failed().map(|f| f.kind), Some(FailureKind::Ended));
-    play(
+    run_scenario(
         &mut group,
         &[
             (Event::Release, "stop watch, report"),
@@ -174,7 +174,7 @@ fn a_program_that_ends_is_restarted_and_then_given_up() {
 fn a_failed_start_is_retried_and_then_nothing_later_starts() {
     let mut group = group();
     let failed = || Event::StartFailed("db".into(), "exit code 1".into());
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip"]), "start db, report"),
@@ -192,7 +192,7 @@ fn a_failed_start_is_retried_and_then_nothing_later_starts() {
 fn a_resource_that_cannot_run_here_is_not_retried_here() {
     let mut group = group();
     let unfit = Event::Unfit("db".into(), "not installed".into());
-    play(&mut group, &[(begin(&["ip"]), "start db, report"), (unfit, "report")]);
+    run_scenario(&mut group, &[(begin(&["ip"]), "start db, report"), (unfit, "report")]);
     assert_eq!(group.state(), GroupState::Error);
     assert_eq!(group.failed().map(|failed| failed.kind), Some(FailureKind::Start));
 }
@@ -202,30 +202,30 @@ fn a_resource_that_cannot_run_here_is_not_retried_here() {
 fn a_resource_that_can_run_nowhere_waits_for_a_new_configuration() {
     let mut group = group();
     let refused = Event::Misconfigured("db".into(), "no such address".into());
-    play(&mut group, &[(begin(&["ip"]), "start db, report"), (refused, "report")]);
+    run_scenario(&mut group, &[(begin(&["ip"]), "start db, report"), (refused, "report")]);
     let kind = group.failed().map(|failed| failed.kind);
     assert_eq!((kind, group.next_try()), (Some(FailureKind::Misconfigured), None));
     assert_eq!(group.on(Event::Tick, Timestamp(u64::MAX / 2)), []);
     let mut config = group.config().clone();
     config.resources.insert("db".into(), resource(address(), 1));
-    play(&mut group, &[(Event::Configured(Box::new(config)), "start db, report")]);
+    run_scenario(&mut group, &[(Event::Configured(Box::new(config)), "start db, report")]);
 }
 
 #[test]
 fn a_stop_overtakes_a_start_and_the_late_answer_counts_for_nothing() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[(begin(&["ip"]), "start db, report"), (Event::Release, "stop db, report"), (started("db"), "")],
     );
-    play(&mut group, &[(stopped("db"), "stop ip, report"), (stopped("ip"), "report, released")]);
+    run_scenario(&mut group, &[(stopped("db"), "stop ip, report"), (stopped("ip"), "report, released")]);
     assert_eq!(group.on(started("db"), Timestamp(2)), []);
 }
 
 #[test]
 fn r13_a_resource_that_fails_to_stop_is_never_released() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -245,10 +245,10 @@ fn counters_start_again_after_a_steady_minute() {
     group.on(Event::Ended("db".into(), String::new()), now(1));
     group.on(started("db"), now(2));
     assert_eq!(group.on(Event::Tick, now(61)), []);
-    assert_eq!(say(&group.on(Event::Tick, now(62))), "steady db");
+    assert_eq!(describe(&group.on(Event::Tick, now(62))), "steady db");
     assert_eq!(group.on(Event::Tick, now(63)), []);
     assert_eq!(
-        say(&group.on(Event::Ended("db".into(), String::new()), now(64))),
+        describe(&group.on(Event::Ended("db".into(), String::new()), now(64))),
         "count db, start db, report"
     );
 }
@@ -256,7 +256,7 @@ fn counters_start_again_after_a_steady_minute() {
 #[test]
 fn a_group_released_before_it_began_stops_everything_first() {
     let mut group = group();
-    play(&mut group, &[(Event::Release, "stop watch, report")]);
+    run_scenario(&mut group, &[(Event::Release, "stop watch, report")]);
 }
 
 fn found(resources: &[&str], restarts: u32) -> Event {
@@ -302,20 +302,20 @@ fn an_address_away_from_its_home_is_up_and_intermediate() {
     };
     let away = (ResourceState::Intermediate, "away from its home lala".to_owned());
     let mut vip = of("lala");
-    play(&mut vip, &[(begin(&[]), "start ip, report"), (started("ip"), "report")]);
+    run_scenario(&mut vip, &[(begin(&[]), "start ip, report"), (started("ip"), "report")]);
     assert_eq!((state_of(&vip, "ip"), vip.state()), (away.clone(), GroupState::Online));
     let mut adopted = of("lala");
-    play(&mut adopted, &[(begin(&["ip"]), "report")]);
+    run_scenario(&mut adopted, &[(begin(&["ip"]), "report")]);
     assert_eq!(state_of(&adopted, "ip"), away);
     let mut at_home = of("kiki");
-    play(&mut at_home, &[(begin(&["ip"]), "report")]);
+    run_scenario(&mut at_home, &[(begin(&["ip"]), "report")]);
     assert_eq!(state_of(&at_home, "ip").0, ResourceState::Online);
 }
 
 #[test]
 fn intermediate_and_unknown_are_shown_and_need_no_recovery() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -327,7 +327,7 @@ fn intermediate_and_unknown_are_shown_and_need_no_recovery() {
     );
     assert_eq!(state_of(&group, "db"), (ResourceState::Intermediate, "Mounted".into()));
     assert_eq!(group.state(), GroupState::Online);
-    play(&mut group, &[(checked("db", CheckedState::Unknown, "no answer"), "report")]);
+    run_scenario(&mut group, &[(checked("db", CheckedState::Unknown, "no answer"), "report")]);
     assert_eq!(state_of(&group, "db").0, ResourceState::Unknown);
     assert_eq!((group.state(), group.failed()), (GroupState::Online, None));
 }
@@ -336,7 +336,7 @@ fn intermediate_and_unknown_are_shown_and_need_no_recovery() {
 fn a_failed_check_escalates_like_an_exit() {
     let failed = || checked("db", CheckedState::Failed("exit code 5".into()), "Closed");
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -359,17 +359,17 @@ fn an_intermediate_resource_exits_and_stops_like_an_online_one() {
         (begin(&["ip", "db", "watch"]), "report"),
         (checked("watch", CheckedState::Intermediate, ""), "report"),
     ];
-    play(&mut one, &steps);
-    play(&mut one, &[(Event::Release, "stop watch, report")]);
+    run_scenario(&mut one, &steps);
+    run_scenario(&mut one, &[(Event::Release, "stop watch, report")]);
     let mut other = group();
-    play(&mut other, &steps[..1]);
-    play(&mut other, &[(checked("db", CheckedState::Intermediate, ""), "report")]);
-    play(&mut other, &[(Event::Ended("db".into(), "killed".into()), "count db, start db, report")]);
+    run_scenario(&mut other, &steps[..1]);
+    run_scenario(&mut other, &[(checked("db", CheckedState::Intermediate, ""), "report")]);
+    run_scenario(&mut other, &[(Event::Ended("db".into(), "killed".into()), "count db, start db, report")]);
 }
 
 #[test]
 fn dependents_wait_until_the_resource_is_online() {
-    play(
+    run_scenario(
         &mut group(),
         &[
             (begin(&["ip", "db"]), "start watch, report"),
@@ -381,7 +381,7 @@ fn dependents_wait_until_the_resource_is_online() {
     config.resources.get_mut(&ResourceName::from("watch")).unwrap().depends_on =
         Some(vec!["db".into(), "ip".into()]);
     let mut group = Lifecycle::new(config, &"kiki".into(), &Failures::default(), Timestamp(0));
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["db"]), "start ip, report"),
@@ -400,7 +400,7 @@ fn a_change_between_online_and_intermediate_is_no_new_beginning() {
     group.on(Event::Ended("db".into(), String::new()), now(1));
     group.on(started("db"), now(2));
     group.on(checked("db", CheckedState::Intermediate, ""), now(40));
-    assert_eq!(say(&group.on(Event::Tick, now(62))), "steady db");
+    assert_eq!(describe(&group.on(Event::Tick, now(62))), "steady db");
 }
 
 // --- missing prerequisites ----------------------------------------------------------------------
@@ -412,7 +412,7 @@ fn missing(what: Option<&str>) -> Event {
 #[test]
 fn a_link_down_is_reported_but_stops_and_counts_nothing() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db"]), "start watch, report"),
@@ -425,14 +425,14 @@ fn a_link_down_is_reported_but_stops_and_counts_nothing() {
     assert_eq!(state_of(&group, "ip"), (ResourceState::Online, "no carrier".into()));
     assert_eq!((group.state(), group.failed()), (GroupState::Online, None));
     assert_eq!(group.on(Event::Tick, at(1000)), []);
-    play(&mut group, &[(missing(None), "report, ip lacks nothing")]);
+    run_scenario(&mut group, &[(missing(None), "report, ip lacks nothing")]);
     assert_eq!(state_of(&group, "ip"), (ResourceState::Online, String::new()));
 }
 
 #[test]
 fn a_start_waits_for_its_link_and_a_release_does_not() {
     let mut one = group();
-    play(
+    run_scenario(
         &mut one,
         &[
             (begin(&[]), "start ip, report"),
@@ -442,7 +442,7 @@ fn a_start_waits_for_its_link_and_a_release_does_not() {
         ],
     );
     let mut other = group();
-    play(
+    run_scenario(
         &mut other,
         &[
             (begin(&[]), "start ip, report"),
@@ -474,7 +474,7 @@ fn slow() -> Lifecycle {
 fn a_check_counts_after_its_first_success_and_what_depends_on_it_waits() {
     let failed = || checked("db", CheckedState::Failed("exit code 1".into()), "");
     let mut group = slow();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip"]), "start db, report"),
@@ -485,7 +485,7 @@ fn a_check_counts_after_its_first_success_and_what_depends_on_it_waits() {
     );
     let waits = "its check has not succeeded yet: exit code 1".to_owned();
     assert_eq!(state_of(&group, "db"), (ResourceState::OnlinePending, waits));
-    play(
+    run_scenario(
         &mut group,
         &[(checked("db", CheckedState::Online, "Open"), "start watch, report"), (failed(), "report")],
     );
@@ -499,7 +499,7 @@ fn exit_or_timeout_before_the_first_success_is_a_failed_start() {
         group.on(begin(&["ip"]), at(0));
         group.on(started("db"), at(1));
         assert_eq!(group.on(Event::Tick, at(10)), []);
-        assert_eq!(say(&group.on(event, at(11))), "report");
+        assert_eq!(describe(&group.on(event, at(11))), "report");
         assert_eq!(group.failed().map(|f| f.kind), Some(FailureKind::Start));
     }
 }

@@ -98,7 +98,7 @@ fn configured(promote: impl FnOnce(&mut ClusterConfig)) -> Story {
     story
 }
 
-fn hears(heard: &mut NotificationState, story: &Story, server: &str) -> Vec<String> {
+fn drain_notices(heard: &mut NotificationState, story: &Story, server: &str) -> Vec<String> {
     let mut all = Vec::new();
     while let Some(notice) = heard.next(&story.0, "db", &server.into()) {
         heard.heard(&notice);
@@ -125,30 +125,30 @@ fn all_instances_are_notified_before_and_after_a_promotion() {
     let mut story = story();
     let mut heard = SERVERS.map(|_| NotificationState::default());
     for (server, heard) in SERVERS.iter().zip(&mut heard) {
-        assert_eq!(hears(heard, &story, server), [""; 0]);
+        assert_eq!(drain_notices(heard, &story, server), [""; 0]);
     }
     report(&mut story, "web", "main", "kiki", ResourceState::OnlinePending);
     let change = story.0.role_changes("db").pop_first().unwrap();
     assert_eq!(change.to_string(), "promote kiki 1");
     for (server, heard) in SERVERS.iter().zip(&mut heard) {
         assert!(!story.0.all_have_heard("db", &change), "{server} has not");
-        assert_eq!(hears(heard, &story, server), ["before promote kiki 1"]);
+        assert_eq!(drain_notices(heard, &story, server), ["before promote kiki 1"]);
         note(&mut story, server, heard);
     }
     assert!(story.0.all_have_heard("db", &change));
     report(&mut story, "web", "main", "kiki", ResourceState::Online);
-    assert_eq!(hears(&mut heard[1], &story, "lala"), ["after promote kiki 1"]);
+    assert_eq!(drain_notices(&mut heard[1], &story, "lala"), ["after promote kiki 1"]);
     assert_eq!(heard[1].noted(), None);
     assert_eq!(
-        hears(&mut NotificationState::default(), &story, "lala"),
+        drain_notices(&mut NotificationState::default(), &story, "lala"),
         ["after promote kiki 1"],
         "one that was not up"
     );
 
     report(&mut story, "web", "main", "kiki", ResourceState::OfflinePending);
-    assert_eq!(hears(&mut heard[1], &story, "lala"), ["before demote kiki 1"]);
+    assert_eq!(drain_notices(&mut heard[1], &story, "lala"), ["before demote kiki 1"]);
     report(&mut story, "web", "main", "kiki", ResourceState::Offline);
-    assert_eq!(hears(&mut heard[1], &story, "lala"), ["after demote kiki 1"]);
+    assert_eq!(drain_notices(&mut heard[1], &story, "lala"), ["after demote kiki 1"]);
 }
 
 #[test]
@@ -159,13 +159,13 @@ fn a_starting_or_stopping_instance_is_neither_notified_nor_awaited() {
     let change = story.0.role_changes("db").pop_first().unwrap();
     assert_eq!(change.to_string(), "stop kiki 1");
     let mut heard = NotificationState::default();
-    assert_eq!(hears(&mut NotificationState::default(), &story, "kiki"), ["before stop lala 1"]);
-    assert_eq!(hears(&mut heard, &story, "momo"), ["before stop kiki 1", "before stop lala 1"]);
+    assert_eq!(drain_notices(&mut NotificationState::default(), &story, "kiki"), ["before stop lala 1"]);
+    assert_eq!(drain_notices(&mut heard, &story, "momo"), ["before stop kiki 1", "before stop lala 1"]);
     note(&mut story, "momo", &heard);
     assert!(story.0.all_have_heard("db", &change), "lala stops as well");
     report(&mut story, "db#1", "db", "kiki", ResourceState::Offline);
     report(&mut story, "db#2", "db", "lala", ResourceState::Online);
-    assert_eq!(hears(&mut heard, &story, "momo"), ["after stop kiki 1", "over stop lala 1"]);
+    assert_eq!(drain_notices(&mut heard, &story, "momo"), ["after stop kiki 1", "over stop lala 1"]);
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn the_lists_are_those_of_the_agents_contract() {
     report(&mut story, "web", "main", "kiki", ResourceState::OfflinePending);
     report(&mut story, "db#3", "db", "momo", ResourceState::Offline);
     let change = RoleChange { operation: Operation::Demote, server: "kiki".into(), epoch: Epoch(1) };
-    let told = story.0.told_of_change("db", &change, false, None);
+    let variables = story.0.told_of_change("db", &change, false, None);
     for (name, value) in [
         ("type", "pre"),
         ("operation", "demote"),
@@ -189,7 +189,7 @@ fn the_lists_are_those_of_the_agents_contract() {
         ("promoted_resource", "db:0"),
         ("slave_uname", "lala"),
     ] {
-        assert_eq!(told[&format!("OCF_RESKEY_CRM_meta_notify_{name}")], value, "{name}");
+        assert_eq!(variables[&format!("OCF_RESKEY_CRM_meta_notify_{name}")], value, "{name}");
     }
     let after = story.0.told_of_change("db", &change, true, None);
     assert_eq!(after["OCF_RESKEY_CRM_meta_notify_master_uname"], " ");
@@ -227,17 +227,17 @@ fn each_instance_may_be_promoted() {
         report(&mut story, &group, "writes", server, ResourceState::Online);
         assert!(!changes(&story));
     }
-    let told = story.0.told_of_roles(&promoter().kind, &"writes".into(), &"kiki".into());
+    let variables = story.0.told_of_roles(&promoter().kind, &"writes".into(), &"kiki".into());
     for (name, value) in
         [("notify_promoted_uname", "kiki lala"), ("notify_slave_uname", "momo"), ("promoted_max", "3")]
     {
-        assert_eq!(told[&format!("OCF_RESKEY_CRM_meta_{name}")], value, "{name}");
+        assert_eq!(variables[&format!("OCF_RESKEY_CRM_meta_{name}")], value, "{name}");
     }
 }
 
 /// The value of one of the OCF notification lists.
-fn listed(told: &BTreeMap<String, String>, name: &str) -> String {
-    told[&format!("OCF_RESKEY_CRM_meta_notify_{name}")].clone()
+fn listed(variables: &BTreeMap<String, String>, name: &str) -> String {
+    variables[&format!("OCF_RESKEY_CRM_meta_notify_{name}")].clone()
 }
 
 #[test]
@@ -245,18 +245,18 @@ fn a_role_move_is_notified_as_one_change_of_both_servers() {
     let mut story = story();
     let mut heard = NotificationState::default();
     report(&mut story, "web", "main", "kiki", ResourceState::Online);
-    assert_eq!(hears(&mut heard, &story, "lala"), ["after promote kiki 1"]);
+    assert_eq!(drain_notices(&mut heard, &story, "lala"), ["after promote kiki 1"]);
     report(&mut story, "web", "main", "kiki", ResourceState::OfflinePending);
-    assert_eq!(hears(&mut heard, &story, "lala"), ["before demote kiki 1"]);
+    assert_eq!(drain_notices(&mut heard, &story, "lala"), ["before demote kiki 1"]);
     report(&mut story, "web", "main", "kiki", ResourceState::Offline);
-    assert_eq!(hears(&mut heard, &story, "lala"), ["after demote kiki 1"]);
+    assert_eq!(drain_notices(&mut heard, &story, "lala"), ["after demote kiki 1"]);
     assert_eq!(heard.hands_over(&"lala".into()), Some(&"kiki".into()));
 
     let promotion =
         |server: &str| RoleChange { operation: Operation::Promote, server: server.into(), epoch: Epoch(2) };
-    let told = story.0.told_of_change("db", &promotion("lala"), false, heard.hands_over(&"lala".into()));
+    let variables = story.0.told_of_change("db", &promotion("lala"), false, heard.hands_over(&"lala".into()));
     let lists = ["demote_uname", "promote_uname", "master_uname", "slave_uname", "stop_uname"];
-    assert_eq!(lists.map(|name| listed(&told, name)), ["kiki", "lala", "kiki", "lala momo", " "]);
+    assert_eq!(lists.map(|name| listed(&variables, name)), ["kiki", "lala", "kiki", "lala momo", " "]);
     let again = story.0.told_of_change("db", &promotion("kiki"), false, heard.hands_over(&"kiki".into()));
     assert_eq!(lists.map(|name| listed(&again, name)), ["kiki", "kiki", "kiki", "lala momo", " "]);
 
@@ -296,10 +296,10 @@ fn a_recovery_is_notified_as_operations_on_the_failed_instance() {
     report(&mut story, "web", "main", "kiki", ResourceState::Online);
     let lists = |story: &Story, server: &str| {
         let has_role = story.0.has_role("db", &server.into());
-        let told = story.0.told_of_recovery("db", &server.into(), has_role);
+        let variables = story.0.told_of_recovery("db", &server.into(), has_role);
         let names =
             ["operation", "demote_uname", "stop_uname", "start_uname", "promote_uname", "master_uname"];
-        names.map(|name| listed(&told, name)).join(",")
+        names.map(|name| listed(&variables, name)).join(",")
     };
     assert_eq!(lists(&story, "kiki"), "demote,kiki,kiki,kiki,kiki,kiki");
     assert_eq!(lists(&story, "lala"), "stop, ,lala,lala, ,kiki");
@@ -309,9 +309,9 @@ fn a_recovery_is_notified_as_operations_on_the_failed_instance() {
         assert_eq!(lists(&story, "kiki"), "stop, ,kiki,kiki, , ");
     }
     report(&mut story, "db#1", "db", "kiki", ResourceState::OnlinePending);
-    let told = story.0.told_of_recovery("db", &"kiki".into(), false);
+    let variables = story.0.told_of_recovery("db", &"kiki".into(), false);
     assert_eq!(
-        (listed(&told, "slave_uname"), listed(&told, "type")),
+        (listed(&variables, "slave_uname"), listed(&variables, "type")),
         ("kiki lala momo".into(), "pre".into())
     );
 }

@@ -31,21 +31,21 @@ fn levels(levels: &[&[&str]]) -> Vec<Vec<FenceName>> {
 }
 
 /// Runs an attempt whose devices confirm (`+`) or fail (`-`) in turn, and returns the tries and the outcome.
-fn play(attempt: &mut FencingAttempt, answers: &str) -> String {
-    let mut told = String::new();
+fn run_attempt(attempt: &mut FencingAttempt, answers: &str) -> String {
+    let mut trace = String::new();
     for answer in answers.chars() {
         match attempt.step() {
-            FencingStep::Try { device, .. } => told += &format!("{device}{answer} "),
-            other => return format!("{told}{other:?} too early"),
+            FencingStep::Try { device, .. } => trace += &format!("{device}{answer} "),
+            other => return format!("{trace}{other:?} too early"),
         }
         attempt.tried(answer == '+');
     }
     match attempt.step() {
-        FencingStep::Try { device, .. } => told + &format!("{device}?"),
+        FencingStep::Try { device, .. } => trace + &format!("{device}?"),
         FencingStep::Confirmed { by } => {
-            told + &format!("by {}", by.iter().map(FenceName::as_str).collect::<Vec<_>>().join("+"))
+            trace + &format!("by {}", by.iter().map(FenceName::as_str).collect::<Vec<_>>().join("+"))
         }
-        FencingStep::Exhausted => told + "exhausted",
+        FencingStep::Exhausted => trace + "exhausted",
     }
 }
 
@@ -53,7 +53,7 @@ fn play(attempt: &mut FencingAttempt, answers: &str) -> String {
 fn levels_in_order_and_within_a_level_all_must_confirm() {
     let settings = settings(&[("ipmi", 1), ("pdu-a", 0), ("pdu-b", 0)]);
     let two = levels(&[&["ipmi"], &["pdu-a", "pdu-b"]]);
-    for (answers, told) in [
+    for (answers, expected) in [
         ("", "ipmi?"),
         ("+", "ipmi+ by ipmi"),
         ("-+", "ipmi- ipmi+ by ipmi"),
@@ -63,7 +63,7 @@ fn levels_in_order_and_within_a_level_all_must_confirm() {
         ("--+-", "ipmi- ipmi- pdu-a+ pdu-b- exhausted"),
         ("---", "ipmi- ipmi- pdu-a- exhausted"),
     ] {
-        assert_eq!(play(&mut FencingAttempt::new(&settings, &two, false), answers), told);
+        assert_eq!(run_attempt(&mut FencingAttempt::new(&settings, &two, false), answers), expected);
     }
 }
 
@@ -71,7 +71,7 @@ fn levels_in_order_and_within_a_level_all_must_confirm() {
 fn confirmation_at_one_level_does_not_count_for_the_next() {
     let settings = settings(&[("a", 0), ("b", 0), ("c", 0)]);
     let mut attempt = FencingAttempt::new(&settings, &levels(&[&["a", "b"], &["c"]]), false);
-    assert_eq!(play(&mut attempt, "+-+"), "a+ b- c+ by c");
+    assert_eq!(run_attempt(&mut attempt, "+-+"), "a+ b- c+ by c");
 }
 
 #[test]

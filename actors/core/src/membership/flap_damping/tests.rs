@@ -33,11 +33,11 @@ fn presence(text: &str) -> Presence {
 
 /// Observes one presence per second; returns the penalties that begin, in seconds.
 fn pauses(story: &[&str]) -> Vec<u64> {
-    let mut respites = FlapDamping::default();
+    let mut damping = FlapDamping::default();
     let kiki = ServerName::from("kiki");
-    let looks =
-        story.iter().zip(0..).filter_map(|(text, second)| respites.look(&kiki, &presence(text), at(second)));
-    looks.map(|pause| pause.as_secs()).collect()
+    let penalties =
+        story.iter().zip(0..).filter_map(|(text, second)| damping.look(&kiki, &presence(text), at(second)));
+    penalties.map(|pause| pause.as_secs()).collect()
 }
 
 #[test]
@@ -57,13 +57,13 @@ fn a_server_declared_dead_is_damped_but_one_that_left_or_booted_is_not() {
 
 #[test]
 fn old_losses_are_forgotten() {
-    let (mut respites, kiki) = (FlapDamping::default(), ServerName::from("kiki"));
+    let (mut damping, kiki) = (FlapDamping::default(), ServerName::from("kiki"));
     for (life, second) in [(1, 0), (2, 10), (3, 20)] {
-        respites.look(&kiki, &presence(&format!("{life} up a")), at(second));
+        damping.look(&kiki, &presence(&format!("{life} up a")), at(second));
     }
-    assert_eq!(respites.resting(at(29)), BTreeSet::from([kiki.clone()]));
-    assert!(respites.resting(at(30)).is_empty());
-    assert_eq!(respites.look(&kiki, &presence("4 up a"), at(700)), None);
+    assert_eq!(damping.resting(at(29)), BTreeSet::from([kiki.clone()]));
+    assert!(damping.resting(at(30)).is_empty());
+    assert_eq!(damping.look(&kiki, &presence("4 up a"), at(700)), None);
 }
 
 #[test]

@@ -32,7 +32,7 @@ struct Timer {
 }
 
 impl Bounds {
-    pub(super) fn follow(&mut self, registry: &State, now: Timestamp) {
+    pub(super) fn update(&mut self, registry: &State, now: Timestamp) {
         if planted::is(Planted::ForgetsLongestWait) {
             return;
         }
@@ -49,7 +49,7 @@ impl Bounds {
     }
 
     /// The previous leader may have granted long leases until now.
-    pub(super) fn elected(&mut self, now: Timestamp) {
+    pub(super) fn on_elected(&mut self, now: Timestamp) {
         self.timers.values_mut().for_each(|timer| timer.started = now);
     }
 

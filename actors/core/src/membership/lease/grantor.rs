@@ -109,20 +109,20 @@ pub enum GrantorAction {
 /// ```
 #[derive(Clone, Debug)]
 pub struct Grantor {
-    times: EffectiveTiming,
+    timings: EffectiveTiming,
     bounds: Bounds,
     members: BTreeMap<ServerName, Incarnation>,
     fences: Fences,
     silent: BTreeSet<ServerName>,
     committed: VecDeque<(Timestamp, u64)>,
     leading: Option<LeaderTable>,
-    late: Option<LateRenewal>,
+    worst_delay: Option<LateRenewal>,
 }
 
 #[derive(Clone, Debug)]
 struct LeaderTable {
     term: Term,
-    born: Timestamp,
+    elected_at: Timestamp,
     confirmed: Option<Timestamp>,
     table: BTreeMap<ServerName, Slot>,
 }
@@ -131,21 +131,21 @@ struct LeaderTable {
 struct Slot {
     incarnation: Incarnation,
     /// The latest time at which its lease can expire.
-    until: Timestamp,
+    expires_at: Timestamp,
     /// When it entered the table.
-    entered: Timestamp,
+    entered_at: Timestamp,
     /// When its last granted request arrived.
-    heard: Option<Timestamp>,
+    last_granted: Option<Timestamp>,
     /// The start of that lease: the last round that a quorum had acknowledged.
-    counted: Option<Timestamp>,
+    lease_start: Option<Timestamp>,
     /// The highest applied index that it has reported.
     applied: u64,
     /// Set once it is declared dead or to be fenced: it gets no more grants.
-    judged: Option<DeathProposal>,
+    death_proposal: Option<DeathProposal>,
     /// The last node of another boot that asked to replace it.
     successor: Option<Successor>,
     /// When a successor's admission was last proposed. Grants stop at the first proposal.
-    admitted: Option<Timestamp>,
+    admission_proposed_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
@@ -178,34 +178,36 @@ impl Grantor {
     #[must_use]
     pub fn new(timing: Timing) -> Self {
         Self {
-            times: EffectiveTiming::settled(timing),
+            timings: EffectiveTiming::settled(timing),
             bounds: Bounds::default(),
             members: BTreeMap::new(),
             fences: Fences::default(),
             silent: BTreeSet::new(),
             committed: VecDeque::new(),
             leading: None,
-            late: None,
+            worst_delay: None,
         }
     }
 
     /// Applies a timing change.
     pub fn set_times(&mut self, times: EffectiveTiming) {
         // The previous leader may already have granted the longer leases.
-        let longer = times.waited.lease.saturating_sub(self.times.waited.lease);
+        let longer = times.waited.lease.saturating_sub(self.timings.waited.lease);
         let slots = self.leading.iter_mut().flat_map(|leading| leading.table.values_mut());
-        slots.filter(|slot| slot.heard.is_none()).for_each(|slot| slot.until = slot.until + longer);
-        self.times = times;
+        slots
+            .filter(|slot| slot.last_granted.is_none())
+            .for_each(|slot| slot.expires_at = slot.expires_at + longer);
+        self.timings = times;
     }
 
     /// Takes the lease bounds from the registry: before [`GrantorEvent::Elected`], and after each change.
     pub fn set_bounds(&mut self, registry: &State, now: Timestamp) {
-        self.bounds.follow(registry, now);
+        self.bounds.update(registry, now);
     }
 
     /// Takes the worst renewal delay since the last call.
     pub fn latest(&mut self) -> Option<LateRenewal> {
-        self.late.take()
+        self.worst_delay.take()
     }
 
     /// The term in which this server leads and may decide (R3).
@@ -214,16 +216,16 @@ impl Grantor {
         self.leading.as_ref().map(|leading| leading.term)
     }
 
-    /// The servers that can be given a group: those whose lease was renewed within `patience`.
+    /// The servers that can be given a group: those whose lease was renewed within `max_age`.
     #[must_use]
-    pub fn fit(&self, now: Timestamp, patience: Duration) -> Vec<ServerName> {
+    pub fn fit(&self, now: Timestamp, max_age: Duration) -> Vec<ServerName> {
         let Some(leading) = &self.leading else { return Vec::new() };
         leading
             .table
             .iter()
             .filter(|(server, slot)| {
-                let may = slot.judged.is_none() && !self.fences.withheld.contains(*server);
-                may && slot.heard.is_some_and(|heard| now.since(heard) <= patience)
+                let may = slot.death_proposal.is_none() && !self.fences.withheld.contains(*server);
+                may && slot.last_granted.is_some_and(|heard| now.since(heard) <= max_age)
             })
             .map(|(server, _)| server.clone())
             .collect()
@@ -234,7 +236,7 @@ impl Grantor {
     #[must_use]
     pub fn withheld_until(&self, server: &ServerName) -> Option<Timestamp> {
         let slot = self.leading.as_ref()?.table.get(server)?;
-        self.fences.withheld.contains(server).then_some(slot.until)
+        self.fences.withheld.contains(server).then_some(slot.expires_at)
     }
 
     pub fn on(&mut self, event: GrantorEvent, now: Timestamp) -> Vec<GrantorAction> {
@@ -242,8 +244,8 @@ impl Grantor {
             GrantorEvent::Elected(term) => {
                 if self.term() != Some(term) {
                     self.leading =
-                        Some(LeaderTable { term, born: now, confirmed: None, table: BTreeMap::new() });
-                    self.bounds.elected(now);
+                        Some(LeaderTable { term, elected_at: now, confirmed: None, table: BTreeMap::new() });
+                    self.bounds.on_elected(now);
                     self.fill_table(now);
                 }
             }
@@ -251,7 +253,7 @@ impl Grantor {
             GrantorEvent::Confirmed { sent } => {
                 if let Some(leading) = &mut self.leading
                     // A round from an earlier term as leader proves nothing for this one.
-                    && sent >= leading.born
+                    && sent >= leading.elected_at
                 {
                     leading.confirmed = leading.confirmed.max(Some(sent));
                 }
@@ -264,12 +266,12 @@ impl Grantor {
             GrantorEvent::Silent(silent) => self.silent = silent,
             GrantorEvent::Committed(index) => self.remember_commit(index, now),
             GrantorEvent::Asked { server, request, last_log } => {
-                let clone = self.find_clone(&server, &request, now);
-                return clone.into_iter().chain(self.asked(server, &request, last_log, now)).collect();
+                let clone = self.detect_clone(&server, &request, now);
+                return clone.into_iter().chain(self.on_request(server, &request, last_log, now)).collect();
             }
-            GrantorEvent::Booted { server, new } => self.booted(&server, new, now),
-            GrantorEvent::Stopped { server, before } => return self.stopped(server, before, now),
-            GrantorEvent::Youngest(sent) => self.wait_no_longer(sent),
+            GrantorEvent::Booted { server, new } => self.on_booted(&server, new, now),
+            GrantorEvent::Stopped { server, before } => return self.on_stopped(server, before, now),
+            GrantorEvent::Youngest(sent) => self.shorten_inherited_leases(sent),
             GrantorEvent::Tick => {
                 return self.declare_overdue_dead(now).into_iter().chain(self.expire_bounds(now)).collect();
             }
@@ -284,27 +286,27 @@ impl Grantor {
 
     /// R2: a server that enters the table, heard or not, may hold a full lease from this moment.
     fn fill_table(&mut self, now: Timestamp) {
-        let waited = LeaseBound::of(&self.times.waited);
+        let waited = LeaseBound::of(&self.timings.waited);
         let Some(leading) = &mut self.leading else { return };
         leading.table.retain(|server, _| self.members.contains_key(server));
         for (server, incarnation) in &self.members {
             let known = leading.table.get(server).is_some_and(|slot| slot.incarnation == *incarnation);
             if !known {
                 // A new incarnation of a known server: the old one's lease still counts.
-                let old = leading.table.get(server).map_or(now, |slot| slot.until);
+                let old = leading.table.get(server).map_or(now, |slot| slot.expires_at);
                 let lease = self.bounds.bound_for(server, waited).lease;
                 let until = if planted::is(Planted::EmptyTable) { old } else { old.max(now + lease) };
                 let (incarnation, entered) = (*incarnation, now);
                 let slot = Slot {
                     incarnation,
-                    until,
-                    entered,
-                    heard: None,
-                    counted: None,
+                    expires_at: until,
+                    entered_at: entered,
+                    last_granted: None,
+                    lease_start: None,
                     applied: 0,
-                    judged: None,
+                    death_proposal: None,
                     successor: None,
-                    admitted: None,
+                    admission_proposed_at: None,
                 };
                 leading.table.insert(server.clone(), slot);
             }
@@ -313,17 +315,17 @@ impl Grantor {
 
     /// A server that has been in the table since the election, without a grant, can only hold an earlier
     /// leader's lease.
-    fn wait_no_longer(&mut self, sent: Timestamp) {
-        let waited = LeaseBound::of(&self.times.waited);
+    fn shorten_inherited_leases(&mut self, sent: Timestamp) {
+        let waited = LeaseBound::of(&self.timings.waited);
         let Some(leading) = &mut self.leading else { return };
         for (server, slot) in &mut leading.table {
-            if slot.entered == leading.born && slot.heard.is_none() {
-                slot.until = slot.until.min(sent + self.bounds.bound_for(server, waited).lease);
+            if slot.entered_at == leading.elected_at && slot.last_granted.is_none() {
+                slot.expires_at = slot.expires_at.min(sent + self.bounds.bound_for(server, waited).lease);
             }
         }
     }
 
-    fn asked(
+    fn on_request(
         &mut self,
         server: ServerName,
         request: &Request,
@@ -331,12 +333,12 @@ impl Grantor {
         now: Timestamp,
     ) -> Option<GrantorAction> {
         let behind = self.is_behind(request.applied, now);
-        self.note_late(&server, request, now);
+        self.record_renewal_delay(&server, request, now);
         let leading = self.leading.as_mut()?;
         let slot = leading.table.get_mut(&server)?;
         // R5: only the incarnation that the registry knows. R4: not after it was declared dead.
         let other = slot.incarnation != request.incarnation && !planted::is(Planted::AnyIncarnation);
-        let withheld = slot.judged.is_some() || slot.admitted.is_some();
+        let withheld = slot.death_proposal.is_some() || slot.admission_proposed_at.is_some();
         if other || withheld && !planted::is(Planted::NotWithheld) {
             return None;
         }
@@ -354,15 +356,15 @@ impl Grantor {
             _ if planted::is(Planted::LeaseFromGrant) => Duration::ZERO,
             confirmed => now.since(confirmed),
         };
-        let lease = self.bounds.grant(&server, self.times.granted, now);
+        let lease = self.bounds.grant(&server, self.timings.granted, now);
         let left = lease.checked_sub(age).filter(|left| !left.is_zero())?;
-        slot.until = slot.until.max(now + left);
-        (slot.heard, slot.counted) = (Some(now), leading.confirmed);
+        slot.expires_at = slot.expires_at.max(now + left);
+        (slot.last_granted, slot.lease_start) = (Some(now), leading.confirmed);
         let grant = Grant { incarnation: request.incarnation, seq: request.seq, left, barrier: last_log };
         Some(GrantorAction::Grant { to: server, grant })
     }
 
-    fn booted(&mut self, server: &ServerName, new: NewBoot, now: Timestamp) {
+    fn on_booted(&mut self, server: &ServerName, new: NewBoot, now: Timestamp) {
         let Some(slot) = self.leading.as_mut().and_then(|leading| leading.table.get_mut(server)) else {
             return;
         };
@@ -374,7 +376,7 @@ impl Grantor {
 
     /// R5: a machine that has rebooted sends no requests of its old incarnation. Half a lease allows for
     /// requests in flight.
-    fn find_clone(
+    fn detect_clone(
         &mut self,
         server: &ServerName,
         request: &Request,
@@ -382,7 +384,7 @@ impl Grantor {
     ) -> Option<GrantorAction> {
         let slot = self.leading.as_mut()?.table.get_mut(server)?;
         let successor = slot.successor.as_mut().filter(|successor| !successor.is_clone)?;
-        let late = now.since(successor.since) > self.times.timing.lease / 2;
+        let late = now.since(successor.since) > self.timings.timing.lease / 2;
         successor.is_clone = late && request.incarnation == slot.incarnation;
         let boot = &successor.new.boot;
         successor.is_clone.then(|| GrantorAction::ReportClone { server: server.clone(), boot: boot.clone() })
@@ -397,55 +399,55 @@ impl Grantor {
     /// Measures how late a request is. A lease counts from a round up to two heartbeats old, and the next
     /// request is due one heartbeat later. Unapplied entries delay the renewal too (R4). The applied index
     /// never goes back, so a request delayed by a link outage does not count as lag.
-    fn note_late(&mut self, server: &ServerName, request: &Request, now: Timestamp) {
+    fn record_renewal_delay(&mut self, server: &ServerName, request: &Request, now: Timestamp) {
         let slot = self.leading.as_mut().and_then(|leading| leading.table.get_mut(server));
         let asks = |slot: &&mut Slot| slot.incarnation == request.incarnation && request.healthy;
         let Some(slot) = slot.filter(asks).filter(|_| !self.fences.withheld.contains(server)) else { return };
         slot.applied = slot.applied.max(request.applied);
-        let Some(counted) = slot.counted else { return };
+        let Some(counted) = slot.lease_start else { return };
         let unapplied = self.committed.iter().find(|(_, index)| *index > slot.applied);
         let since = unapplied.map_or(counted, |(at, _)| counted.min(*at));
-        let by = now.since(since).saturating_sub(self.times.timing.beat * 3);
-        if !by.is_zero() && self.late.as_ref().is_none_or(|late| late.by < by) {
-            self.late = Some(LateRenewal { server: server.clone(), by });
+        let by = now.since(since).saturating_sub(self.timings.timing.beat * 3);
+        if !by.is_zero() && self.worst_delay.as_ref().is_none_or(|late| late.by < by) {
+            self.worst_delay = Some(LateRenewal { server: server.clone(), by });
         }
     }
 
     /// The next deadline of any server, if no more requests arrive.
     #[must_use]
     pub fn next_judgement(&self) -> Option<Timestamp> {
-        self.judgements().map(|(_, due)| due).min()
+        self.deadlines().map(|(_, due)| due).min()
     }
 
     /// Each server's deadline. R4, R9: a server without a grant for the whole takeover wait has self-fenced.
     /// A server with fencing devices is fenced instead (R36), once its lease has expired and it is silent; a
     /// node that restarts within its lease is not fenced. Nor is a server that has rebooted: it is admitted
     /// after the takeover wait.
-    fn judgements(&self) -> impl Iterator<Item = (&ServerName, Timestamp)> {
+    fn deadlines(&self) -> impl Iterator<Item = (&ServerName, Timestamp)> {
         let (fences, table) = (&self.fences, self.leading.iter().flat_map(|leading| &leading.table));
         // Admissions go into the log first: a server that starts after all others are down starts the cluster, and
         // groups then wait for their home servers instead of failing over.
-        let admitted = table.clone().filter_map(|(_, slot)| slot.admitted).max();
-        let earliest = admitted.map_or(Timestamp(0), |at| at + self.times.timing.beat);
+        let admitted = table.clone().filter_map(|(_, slot)| slot.admission_proposed_at).max();
+        let earliest = admitted.map_or(Timestamp(0), |at| at + self.timings.timing.beat);
         table.filter_map(move |(server, slot)| {
             let grace = self.grace(server);
             if slot.rebooted().is_some() {
-                let again = slot.admitted.map(|at| at + self.times.timing.lease);
-                return Some((server, again.unwrap_or(slot.until + grace)));
+                let again = slot.admission_proposed_at.map(|at| at + self.timings.timing.lease);
+                return Some((server, again.unwrap_or(slot.expires_at + grace)));
             }
-            let due = if slot.judged == Some(DeathProposal::Proposed) {
+            let due = if slot.death_proposal == Some(DeathProposal::Proposed) {
                 return None;
             } else if !fences.guarded.contains(server) {
-                slot.until + grace
+                slot.expires_at + grace
             } else if fences.suspended || fences.withheld.contains(server) {
                 return None;
             } else if self.silent.contains(server) && fences.taking_part.contains(server) {
-                slot.until
-            } else if slot.heard.is_none() {
+                slot.expires_at
+            } else if slot.last_granted.is_none() {
                 // It may still be booting after a cluster-wide power failure.
-                (slot.until + grace).max(slot.entered + fences.patience)
+                (slot.expires_at + grace).max(slot.entered_at + fences.patience)
             } else {
-                slot.until + grace
+                slot.expires_at + grace
             };
             Some((server, due.max(earliest)))
         })
@@ -453,10 +455,10 @@ impl Grantor {
 
     /// How long a server may still act after its lease expires.
     fn grace(&self, server: &ServerName) -> Duration {
-        let bound = self.bounds.bound_for(server, LeaseBound::of(&self.times.waited));
+        let bound = self.bounds.bound_for(server, LeaseBound::of(&self.timings.waited));
         let mut grace = bound.grace();
         if planted::is(Planted::NoBudget) {
-            grace = grace.saturating_sub(self.times.waited.guard_budget);
+            grace = grace.saturating_sub(self.timings.waited.guard_budget);
         }
         if planted::is(Planted::NoMargin) {
             grace = grace.saturating_sub(bound.margin);
@@ -465,42 +467,43 @@ impl Grantor {
     }
 
     fn declare_overdue_dead(&mut self, now: Timestamp) -> Vec<GrantorAction> {
-        let due = self.judgements().filter(|(_, due)| now >= *due);
+        let due = self.deadlines().filter(|(_, due)| now >= *due);
         let due: BTreeSet<ServerName> = due.map(|(server, _)| server.clone()).collect();
         let Some(leading) = &mut self.leading else { return Vec::new() };
         let admits = due.iter().any(|server| leading.table.get(server).and_then(Slot::rebooted).is_some());
-        let mut judged = Vec::new();
+        let mut actions = Vec::new();
         for (server, slot) in leading.table.iter_mut().filter(|(server, _)| due.contains(*server)) {
             if let Some(new) = slot.rebooted().cloned() {
-                slot.admitted = Some(now);
-                judged.push(GrantorAction::Admit { server: server.clone(), old: slot.incarnation, new });
+                slot.admission_proposed_at = Some(now);
+                actions.push(GrantorAction::Admit { server: server.clone(), old: slot.incarnation, new });
             }
             if admits {
                 continue;
             }
             let guarded = self.fences.guarded.contains(server);
-            slot.judged = Some(DeathProposal::Proposed); // in the same step: withheld before it is proposed
+            slot.death_proposal = Some(DeathProposal::Proposed); // in the same step: withheld before it is proposed
             let (server, incarnation) = (server.clone(), slot.incarnation);
-            let silent = now.since(slot.heard.unwrap_or(slot.entered));
-            judged.push(if guarded {
+            let silent = now.since(slot.last_granted.unwrap_or(slot.entered_at));
+            actions.push(if guarded {
                 GrantorAction::Fence { server, incarnation, silent }
             } else {
                 GrantorAction::Judge { server, incarnation, silent }
             });
         }
-        judged
+        actions
     }
 
     /// R21: a later incarnation reports that everything of this one has stopped. Declares it dead, once.
-    fn stopped(&mut self, server: ServerName, before: Incarnation, now: Timestamp) -> Vec<GrantorAction> {
+    fn on_stopped(&mut self, server: ServerName, before: Incarnation, now: Timestamp) -> Vec<GrantorAction> {
         let leading = self.leading.as_mut();
         let slot = leading.and_then(|leading| leading.table.get_mut(&server));
-        let Some(slot) = slot.filter(|slot| slot.incarnation < before && slot.judged.is_none()) else {
+        let Some(slot) = slot.filter(|slot| slot.incarnation < before && slot.death_proposal.is_none())
+        else {
             return Vec::new();
         };
-        slot.judged = Some(DeathProposal::Proposed); // R4: withheld before it is proposed
+        slot.death_proposal = Some(DeathProposal::Proposed); // R4: withheld before it is proposed
         let incarnation = slot.incarnation;
-        let silent = now.since(slot.heard.unwrap_or(slot.entered));
+        let silent = now.since(slot.last_granted.unwrap_or(slot.entered_at));
         vec![GrantorAction::Judge { server, incarnation, silent }]
     }
 
@@ -513,9 +516,9 @@ impl Grantor {
         }
     }
 
-    fn set_declared_dead(&mut self, server: &ServerName, judged: Option<DeathProposal>) {
+    fn set_declared_dead(&mut self, server: &ServerName, proposal: Option<DeathProposal>) {
         if let Some(slot) = self.leading.as_mut().and_then(|leading| leading.table.get_mut(server)) {
-            slot.judged = judged;
+            slot.death_proposal = proposal;
         }
     }
 
@@ -524,7 +527,7 @@ impl Grantor {
             self.committed.push_back((now, index));
         }
         // Keep the newest entry that is older than a lease: every server must have applied it.
-        while self.committed.get(1).is_some_and(|(at, _)| now.since(*at) > self.times.timing.lease) {
+        while self.committed.get(1).is_some_and(|(at, _)| now.since(*at) > self.timings.timing.lease) {
             self.committed.pop_front();
         }
     }
@@ -532,7 +535,7 @@ impl Grantor {
     fn is_behind(&self, applied: u64, now: Timestamp) -> bool {
         self.committed
             .iter()
-            .take_while(|(at, _)| now.since(*at) > self.times.timing.lease)
+            .take_while(|(at, _)| now.since(*at) > self.timings.timing.lease)
             .last()
             .is_some_and(|(_, index)| applied < *index)
     }

@@ -53,31 +53,31 @@ pub struct Holder {
     next_seq: u64,
     sent: BTreeMap<u64, Timestamp>,
     /// When a leader last replied; before the first reply, when the first request was sent.
-    answered: Option<Timestamp>,
+    last_reply: Option<Timestamp>,
     applied: u64,
-    end: Option<Timestamp>,
+    expires_at: Option<Timestamp>,
     /// Grants that wait for their barrier: (barrier, end).
-    waiting: Vec<(u64, Timestamp)>,
-    returned: bool,
+    pending_grants: Vec<(u64, Timestamp)>,
+    released: bool,
 }
 
 impl Holder {
     /// The lease's expiry, if one was granted and not released.
     #[must_use]
     pub fn end(&self) -> Option<Timestamp> {
-        self.end
+        self.expires_at
     }
 
     #[must_use]
     pub fn holds(&self, now: Timestamp) -> bool {
-        self.end.is_some_and(|end| now < end)
+        self.expires_at.is_some_and(|end| now < end)
     }
 
     /// Whether a request now would be redundant: the leader has had no new round since the last grant (R1).
     #[must_use]
     pub fn is_fresh(&self, timing: &Timing, now: Timestamp) -> bool {
-        let just_now = self.answered.is_some_and(|at| now.since(at) < timing.beat * 3 / 2);
-        just_now && self.end.is_some_and(|end| now + timing.lease < end + timing.beat * BEATS_A_ROUND)
+        let just_now = self.last_reply.is_some_and(|at| now.since(at) < timing.beat * 3 / 2);
+        just_now && self.expires_at.is_some_and(|end| now + timing.lease < end + timing.beat * BEATS_A_ROUND)
     }
 
     pub fn on(&mut self, event: HolderEvent, now: Timestamp) -> Vec<HolderAction> {
@@ -94,26 +94,31 @@ impl Holder {
                 }
                 Vec::new()
             }
-            HolderEvent::Beat { healthy, patience } => self.ask(healthy, patience, now),
-            HolderEvent::Granted(grant) => self.granted(&grant, now),
+            HolderEvent::Beat { healthy, patience } => self.request_renewal(healthy, patience, now),
+            HolderEvent::Granted(grant) => self.on_granted(&grant, now),
             HolderEvent::Applied(index) => {
                 self.applied = self.applied.max(index);
-                self.count_in()
+                self.activate_grants()
             }
             HolderEvent::HandBack => {
                 // R7: outstanding requests are void, and no grant may bring the lease back.
-                self.returned = true;
+                self.released = true;
                 self.sent.clear();
-                self.waiting.clear();
-                self.end = None;
+                self.pending_grants.clear();
+                self.expires_at = None;
                 Vec::new()
             }
         }
     }
 
-    fn ask(&mut self, healthy: bool, patience: Duration, now: Timestamp) -> Vec<HolderAction> {
+    fn request_renewal(
+        &mut self,
+        healthy: bool,
+        rpc_fallback_after: Duration,
+        now: Timestamp,
+    ) -> Vec<HolderAction> {
         let Some(incarnation) = self.incarnation else { return Vec::new() };
-        if self.returned {
+        if self.released {
             return Vec::new();
         }
         self.next_seq += 1;
@@ -122,35 +127,35 @@ impl Holder {
             self.sent.pop_first();
         }
         let request = Request { incarnation, seq: self.next_seq, applied: self.applied, healthy };
-        let unanswered = now.since(*self.answered.get_or_insert(now));
+        let unanswered = now.since(*self.last_reply.get_or_insert(now));
         let mut actions = vec![HolderAction::Ask(request.clone())];
-        if unanswered >= patience {
+        if unanswered >= rpc_fallback_after {
             actions.push(HolderAction::Call(request));
         }
         actions
     }
 
-    fn granted(&mut self, grant: &Grant, now: Timestamp) -> Vec<HolderAction> {
-        if self.returned || self.incarnation != Some(grant.incarnation) {
+    fn on_granted(&mut self, grant: &Grant, now: Timestamp) -> Vec<HolderAction> {
+        if self.released || self.incarnation != Some(grant.incarnation) {
             return Vec::new();
         }
         // R1: the lease counts from when we sent the request. Replies to unknown or already answered requests
         // are ignored.
         let Some(sent) = self.sent.remove(&grant.seq) else { return Vec::new() };
-        self.answered = Some(now);
-        self.waiting.push((grant.barrier, sent + grant.left));
-        self.count_in()
+        self.last_reply = Some(now);
+        self.pending_grants.push((grant.barrier, sent + grant.left));
+        self.activate_grants()
     }
 
     /// R4: a grant takes effect once the leader's whole log at that time has been applied here.
-    fn count_in(&mut self) -> Vec<HolderAction> {
+    fn activate_grants(&mut self) -> Vec<HolderAction> {
         let applied = if planted::is(Planted::NoBarrier) { u64::MAX } else { self.applied };
         let reached =
-            self.waiting.iter().filter(|(barrier, _)| *barrier <= applied).map(|(_, end)| *end).max();
-        self.waiting.retain(|(barrier, _)| *barrier > applied);
+            self.pending_grants.iter().filter(|(barrier, _)| *barrier <= applied).map(|(_, end)| *end).max();
+        self.pending_grants.retain(|(barrier, _)| *barrier > applied);
         match reached {
-            Some(end) if self.end.is_none_or(|now_ends| end > now_ends) => {
-                self.end = Some(end);
+            Some(end) if self.expires_at.is_none_or(|now_ends| end > now_ends) => {
+                self.expires_at = Some(end);
                 vec![HolderAction::Renew(end)]
             }
             _ => Vec::new(),

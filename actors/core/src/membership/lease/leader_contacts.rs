@@ -24,16 +24,16 @@ const TERMS: usize = 4;
 pub struct LeaderContacts {
     /// The latest contact in terms that are no longer tracked. Initially the node's start, because it cannot
     /// know what it acknowledged before.
-    older: Timestamp,
+    older_contact: Timestamp,
     terms: BTreeMap<Term, Timestamp>,
     /// The highest term that the local Raft may have adopted, or is about to.
-    newest: Term,
+    highest_term: Term,
 }
 
 impl LeaderContacts {
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
-        Self { older: now, terms: BTreeMap::new(), newest: Term(0) }
+        Self { older_contact: now, terms: BTreeMap::new(), highest_term: Term(0) }
     }
 
     /// Records a call from this term's leader, or that this server led in it.
@@ -43,20 +43,20 @@ impl LeaderContacts {
         *last = now.max(*last);
         while self.terms.len() > TERMS {
             let forgotten = self.terms.pop_first().map(|(_, at)| at);
-            self.older = self.older.max(forgotten.unwrap_or_default());
+            self.older_contact = self.older_contact.max(forgotten.unwrap_or_default());
         }
     }
 
     /// Must be called before a vote request of this term is sent or handled, and before any reply to its
     /// leader.
     pub fn hears_of(&mut self, term: Term) {
-        self.newest = self.newest.max(term);
+        self.highest_term = self.highest_term.max(term);
     }
 
     /// Whether to acknowledge a quorum check from this term's leader; records it if so. Raft's reported state
     /// can lag behind its actions, so everything that could advance its term passes through here first.
     pub fn follows(&mut self, term: Term, now: Timestamp) -> bool {
-        let follows = term >= self.newest;
+        let follows = term >= self.highest_term;
         if follows && !planted::is(Planted::AckNotRecorded) {
             self.note(term, now);
         }
@@ -65,14 +65,14 @@ impl LeaderContacts {
 
     /// Records a leadership transfer to this server: the old leader may grant leases until the last moment.
     pub fn handed_over(&mut self, now: Timestamp) {
-        self.older = now;
+        self.older_contact = now;
     }
 
     /// The time since this server may last have acknowledged a leader of a term before `term`.
     #[must_use]
     pub fn since(&self, term: Term, now: Timestamp) -> Duration {
         let last = self.terms.range(..term).map(|(_, at)| *at).max();
-        now.since(self.older.max(last.unwrap_or_default()))
+        now.since(self.older_contact.max(last.unwrap_or_default()))
     }
 }
 
@@ -84,16 +84,16 @@ const SLOWEST: (u32, u32) = (11, 13);
 #[must_use]
 pub fn youngest(
     configs: &[BTreeSet<RaftId>],
-    said: &BTreeMap<RaftId, Duration>,
+    ages: &BTreeMap<RaftId, Duration>,
     now: Timestamp,
 ) -> Option<Timestamp> {
     let most = |voters: &BTreeSet<RaftId>| {
-        voters.iter().filter(|voter| said.contains_key(voter)).count() * 2 > voters.len()
+        voters.iter().filter(|voter| ages.contains_key(voter)).count() * 2 > voters.len()
     };
     if configs.is_empty() || !configs.iter().all(most) {
         return None;
     }
-    let ago = said.values().min()?;
+    let ago = ages.values().min()?;
     Some(now.before(*ago * SLOWEST.0 / SLOWEST.1))
 }
 
@@ -142,16 +142,16 @@ mod tests {
     #[test]
     fn r2a_a_quorum_of_every_voter_set_must_confirm() {
         let set = |ids: &[u64]| ids.iter().map(|id| RaftId(*id)).collect::<BTreeSet<_>>();
-        let said = |ids: &[(u64, u64)]| -> BTreeMap<RaftId, Duration> {
+        let ages = |ids: &[(u64, u64)]| -> BTreeMap<RaftId, Duration> {
             ids.iter().map(|(id, ago)| (RaftId(*id), Duration::from_millis(*ago))).collect()
         };
         let three = [set(&[1, 2, 3])];
-        assert_eq!(youngest(&three, &said(&[(1, 260)]), ms(1000)), None);
-        assert_eq!(youngest(&three, &said(&[(1, 260), (9, 10)]), ms(1000)), None, "a learner is no voter");
-        assert_eq!(youngest(&three, &said(&[(1, 390), (3, 260)]), ms(1000)), Some(ms(780)));
+        assert_eq!(youngest(&three, &ages(&[(1, 260)]), ms(1000)), None);
+        assert_eq!(youngest(&three, &ages(&[(1, 260), (9, 10)]), ms(1000)), None, "a learner is no voter");
+        assert_eq!(youngest(&three, &ages(&[(1, 390), (3, 260)]), ms(1000)), Some(ms(780)));
         let joint = [set(&[1, 2, 3]), set(&[3, 4, 5])];
-        assert_eq!(youngest(&joint, &said(&[(1, 390), (3, 260)]), ms(1000)), None);
-        assert!(youngest(&joint, &said(&[(1, 390), (3, 260), (4, 300)]), ms(1000)).is_some());
-        assert_eq!(youngest(&[], &said(&[(1, 390)]), ms(1000)), None);
+        assert_eq!(youngest(&joint, &ages(&[(1, 390), (3, 260)]), ms(1000)), None);
+        assert!(youngest(&joint, &ages(&[(1, 390), (3, 260), (4, 300)]), ms(1000)).is_some());
+        assert_eq!(youngest(&[], &ages(&[(1, 390)]), ms(1000)), None);
     }
 }

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Acknowledged Raft rounds before quorum checks resume, so that lagging followers catch up.
-const AFTER_NEWS: u32 = 5;
+const RAFT_ROUNDS_AFTER_CHANGE: u32 = 5;
 /// The most consecutive quorum checks. Then a Raft round must show that Raft is not hung.
 const IN_A_ROW: u32 = 19;
 
@@ -75,67 +75,69 @@ pub enum QuorumCheckAction {
 #[derive(Clone, Debug, Default)]
 pub struct QuorumChecker {
     /// The term and last log index at the previous round.
-    seen: Option<(Term, u64)>,
+    last_position: Option<(Term, u64)>,
     /// Raft rounds that must be acknowledged before the next quorum check.
-    owed: u32,
-    in_a_row: u32,
-    open: Option<PendingCheck>,
+    raft_rounds_due: u32,
+    consecutive_checks: u32,
+    pending: Option<PendingCheck>,
 }
 
 #[derive(Clone, Debug)]
 struct PendingCheck {
-    call: QuorumCheck,
+    check: QuorumCheck,
     missing: BTreeMap<RaftId, ServerName>,
     /// Acks still needed for a quorum.
-    lacks: usize,
+    acks_needed: usize,
 }
 
 impl QuorumChecker {
     pub fn on(&mut self, event: QuorumCheckEvent, now: Timestamp) -> Vec<QuorumCheckAction> {
         match event {
             QuorumCheckEvent::Due { term, log, others } => {
-                vec![self.due(QuorumCheck { term, log, sent: now }, others)]
+                vec![self.start_round(QuorumCheck { term, log, sent: now }, others)]
             }
             QuorumCheckEvent::DueForRaft => {
-                self.seen = None;
+                self.last_position = None;
                 vec![QuorumCheckAction::Raft]
             }
             QuorumCheckEvent::ByRaft => {
-                (self.owed, self.in_a_row) = (self.owed.saturating_sub(1), 0);
+                (self.raft_rounds_due, self.consecutive_checks) = (self.raft_rounds_due.saturating_sub(1), 0);
                 Vec::new()
             }
-            QuorumCheckEvent::Present(id, server, call) => self.present(id, &server, call),
+            QuorumCheckEvent::Present(id, server, call) => self.on_ack(id, &server, call),
             QuorumCheckEvent::Late => {
-                let Some(open) = &self.open else { return Vec::new() };
-                self.owed = AFTER_NEWS;
-                let again = QuorumCheckAction::Again(open.call, open.missing.values().cloned().collect());
-                [again].into_iter().chain((open.lacks > 0).then_some(QuorumCheckAction::Raft)).collect()
+                let Some(open) = &self.pending else { return Vec::new() };
+                self.raft_rounds_due = RAFT_ROUNDS_AFTER_CHANGE;
+                let again = QuorumCheckAction::Again(open.check, open.missing.values().cloned().collect());
+                [again].into_iter().chain((open.acks_needed > 0).then_some(QuorumCheckAction::Raft)).collect()
             }
         }
     }
 
-    fn due(&mut self, call: QuorumCheck, others: BTreeMap<RaftId, ServerName>) -> QuorumCheckAction {
-        let news = self.seen.replace((call.term, call.log)) != Some((call.term, call.log));
-        if self.open.take().is_some() || news {
-            self.owed = AFTER_NEWS;
+    fn start_round(&mut self, call: QuorumCheck, others: BTreeMap<RaftId, ServerName>) -> QuorumCheckAction {
+        let log_changed = self.last_position.replace((call.term, call.log)) != Some((call.term, call.log));
+        if self.pending.take().is_some() || log_changed {
+            self.raft_rounds_due = RAFT_ROUNDS_AFTER_CHANGE;
         }
-        if self.owed > 0 || self.in_a_row >= IN_A_ROW {
+        if self.raft_rounds_due > 0 || self.consecutive_checks >= IN_A_ROW {
             return QuorumCheckAction::Raft;
         }
-        self.in_a_row += 1;
+        self.consecutive_checks += 1;
         let names = others.values().cloned().collect();
-        self.open = Some(PendingCheck { call, lacks: others.len().div_ceil(2), missing: others });
+        self.pending =
+            Some(PendingCheck { check: call, acks_needed: others.len().div_ceil(2), missing: others });
         QuorumCheckAction::Ask(call, names)
     }
 
     /// R23: an ack counts for one Raft id, and only from the server that has that id.
-    fn present(&mut self, id: RaftId, server: &ServerName, call: QuorumCheck) -> Vec<QuorumCheckAction> {
-        let awaited = |open: &&mut PendingCheck| open.call == call && open.missing.get(&id) == Some(server);
-        let Some(open) = self.open.as_mut().filter(awaited) else { return Vec::new() };
+    fn on_ack(&mut self, id: RaftId, server: &ServerName, call: QuorumCheck) -> Vec<QuorumCheckAction> {
+        let awaited = |open: &&mut PendingCheck| open.check == call && open.missing.get(&id) == Some(server);
+        let Some(open) = self.pending.as_mut().filter(awaited) else { return Vec::new() };
         open.missing.remove(&id);
-        let quorum = (open.lacks == 1).then_some(QuorumCheckAction::Quorum(call));
-        open.lacks = open.lacks.saturating_sub(1);
-        let complete = self.open.take_if(|open| open.missing.is_empty()).map(|_| QuorumCheckAction::Complete);
+        let quorum = (open.acks_needed == 1).then_some(QuorumCheckAction::Quorum(call));
+        open.acks_needed = open.acks_needed.saturating_sub(1);
+        let complete =
+            self.pending.take_if(|open| open.missing.is_empty()).map(|_| QuorumCheckAction::Complete);
         complete.into_iter().chain(quorum).collect()
     }
 }
@@ -156,22 +158,22 @@ mod tests {
     }
 
     /// A round is due on the first of `voters`.
-    fn due(rolls: &mut QuorumChecker, voters: u64, log: u64, now: u64) -> QuorumCheckAction {
+    fn due(checker: &mut QuorumChecker, voters: u64, log: u64, now: u64) -> QuorumCheckAction {
         let others = (2..=voters).map(|id| (RaftId(id), name(id))).collect();
-        rolls.on(QuorumCheckEvent::Due { term: Term(3), log, others }, Timestamp(now)).remove(0)
+        checker.on(QuorumCheckEvent::Due { term: Term(3), log, others }, Timestamp(now)).remove(0)
     }
 
-    fn present(rolls: &mut QuorumChecker, id: u64, call: QuorumCheck) -> Vec<QuorumCheckAction> {
-        rolls.on(QuorumCheckEvent::Present(RaftId(id), name(id), call), Timestamp(0))
+    fn present(checker: &mut QuorumChecker, id: u64, call: QuorumCheck) -> Vec<QuorumCheckAction> {
+        checker.on(QuorumCheckEvent::Present(RaftId(id), name(id), call), Timestamp(0))
     }
 
     /// Acknowledges Raft rounds until a quorum check is sent, and returns their number.
-    fn until_called(rolls: &mut QuorumChecker, voters: u64, log: u64, now: u64) -> (u32, QuorumCheck) {
+    fn until_called(checker: &mut QuorumChecker, voters: u64, log: u64, now: u64) -> (u32, QuorumCheck) {
         for rounds in 0..100 {
-            if let Ask(call, _) = due(rolls, voters, log, now) {
+            if let Ask(call, _) = due(checker, voters, log, now) {
                 return (rounds, call);
             }
-            rolls.on(QuorumCheckEvent::ByRaft, Timestamp(now));
+            checker.on(QuorumCheckEvent::ByRaft, Timestamp(now));
         }
         panic!("there is no roll call");
     }
@@ -179,51 +181,51 @@ mod tests {
     #[test]
     fn r11_a_quorum_check_counts_once_a_majority_has_acked_that_check() {
         for (voters, needed) in [(3, 1), (4, 2), (5, 2)] {
-            let mut rolls = QuorumChecker::default();
-            let (_, call) = until_called(&mut rolls, voters, 7, 100);
+            let mut checker = QuorumChecker::default();
+            let (_, call) = until_called(&mut checker, voters, 7, 100);
             for other in [QuorumCheck { sent: Timestamp(99), ..call }, QuorumCheck { term: Term(2), ..call }]
             {
-                assert!((2..=voters).all(|id| present(&mut rolls, id, other).is_empty()));
+                assert!((2..=voters).all(|id| present(&mut checker, id, other).is_empty()));
             }
-            assert_eq!(present(&mut rolls, 9, call), [], "it has no vote");
-            assert_eq!(rolls.on(QuorumCheckEvent::Present(RaftId(2), name(3), call), Timestamp(0)), []);
+            assert_eq!(present(&mut checker, 9, call), [], "it has no vote");
+            assert_eq!(checker.on(QuorumCheckEvent::Present(RaftId(2), name(3), call), Timestamp(0)), []);
             for (count, id) in (1..).zip(2..=voters) {
-                let done = present(&mut rolls, id, call);
+                let done = present(&mut checker, id, call);
                 assert_eq!(done.contains(&Quorum(call)), count == needed, "{count} of {voters}");
                 assert_eq!(done.contains(&Complete), id == voters);
-                assert_eq!(present(&mut rolls, id, call), [], "once is enough");
+                assert_eq!(present(&mut checker, id, call), [], "once is enough");
             }
         }
     }
 
     #[test]
     fn news_go_by_raft_and_so_does_a_round_now_and_then() {
-        let mut rolls = QuorumChecker::default();
+        let mut checker = QuorumChecker::default();
         let mut answered = |log| {
-            let (rounds, call) = until_called(&mut rolls, 3, log, 0);
-            (2..=3).for_each(|id| drop(present(&mut rolls, id, call)));
+            let (rounds, call) = until_called(&mut checker, 3, log, 0);
+            (2..=3).for_each(|id| drop(present(&mut checker, id, call)));
             rounds
         };
-        assert_eq!(answered(7), AFTER_NEWS);
+        assert_eq!(answered(7), RAFT_ROUNDS_AFTER_CHANGE);
         assert!((1..IN_A_ROW).all(|_| answered(7) == 0));
-        assert_eq!((answered(7), answered(7), answered(8)), (1, 0, AFTER_NEWS));
-        assert_eq!(rolls.on(QuorumCheckEvent::DueForRaft, Timestamp(0)), [Raft]);
-        assert!((0..50).all(|_| due(&mut rolls, 3, 8, 0) == Raft), "none of them is answered");
+        assert_eq!((answered(7), answered(7), answered(8)), (1, 0, RAFT_ROUNDS_AFTER_CHANGE));
+        assert_eq!(checker.on(QuorumCheckEvent::DueForRaft, Timestamp(0)), [Raft]);
+        assert!((0..50).all(|_| due(&mut checker, 3, 8, 0) == Raft), "none of them is answered");
     }
 
     #[test]
     fn missing_voters_are_asked_again_and_without_a_quorum_raft_asks_at_once() {
-        let mut rolls = QuorumChecker::default();
-        let (_, call) = until_called(&mut rolls, 3, 7, 0);
+        let mut checker = QuorumChecker::default();
+        let (_, call) = until_called(&mut checker, 3, 7, 0);
         assert_eq!(
-            rolls.on(QuorumCheckEvent::Late, Timestamp(1)),
+            checker.on(QuorumCheckEvent::Late, Timestamp(1)),
             [Again(call, vec![name(2), name(3)]), Raft]
         );
-        assert_eq!(present(&mut rolls, 3, call), [Quorum(call)], "late, it counts from its sending");
+        assert_eq!(present(&mut checker, 3, call), [Quorum(call)], "late, it counts from its sending");
 
-        let (rounds, call) = until_called(&mut rolls, 3, 7, 2);
-        assert_eq!(rounds, AFTER_NEWS);
-        present(&mut rolls, 2, call);
-        assert_eq!(rolls.on(QuorumCheckEvent::Late, Timestamp(3)), [Again(call, vec![name(3)])]);
+        let (rounds, call) = until_called(&mut checker, 3, 7, 2);
+        assert_eq!(rounds, RAFT_ROUNDS_AFTER_CHANGE);
+        present(&mut checker, 2, call);
+        assert_eq!(checker.on(QuorumCheckEvent::Late, Timestamp(3)), [Again(call, vec![name(3)])]);
     }
 }

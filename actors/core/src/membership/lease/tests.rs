@@ -72,10 +72,14 @@ fn holder() -> Holder {
     holder
 }
 
-const PATIENCE: Duration = Duration::from_millis(150);
+const RPC_FALLBACK_AFTER: Duration = Duration::from_millis(150);
 
 fn beat(holder: &mut Holder, at: u64) -> Option<Request> {
-    match holder.on(HolderEvent::Beat { healthy: true, patience: PATIENCE }, ms(at)).into_iter().next() {
+    match holder
+        .on(HolderEvent::Beat { healthy: true, patience: RPC_FALLBACK_AFTER }, ms(at))
+        .into_iter()
+        .next()
+    {
         Some(HolderAction::Ask(request)) => Some(request),
         _ => None,
     }
@@ -83,7 +87,7 @@ fn beat(holder: &mut Holder, at: u64) -> Option<Request> {
 
 /// Whether it also asks by RPC.
 fn calls(holder: &mut Holder, at: u64) -> bool {
-    let actions = holder.on(HolderEvent::Beat { healthy: true, patience: PATIENCE }, ms(at));
+    let actions = holder.on(HolderEvent::Beat { healthy: true, patience: RPC_FALLBACK_AFTER }, ms(at));
     matches!(actions[..], [HolderAction::Ask(_), HolderAction::Call(_)])
 }
 
@@ -144,8 +148,8 @@ fn r1_the_holder_counts_from_its_own_sending() {
 fn r2_a_new_leader_takes_every_server_to_hold_a_full_lease() {
     let mut grantor = leading(1000);
     assert_eq!(grantor.on(GrantorEvent::Tick, ms(1000 + 800 + 264 - 1)), []);
-    let judged = grantor.on(GrantorEvent::Tick, ms(1000 + 800 + 264));
-    assert!(matches!(judged[..], [GrantorAction::Judge { .. }]));
+    let actions = grantor.on(GrantorEvent::Tick, ms(1000 + 800 + 264));
+    assert!(matches!(actions[..], [GrantorAction::Judge { .. }]));
 }
 
 #[test]
@@ -340,9 +344,9 @@ fn r21_the_word_of_a_new_life_ends_the_wait_for_the_old_one() {
     let stopped = |before| GrantorEvent::Stopped { server: KIKI.into(), before: Incarnation(before) };
     // The report covers neither the reporting incarnation nor a later one.
     assert_eq!(grantor.on(stopped(1), ms(2)), []);
-    let judged = grantor.on(stopped(2), ms(3));
-    let [GrantorAction::Judge { incarnation: Incarnation(1), .. }] = &judged[..] else {
-        panic!("{judged:?}")
+    let actions = grantor.on(stopped(2), ms(3));
+    let [GrantorAction::Judge { incarnation: Incarnation(1), .. }] = &actions[..] else {
+        panic!("{actions:?}")
     };
     // R4: the old incarnation gets no more grants, and is declared dead once.
     assert!(ask(&mut grantor, request(1, 2), 4).is_none());
@@ -409,12 +413,12 @@ fn r8_a_server_that_is_a_lease_behind_or_unhealthy_is_not_renewed() {
 #[test]
 fn a_server_is_fit_only_while_it_is_being_renewed() {
     let mut grantor = leading(0);
-    let patience = Duration::from_millis(150);
-    assert!(grantor.fit(ms(1), patience).is_empty(), "not before it was granted a lease");
+    let timeout = Duration::from_millis(150);
+    assert!(grantor.fit(ms(1), timeout).is_empty(), "not before it was granted a lease");
     confirm(&mut grantor, 1, 2);
     ask(&mut grantor, request(1, 1), 10).unwrap();
-    assert_eq!(grantor.fit(ms(160), patience).len(), 1);
-    assert!(grantor.fit(ms(161), patience).is_empty());
+    assert_eq!(grantor.fit(ms(160), timeout).len(), 1);
+    assert!(grantor.fit(ms(161), timeout).is_empty());
 }
 
 /// Random delay and loss between one holder and a leader that may be partitioned and replaced. The holder's
@@ -468,8 +472,8 @@ fn takeover_never_overlaps(seed: u64) {
             *at > now
         });
         // Only the leader that has a quorum can commit the declaration.
-        let judged = leaders[usize::from(now >= cut_at)].on(GrantorEvent::Tick, ms(now));
-        if !judged.is_empty() {
+        let actions = leaders[usize::from(now >= cut_at)].on(GrantorEvent::Tick, ms(now));
+        if !actions.is_empty() {
             // The guard needs its budget after the lease's end.
             let stopped = own(now).0.saturating_sub(100 * 1_000_000);
             assert!(!holder.holds(Timestamp(stopped)), "seed {seed}: judged at {now} ms while it ran");
@@ -481,18 +485,18 @@ fn takeover_never_overlaps(seed: u64) {
 #[test]
 fn r2a_a_new_leader_waits_no_longer_than_its_voters_report() {
     let wait = timing().takeover_wait();
-    let judged = |grantor: &mut Grantor, at: Timestamp| !grantor.on(GrantorEvent::Tick, at).is_empty();
+    let declares_dead = |grantor: &mut Grantor, at: Timestamp| !grantor.on(GrantorEvent::Tick, at).is_empty();
     let mut grantor = leading(1000);
     grantor.on(GrantorEvent::Youngest(ms(800)), ms(1010));
-    assert!(!judged(&mut grantor, (ms(800) + wait).before(Duration::from_millis(1))));
-    assert!(judged(&mut grantor, ms(800) + wait));
+    assert!(!declares_dead(&mut grantor, (ms(800) + wait).before(Duration::from_millis(1))));
+    assert!(declares_dead(&mut grantor, ms(800) + wait));
 
     let mut grantor = leading(1000);
     confirm(&mut grantor, 1001, 1002);
     assert!(ask(&mut grantor, request(1, 1), 1005).is_some());
     grantor.on(GrantorEvent::Youngest(ms(800)), ms(1010));
-    assert!(!judged(&mut grantor, ms(800) + wait), "it has a lease of this leader");
-    assert!(judged(&mut grantor, ms(1001) + wait), "which ends with the round that a quorum answered");
+    assert!(!declares_dead(&mut grantor, ms(800) + wait), "it has a lease of this leader");
+    assert!(declares_dead(&mut grantor, ms(1001) + wait), "which ends with the round that a quorum answered");
 }
 
 /// kiki, with or without fencing devices, was granted a lease at 0 ms. At 100 ms its node registers from a

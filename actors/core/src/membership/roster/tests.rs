@@ -22,7 +22,7 @@ struct Case {
     configs: Vec<BTreeSet<RaftId>>,
     number: u64,
     wanted: BTreeSet<RaftId>,
-    place: Option<&'static str>,
+    location: Option<&'static str>,
     found: RecordReading,
     note: Option<TieBreakNote>,
 }
@@ -33,7 +33,7 @@ impl Case {
             configs: vec![set(voters)],
             number,
             wanted: set(voters),
-            place: Some("witness"),
+            location: Some("witness"),
             found: RecordReading::Read(Some(record(number, mode))),
             note: Some(note(number, mode, true)),
         }
@@ -47,7 +47,7 @@ impl Case {
             number: self.number,
             committed: true,
             wanted: &self.wanted,
-            place: self.place,
+            place: self.location,
             found: &self.found,
             note: self.note.as_ref(),
         })
@@ -146,11 +146,11 @@ fn after_a_claim_the_note_follows_the_record() {
 
 #[test]
 fn a_record_at_another_place_is_outnumbered_before_one_is_made_here() {
-    let moved = Case { place: Some("files"), found: RecordReading::Read(None), ..pair() };
+    let moved = Case { location: Some("files"), found: RecordReading::Read(None), ..pair() };
     assert_eq!(moved.step(), votes(&[A, B], 4));
     let moved = Case { number: 4, ..moved };
     assert_eq!(moved.step(), Ok(Some(Step::Write { from: None, to: record(4, Mode::Pair(A, B)) })));
-    let dropped = Case { place: None, found: RecordReading::NotRead, ..pair() };
+    let dropped = Case { location: None, found: RecordReading::NotRead, ..pair() };
     assert_eq!(dropped.step(), votes(&[A, B], 4));
     let dropped = Case { number: 4, ..dropped };
     let reset = Step::Note { record: record(4, Mode::Majority), made: false };
@@ -170,7 +170,7 @@ fn nothing_without_a_reading_and_nothing_while_the_last_change_is_not_committed(
         number: 3,
         committed: false,
         wanted: &case.wanted,
-        place: case.place,
+        place: case.location,
         found: &case.found,
         note: case.note.as_ref(),
     };

@@ -8,7 +8,7 @@ use super::*;
 
 /// `A1 A2 B1 -C1 ~D1`: domain and number, `-` for down, `~` for one that may not vote; `*` for one
 /// that votes now. Raft ids are counted from 1, in order; numbers too.
-fn picture(text: &str) -> (Vec<Candidate>, BTreeSet<RaftId>) {
+fn parse_candidates(text: &str) -> (Vec<Candidate>, BTreeSet<RaftId>) {
     let mut voting = BTreeSet::new();
     let candidates = text
         .split_whitespace()
@@ -32,7 +32,7 @@ fn picture(text: &str) -> (Vec<Candidate>, BTreeSet<RaftId>) {
 }
 
 fn chosen(text: &str) -> Vec<u64> {
-    let (candidates, voting) = picture(text);
+    let (candidates, voting) = parse_candidates(text);
     choose(&candidates, &voting).into_iter().map(|id| id.0).collect()
 }
 
@@ -75,17 +75,17 @@ fn r20_a_witness_that_may_not_vote_has_no_vote() {
 
 #[test]
 fn a_server_counts_as_gone_for_long_only_without_a_break() {
-    let (one, patience) = (RaftId(1), Duration::from_secs(10));
+    let (one, threshold) = (RaftId(1), Duration::from_secs(10));
     let at = |s: u64| Timestamp(s * 1_000_000_000);
     let mut absences = Absences::default();
     absences.note(&BTreeSet::from([one]), at(1));
     absences.note(&BTreeSet::from([one]), at(5));
-    assert!(!absences.long(one, at(10), patience));
-    assert!(absences.long(one, at(11), patience));
+    assert!(!absences.long(one, at(10), threshold));
+    assert!(absences.long(one, at(11), threshold));
     absences.note(&BTreeSet::new(), at(12));
     absences.note(&BTreeSet::from([one]), at(13));
-    assert!(!absences.long(one, at(22), patience));
-    assert!(!absences.long(RaftId(2), at(99), patience));
+    assert!(!absences.long(one, at(22), threshold));
+    assert!(!absences.long(RaftId(2), at(99), threshold));
 }
 
 /// Up to eight candidates of up to four domains.
@@ -114,12 +114,12 @@ fn badness(set: &BTreeSet<RaftId>, all: &[Candidate], voting: &BTreeSet<RaftId>)
     let members: Vec<&Candidate> = all.iter().filter(|one| set.contains(&one.raft_id)).collect();
     let live: Vec<&&Candidate> = members.iter().filter(|one| one.up).collect();
     let quorum = set.len() / 2 + 1;
-    let lacks = live.iter().map(|lost| {
+    let shortfalls = live.iter().map(|lost| {
         let left = live.iter().filter(|one| domain(one) != domain(lost)).count();
         quorum.saturating_sub(left)
     });
     let moves = set.difference(voting).count();
-    [members.len() - live.len(), lacks.max().unwrap_or(0), moves]
+    [members.len() - live.len(), shortfalls.max().unwrap_or(0), moves]
 }
 
 /// Every possible set of voters of one size.

@@ -28,7 +28,7 @@ impl Mirror {
         }
     }
 
-    pub(super) fn detached(&mut self) {
+    pub(super) fn on_detached(&mut self) {
         if let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.device == Device::Leaving) {
             tenure.device = Device::None;
         }
@@ -49,14 +49,14 @@ impl Mirror {
         }
         if !ends.closing && !ends.closed {
             // Wait for an earlier proposal, unless it was refused or its outcome is unknown.
-            if self.asked.as_ref().is_some_and(|asked: &PendingProposal| asked.answer == Answer::None) {
+            if self.pending.as_ref().is_some_and(|asked: &PendingProposal| asked.answer == Answer::None) {
                 return;
             }
-            self.asked = None;
+            self.pending = None;
             ends.closing = true;
             todo.extend(self.peers.keys().map(|peer| Action::Disconnect { peer: peer.clone() }));
             let (open, failing) = (tenure.epoch, tenure.failing);
-            match (open, &self.facts) {
+            match (open, &self.volume) {
                 (Some(epoch), Some(_)) if !failing => {
                     let server = self.rules.me.clone();
                     self.propose(VolumeCommand::Close { server, epoch }, todo);
@@ -65,13 +65,13 @@ impl Mirror {
                 _ => ends.closed = true,
             }
         }
-        self.closed(todo);
+        self.finish_close(todo);
     }
 
-    fn closed(&mut self, todo: &mut Vec<Action>) {
+    fn finish_close(&mut self, todo: &mut Vec<Action>) {
         let Some(tenure) = &self.tenure else { return };
         let Some(ends) = &tenure.ends else { return };
-        if !ends.closed && self.asked.is_some() {
+        if !ends.closed && self.pending.is_some() {
             return;
         }
         if !tenure.promoted {
@@ -81,7 +81,7 @@ impl Mirror {
             todo.push(Action::Demoted);
         }
         self.tenure = None;
-        self.asked = None;
+        self.pending = None;
         self.storing = None;
         self.claimed.clear();
         self.peers.clear();

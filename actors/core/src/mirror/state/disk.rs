@@ -27,7 +27,7 @@ impl OwnDisk {
 }
 
 impl Mirror {
-    pub(super) fn disk_failed(&mut self, why: String, todo: &mut Vec<Action>) {
+    pub(super) fn on_disk_failed(&mut self, why: String, todo: &mut Vec<Action>) {
         if self.disk.is_failed() {
             return;
         }
@@ -41,11 +41,11 @@ impl Mirror {
             tenure.end(PromoteError::NoDisk(volume, why));
         }
         // A generation that was being stored is now kept in memory only.
-        self.copy_stored();
+        self.on_copy_stored();
     }
 
     /// A peer that can serve I/O in place of the local disk: good, in sync and required.
-    pub(super) fn stand_in(&self) -> Option<ServerName> {
+    pub(super) fn diskless_peer(&self) -> Option<ServerName> {
         let fits = |name: &&ServerName| {
             let peer = self.peers.get(*name);
             self.is_good(name)
@@ -55,30 +55,30 @@ impl Mirror {
     }
 
     /// Once the loss of the local disk is committed, continues diskless through a peer, or fails I/O.
-    pub(super) fn mind_disk(&mut self, todo: &mut Vec<Action>) {
-        if !self.disk.is_failed() || self.asked.is_some() || !self.is_stepped() {
+    pub(super) fn handle_failed_disk(&mut self, todo: &mut Vec<Action>) {
+        if !self.disk.is_failed() || self.pending.is_some() || !self.has_latest_generation() {
             return;
         }
         let others = self
-            .facts
+            .volume
             .as_ref()
             .is_some_and(|(facts, _)| facts.good.iter().any(|server| *server != self.rules.me));
-        if self.is_good(&self.rules.me) && others && !mutant::is(MirrorMutant::OwnDiskKeptGood) {
+        if self.is_good(&self.rules.me) && others && !mutant::is_active(MirrorMutant::OwnDiskKeptGood) {
             return; // first commit it as outdated
         }
-        let goes_on = |peer: &ServerName| self.peers.get(peer).is_some_and(|peer| !peer.is_lost());
+        let is_connected = |peer: &ServerName| self.peers.get(peer).is_some_and(|peer| !peer.is_lost());
         if let OwnDisk::Through(peer) = &self.disk
             && self.is_good(peer)
-            && goes_on(peer)
+            && is_connected(peer)
         {
             return;
         }
-        let told =
+        let has_generation =
             |peer: &ServerName| self.peers.get(peer).is_some_and(|peer| peer.generation >= self.generation());
         let ends = self.tenure.as_ref().is_none_or(|tenure| !tenure.promoted);
-        match self.stand_in() {
+        match self.diskless_peer() {
             Some(peer) if self.rules.diskless && !ends => {
-                if told(&peer) {
+                if has_generation(&peer) {
                     todo.push(Action::GoDiskless { through: peer.clone() });
                     self.disk = OwnDisk::Through(peer);
                 }

@@ -102,7 +102,7 @@ impl Mirror {
             None => !tenure.owned,
         };
         let is_mine = |facts: &Volume| Some(facts.epoch) == tenure.epoch && facts.owner.as_ref() == Some(me);
-        let open = tenure.epoch.is_none() || self.facts.as_ref().is_some_and(|(facts, _)| is_mine(facts));
+        let open = tenure.epoch.is_none() || self.volume.as_ref().is_some_and(|(facts, _)| is_mine(facts));
         let closing = tenure.ends.as_ref().is_some_and(|ends| ends.closing);
         if tenure.failing || closing || owned && open {
             return;
@@ -120,7 +120,7 @@ impl Mirror {
     pub(super) fn open(&mut self, todo: &mut Vec<Action>) {
         let Some(tenure) = &mut self.tenure else { return };
         if tenure.epoch.is_none()
-            && let Some((facts, _)) = &self.facts
+            && let Some((facts, _)) = &self.volume
             && Some(facts.epoch) == tenure.wants
             && facts.owner.as_ref() == Some(&self.rules.me)
         {
@@ -136,11 +136,11 @@ impl Mirror {
             }
             return;
         }
-        if !tenure.owned || self.asked.is_some() || self.storing.is_some() {
+        if !tenure.owned || self.pending.is_some() || self.storing.is_some() {
             return;
         }
-        match self.first_step() {
-            Ok(None) => self.keep_step(todo),
+        match self.next_open_command() {
+            Ok(None) => self.store_generation(todo),
             Ok(Some(command)) => {
                 if let (VolumeCommand::Open { epoch, .. }, Some(tenure)) = (&command, &mut self.tenure) {
                     tenure.wants = Some(*epoch);
@@ -156,7 +156,7 @@ impl Mirror {
     }
 
     /// The next command towards a new epoch; `None` if the local replica must first store its generation.
-    fn first_step(&self) -> Result<Option<VolumeCommand>, PromoteError> {
+    fn next_open_command(&self) -> Result<Option<VolumeCommand>, PromoteError> {
         let name = || self.rules.volume.clone();
         let me = &self.rules.me;
         let Some(own) = &self.own else {
@@ -169,7 +169,7 @@ impl Mirror {
             return Err(PromoteError::NoDisk(name(), own.disk.to_string()));
         }
         let group_epoch = self.tenure.as_ref().map(|tenure| tenure.group_epoch).unwrap_or_default();
-        let Some((facts, _)) = &self.facts else {
+        let Some((facts, _)) = &self.volume else {
             let mut good = BTreeSet::from([me.clone()]);
             if self.rules.known_equal {
                 good.extend(self.rules.peers.iter().cloned());
@@ -184,7 +184,7 @@ impl Mirror {
             }));
         };
         self.may_open(facts)?;
-        if !self.is_stepped() {
+        if !self.has_latest_generation() {
             return Ok(None);
         }
         let without = self.away.intersection(&facts.good).filter(|peer| *peer != me).cloned().collect();
@@ -195,7 +195,7 @@ impl Mirror {
     fn may_open(&self, facts: &Volume) -> Result<(), PromoteError> {
         let name = || self.rules.volume.clone();
         let (Some(own), me) = (&self.own, &self.rules.me) else { return Ok(()) };
-        if !facts.good.contains(me) && !mutant::is(MirrorMutant::AnyCopy) {
+        if !facts.good.contains(me) && !mutant::is_active(MirrorMutant::AnyCopy) {
             return Err(PromoteError::NotGood { volume: name(), good: facts.good.clone() });
         }
         if own.geometry.size < facts.size {
@@ -209,19 +209,19 @@ impl Mirror {
         if forced.is_some_and(|forced| forced.server == *me && forced.generation == facts.generation) {
             return Ok(()); // forced by an operator
         }
-        if own.disk == DiskState::Inconsistent && !mutant::is(MirrorMutant::AnyCopy) {
+        if own.disk == DiskState::Inconsistent && !mutant::is_active(MirrorMutant::AnyCopy) {
             return Err(PromoteError::Inconsistent(name()));
         }
         // A good replica stores each generation before the next begins.
         let own = own.history.generation();
-        if own.next() < facts.generation && !mutant::is(MirrorMutant::AnyCopy) {
+        if own.next() < facts.generation && !mutant::is_active(MirrorMutant::AnyCopy) {
             return Err(PromoteError::Older { volume: name(), own, known: facts.generation });
         }
         Ok(())
     }
 
     /// The epoch is durable, so older ones are refused here (R31). Connects to the peers.
-    pub(super) fn epoch_stored(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn on_epoch_stored(&mut self, todo: &mut Vec<Action>) {
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.stored == EpochStorage::Asked) else {
             return;
         };
@@ -234,25 +234,26 @@ impl Mirror {
         if tenure.ends.is_some() {
             return;
         }
-        self.follow_rules(todo);
+        self.sync_peers_with_config(todo);
         todo.push(Action::Wake(Wake::Meet));
     }
 
     /// Whether the epoch is stored, and the device is up or may come up.
     pub(super) fn is_serving(&self) -> bool {
         self.tenure.as_ref().is_some_and(|tenure| {
-            let goes_on = tenure.ends.is_none() || tenure.device != Device::None;
-            tenure.stored == EpochStorage::Yes && !tenure.failing && goes_on
+            let still_open = tenure.ends.is_none() || tenure.device != Device::None;
+            tenure.stored == EpochStorage::Yes && !tenure.failing && still_open
         })
     }
 
     /// Brings the device up once every replica that may be good is in sync, or is committed as outdated
     /// (R28).
     pub(super) fn attach(&mut self, todo: &mut Vec<Action>) {
-        let ready = self.asked.is_none() && self.is_stepped() && self.disk == OwnDisk::Works;
+        let ready = self.pending.is_none() && self.has_latest_generation() && self.disk == OwnDisk::Works;
         let known: BTreeSet<&ServerName> = self.peers.keys().collect();
-        let Some((facts, _)) = self.facts.as_ref().filter(|_| ready) else { return };
-        let strangers = facts.good.iter().any(|server| *server != self.rules.me && !known.contains(server));
+        let Some((facts, _)) = self.volume.as_ref().filter(|_| ready) else { return };
+        let has_unknown_replicas =
+            facts.good.iter().any(|server| *server != self.rules.me && !known.contains(server));
         let settled = |(name, peer): (&ServerName, &Peer)| {
             if self.may_be_good(name) && !self.is_left_good(name, peer) {
                 peer.is_in_step() && peer.is_set(PeerMode::Required) && peer.generation >= self.generation()
@@ -260,7 +261,7 @@ impl Mirror {
                 peer.setting.is_none() && peer.mode.is_some_and(|mode| mode != PeerMode::Required)
             }
         };
-        if strangers || !self.peers.iter().all(settled) {
+        if has_unknown_replicas || !self.peers.iter().all(settled) {
             return;
         }
         let Some(tenure) = &mut self.tenure else { return };
@@ -270,7 +271,7 @@ impl Mirror {
         }
     }
 
-    pub(super) fn attached(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn on_attached(&mut self, todo: &mut Vec<Action>) {
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.device == Device::Asked) else {
             return;
         };
@@ -281,7 +282,7 @@ impl Mirror {
         }
     }
 
-    pub(super) fn attach_failed(&mut self, why: String) {
+    pub(super) fn on_attach_failed(&mut self, why: String) {
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.device == Device::Asked) else {
             return;
         };

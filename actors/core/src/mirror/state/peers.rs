@@ -17,7 +17,7 @@ pub(super) struct Peer {
     /// The mode requested and not yet confirmed.
     pub setting: Option<PeerMode>,
     /// `SetPeer` has taken effect since the handshake.
-    carries: bool,
+    mode_applied: bool,
     /// The latest generation that it has stored.
     pub generation: Generation,
     resync: Resync,
@@ -26,7 +26,7 @@ pub(super) struct Peer {
     /// An operator cancelled its resync, and only an operator restarts it.
     cancelled: bool,
     /// Its last refusal.
-    refused: Option<HandshakeRefusal>,
+    last_refusal: Option<HandshakeRefusal>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +65,7 @@ enum Resync {
 impl Peer {
     /// Whether `mode` is in effect on the current stream.
     pub fn is_set(&self, mode: PeerMode) -> bool {
-        self.setting.is_none() && self.mode == Some(mode) && self.carries
+        self.setting.is_none() && self.mode == Some(mode) && self.mode_applied
     }
 
     pub fn is_in_step(&self) -> bool {
@@ -84,7 +84,7 @@ impl Peer {
     /// Whether its resync has finished and every write waits for it.
     pub fn is_back(&self) -> bool {
         let done = matches!(self.stream, Stream::Behind { .. }) && self.resync == Resync::Done;
-        done && (self.is_set(PeerMode::Required) || mutant::is(MirrorMutant::NotYetRequired))
+        done && (self.is_set(PeerMode::Required) || mutant::is_active(MirrorMutant::NotYetRequired))
     }
 
     /// The state's name in the generated table of transitions.
@@ -103,7 +103,7 @@ impl Peer {
         stream.to_owned()
     }
 
-    fn set(&mut self, name: &ServerName, mode: PeerMode, own: Generation, todo: &mut Vec<Action>) {
+    fn request_mode(&mut self, name: &ServerName, mode: PeerMode, own: Generation, todo: &mut Vec<Action>) {
         self.setting = Some(mode);
         if mode == PeerMode::Required {
             self.generation = own; // it counts once the setting is confirmed
@@ -112,8 +112,8 @@ impl Peer {
     }
 
     /// Resets the state of a lost stream.
-    fn lose(&mut self) {
-        (self.carries, self.resync) = (false, Resync::No);
+    fn reset_stream(&mut self) {
+        (self.mode_applied, self.resync) = (false, Resync::No);
         if self.setting.take().is_some() {
             self.mode = None;
         }
@@ -121,48 +121,53 @@ impl Peer {
 }
 
 impl Mirror {
-    pub(super) fn met(&mut self, welcome: Welcome, differing: u64) {
+    pub(super) fn on_peer_connected(&mut self, welcome: Welcome, differing: u64) {
         if let Some(peer) = self.peers.get_mut(&welcome.server)
             && !matches!(peer.stream, Stream::Resting | Stream::Apart)
         {
-            peer.lose();
-            peer.refused = None;
+            peer.reset_stream();
+            peer.last_refusal = None;
             peer.generation = welcome.copy.history.generation();
             peer.stream = Stream::Met(Box::new(welcome), differing);
         }
     }
 
-    pub(super) fn refused(&mut self, name: &ServerName, why: HandshakeRefusal, todo: &mut Vec<Action>) {
+    pub(super) fn on_peer_refused(
+        &mut self,
+        name: &ServerName,
+        why: HandshakeRefusal,
+        todo: &mut Vec<Action>,
+    ) {
         let Some(peer) = self.peers.get_mut(name) else { return };
-        if peer.refused.as_ref() != Some(&why) {
-            peer.refused = Some(why.clone());
+        if peer.last_refusal.as_ref() != Some(&why) {
+            peer.last_refusal = Some(why.clone());
             todo.push(Action::Tell(Note::Refused(name.clone(), why)));
         }
     }
 
-    pub(super) fn lost(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
+    pub(super) fn on_peer_lost(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
         let let_go = |tenure: &Tenure| tenure.ends.as_ref().is_some_and(|ends| ends.closing);
         let promoted = self.tenure.as_ref().is_some_and(|tenure| tenure.promoted && !let_go(tenure));
         let Some(peer) = self.peers.get_mut(name).filter(|peer| !peer.is_lost()) else { return };
         let held = peer.mode == Some(PeerMode::Required) || peer.setting == Some(PeerMode::Required);
-        peer.lose();
+        peer.reset_stream();
         peer.stream = Stream::Calling;
         if held && promoted {
             todo.push(Action::Tell(Note::Frozen(name.clone())));
         }
     }
 
-    pub(super) fn peer_set(&mut self, name: &ServerName, mode: PeerMode) {
+    pub(super) fn on_peer_mode_set(&mut self, name: &ServerName, mode: PeerMode) {
         if let Some(peer) = self.peers.get_mut(name)
             && peer.setting == Some(mode)
         {
             peer.setting = None;
             peer.mode = Some(mode);
-            peer.carries = !peer.is_lost();
+            peer.mode_applied = !peer.is_lost();
         }
     }
 
-    pub(super) fn synced(&mut self, name: &ServerName) {
+    pub(super) fn on_peer_synced(&mut self, name: &ServerName) {
         if let Some(peer) = self.peers.get_mut(name)
             && peer.resync == Resync::Running
         {
@@ -171,8 +176,8 @@ impl Mirror {
     }
 
     /// Disconnects a peer that has exceeded `peer_timeout`, and reconnects later.
-    pub(super) fn slow(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
-        self.lost(name, todo);
+    pub(super) fn on_peer_slow(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
+        self.on_peer_lost(name, todo);
         let Some(peer) = self.peers.get_mut(name).filter(|peer| matches!(peer.stream, Stream::Calling))
         else {
             return;
@@ -183,7 +188,7 @@ impl Mirror {
         todo.push(Action::Wake(Wake::Patience));
     }
 
-    pub(super) fn call_again(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn reconnect_slow_peers(&mut self, todo: &mut Vec<Action>) {
         let Some(epoch) = self.epoch().filter(|_| self.is_serving()) else { return };
         for (name, peer) in &mut self.peers {
             if matches!(peer.stream, Stream::Resting) {
@@ -194,7 +199,7 @@ impl Mirror {
     }
 
     /// Adds and removes peers to match the configuration.
-    pub(super) fn follow_rules(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn sync_peers_with_config(&mut self, todo: &mut Vec<Action>) {
         let Some(epoch) = self.epoch() else { return };
         let rules = &self.rules;
         self.peers.retain(|name, _| {
@@ -217,15 +222,18 @@ impl Mirror {
     pub(super) fn is_left_good(&self, name: &ServerName, peer: &Peer) -> bool {
         let waited = self.tenure.as_ref().is_some_and(|tenure| tenure.waited);
         let never_met = peer.is_lost() && peer.generation == Generation(0);
-        mutant::is(MirrorMutant::PeerStaysGood) && waited && never_met && !self.claimed.contains_key(name)
+        mutant::is_active(MirrorMutant::PeerStaysGood)
+            && waited
+            && never_met
+            && !self.claimed.contains_key(name)
     }
 
     /// Takes the next step with one peer.
-    pub(super) fn attend(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
+    pub(super) fn reconcile_peer(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
         let Some(mut peer) = self.peers.remove(name) else { return };
         self.evaluate_handshake(name, &mut peer, todo);
         if peer.setting.is_none() {
-            self.step_with(name, &mut peer, todo);
+            self.advance_peer(name, &mut peer, todo);
         }
         self.peers.insert(name.clone(), peer);
     }
@@ -234,13 +242,14 @@ impl Mirror {
     /// generation, because both can change the result.
     fn evaluate_handshake(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
         let Stream::Met(welcome, differing) = &peer.stream else { return };
-        let ready = self.asked.is_none() && self.is_stepped() && !self.claimed.contains_key(name);
-        let (Some(own), Some((facts, _))) = (&self.own, &self.facts) else { return };
+        let ready =
+            self.pending.is_none() && self.has_latest_generation() && !self.claimed.contains_key(name);
+        let (Some(own), Some((facts, _))) = (&self.own, &self.volume) else { return };
         if !ready {
             return;
         }
         let good = facts.good.contains(name);
-        let compare = facts.compare.contains(name) && !mutant::is(MirrorMutant::NotCompared);
+        let compare = facts.compare.contains(name) && !mutant::is_active(MirrorMutant::NotCompared);
         let course = course(&CompletedHandshake { own, differing: *differing, good, compare, welcome });
         let discard = peer.rebuild.is_some_and(|rebuild| rebuild.discard);
         let all = peer.rebuild.is_some_and(|rebuild| rebuild.full);
@@ -257,22 +266,22 @@ impl Mirror {
                     let (volume, peer) = (self.rules.volume.clone(), name.clone());
                     tenure.end(super::PromoteError::PeerIsNewer { volume, peer });
                 }
-                peer.lose();
+                peer.reset_stream();
                 Stream::Apart
             }
         };
     }
 
-    fn step_with(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
-        let (own, stepped) = (self.generation(), self.is_stepped());
+    fn advance_peer(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
+        let (own, stepped) = (self.generation(), self.has_latest_generation());
         let left = self.is_left_good(name, peer);
         let out = !self.may_be_good(name) || left;
         match peer.stream {
             Stream::Met(..) => {}
             Stream::InStep if !out => {
-                let told = peer.generation >= own;
-                if stepped && !(peer.is_set(PeerMode::Required) && told) {
-                    peer.set(name, PeerMode::Required, own, todo);
+                let has_generation = peer.generation >= own;
+                if stepped && !(peer.is_set(PeerMode::Required) && has_generation) {
+                    peer.request_mode(name, PeerMode::Required, own, todo);
                 }
             }
             // A late commit has marked it outdated.
@@ -283,17 +292,17 @@ impl Mirror {
                 todo.push(Action::Tell(Note::InStep(name.clone())));
             }
             Stream::Behind { full, save } => {
-                let out = out || mutant::is(MirrorMutant::TargetStaysGood);
+                let out = out || mutant::is_active(MirrorMutant::TargetStaysGood);
                 if out && self.generation_is_stored(name) {
-                    self.copy_to(name, peer, full, save, todo);
+                    self.advance_resync(name, peer, full, save, todo);
                 }
             }
             Stream::Calling | Stream::Resting | Stream::Apart => {
-                let out = out || mutant::is(MirrorMutant::AloneAtOnce);
+                let out = out || mutant::is_active(MirrorMutant::AloneAtOnce);
                 if out && self.generation_is_stored(name) && peer.mode != Some(PeerMode::Absent) {
                     let was = peer.mode.replace(PeerMode::Absent);
                     let promoted = self.tenure.as_ref().is_some_and(|tenure| tenure.promoted);
-                    peer.set(name, PeerMode::Absent, own, todo);
+                    peer.request_mode(name, PeerMode::Absent, own, todo);
                     if promoted && was != Some(PeerMode::Syncing) {
                         todo.push(Action::Tell(Note::Alone(name.clone())));
                     }
@@ -305,15 +314,15 @@ impl Mirror {
     /// Whether the local replica and all other in-sync ones have stored the latest generation, so that writes
     /// may complete without `except`.
     fn generation_is_stored(&self, except: &ServerName) -> bool {
-        let told = |(name, peer): (&ServerName, &Peer)| {
+        let has_generation = |(name, peer): (&ServerName, &Peer)| {
             name == except
                 || !peer.is_in_step()
                 || peer.setting.is_none() && peer.generation >= self.generation()
         };
-        self.is_stepped() && self.peers.iter().all(told)
+        self.has_latest_generation() && self.peers.iter().all(has_generation)
     }
 
-    fn copy_to(
+    fn advance_resync(
         &mut self,
         name: &ServerName,
         peer: &mut Peer,
@@ -330,7 +339,7 @@ impl Mirror {
             }
             peer.resync = Resync::No;
             if peer.mode != Some(PeerMode::Absent) {
-                peer.set(name, PeerMode::Absent, own, todo);
+                peer.request_mode(name, PeerMode::Absent, own, todo);
             }
             return;
         }
@@ -339,27 +348,27 @@ impl Mirror {
                 peer.resync = Resync::Running;
                 todo.push(Action::Tell(Note::Resync { peer: name.clone(), full }));
                 todo.push(Action::StartResync { peer: name.clone(), full, save });
-                if self.resting {
+                if self.resync_paused {
                     todo.push(Action::PauseResync { peer: name.clone(), rest: true });
                 }
             }
-            Resync::No => peer.set(name, PeerMode::Syncing, own, todo),
+            Resync::No => peer.request_mode(name, PeerMode::Syncing, own, todo),
             Resync::Running => {}
             Resync::Done => {
-                if !peer.is_set(PeerMode::Required) && !mutant::is(MirrorMutant::NotYetRequired) {
-                    peer.set(name, PeerMode::Required, own, todo);
+                if !peer.is_set(PeerMode::Required) && !mutant::is_active(MirrorMutant::NotYetRequired) {
+                    peer.request_mode(name, PeerMode::Required, own, todo);
                 }
             }
         }
     }
 
-    pub(super) fn on_operator_request(&mut self, wish: ResyncRequest, todo: &mut Vec<Action>) {
-        match wish {
+    pub(super) fn on_operator_request(&mut self, request: ResyncRequest, todo: &mut Vec<Action>) {
+        match request {
             ResyncRequest::Rebuild { peer, full, discard } => self.rebuild(&peer, full, discard, todo),
             ResyncRequest::Pause | ResyncRequest::Resume => {
-                self.resting = wish == ResyncRequest::Pause;
+                self.resync_paused = request == ResyncRequest::Pause;
                 for (name, _) in self.peers.iter().filter(|(_, peer)| peer.resync == Resync::Running) {
-                    todo.push(Action::PauseResync { peer: name.clone(), rest: self.resting });
+                    todo.push(Action::PauseResync { peer: name.clone(), rest: self.resync_paused });
                 }
             }
             ResyncRequest::Cancel => {

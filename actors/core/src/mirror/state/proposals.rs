@@ -14,7 +14,7 @@ use crate::{
 pub(super) struct PendingProposal {
     pub command: VolumeCommand,
     /// The volume revision that it read.
-    read: Revision,
+    read_revision: Revision,
     pub answer: Answer,
 }
 
@@ -30,20 +30,26 @@ pub(super) enum Answer {
 impl Mirror {
     pub(super) fn propose(&mut self, command: VolumeCommand, todo: &mut Vec<Action>) {
         let read = self.revision();
-        self.asked = Some(PendingProposal { command: command.clone(), read, answer: Answer::None });
-        todo.push(Action::Propose { command, read: self.facts.as_ref().map(|(_, revision)| *revision) });
+        self.pending =
+            Some(PendingProposal { command: command.clone(), read_revision: read, answer: Answer::None });
+        todo.push(Action::Propose { command, read: self.volume.as_ref().map(|(_, revision)| *revision) });
     }
 
-    pub(super) fn outcome(&mut self, command: &VolumeCommand, outcome: Outcome, todo: &mut Vec<Action>) {
-        let Some(asked) = self.asked.as_mut().filter(|asked| asked.command == *command) else { return };
+    pub(super) fn on_outcome(
+        &mut self,
+        command: &VolumeCommand,
+        on_outcome: Outcome,
+        todo: &mut Vec<Action>,
+    ) {
+        let Some(asked) = self.pending.as_mut().filter(|asked| asked.command == *command) else { return };
         if matches!(command, VolumeCommand::Close { .. })
             && let Some(ends) = self.tenure.as_mut().and_then(|tenure| tenure.ends.as_mut())
         {
             ends.closed = true; // if it was not applied, the next primary assumes a crash
-            self.asked = None;
+            self.pending = None;
             return;
         }
-        if !matches!(outcome, Outcome::Accepted(_)) {
+        if !matches!(on_outcome, Outcome::Accepted(_)) {
             asked.answer = Answer::Again;
             todo.push(Action::Wake(Wake::Again));
         }
@@ -52,37 +58,41 @@ impl Mirror {
     /// Settles proposals that read an older revision: each has been applied, or will be refused (R25).
     pub(super) fn settle(&mut self) {
         let known = self.revision();
-        let _settled = self.asked.take_if(|asked| asked.read < known);
+        let _settled = self.pending.take_if(|asked| asked.read_revision < known);
         self.claimed.retain(|_, read| *read >= known);
-        if mutant::is(MirrorMutant::NotAsIfCommitted) {
+        if mutant::is_active(MirrorMutant::NotAsIfCommitted) {
             self.claimed.clear();
         }
     }
 
     /// Commits lost, stale and failed replicas as outdated. That precedes any write completed without them,
     /// and the first block of a resync (R26, R27, R28, R30).
-    pub(super) fn put_out(&mut self, todo: &mut Vec<Action>) {
-        let ready = self.asked.is_none() && self.is_stepped();
-        let Some((facts, _)) = self.facts.as_ref().filter(|_| ready) else { return };
+    pub(super) fn propose_outdated(&mut self, todo: &mut Vec<Action>) {
+        let ready = self.pending.is_none() && self.has_latest_generation();
+        let Some((facts, _)) = self.volume.as_ref().filter(|_| ready) else { return };
         let Some(epoch) = self.epoch() else { return };
         let me = self.rules.me.clone();
         let may_be_good = facts.good.iter().chain(self.claimed.keys()).filter(|server| **server != me);
-        let mut going: BTreeSet<ServerName> = may_be_good.filter(|peer| self.goes(peer)).cloned().collect();
-        if self.disk.is_failed() && facts.good.contains(&me) && !mutant::is(MirrorMutant::OwnDiskKeptGood) {
+        let mut going: BTreeSet<ServerName> =
+            may_be_good.filter(|peer| self.must_outdate(peer)).cloned().collect();
+        if self.disk.is_failed()
+            && facts.good.contains(&me)
+            && !mutant::is_active(MirrorMutant::OwnDiskKeptGood)
+        {
             going.insert(me.clone());
         }
         let leaves = |going: &BTreeSet<ServerName>| facts.good.difference(going).next().is_some();
         if !leaves(&going) && going.contains(&me) {
             going = BTreeSet::from([me.clone()]); // the unreachable replicas have all the data
         }
-        if going.is_empty() || !leaves(&going) && !mutant::is(MirrorMutant::NoneGood) {
+        if going.is_empty() || !leaves(&going) && !mutant::is_active(MirrorMutant::NoneGood) {
             return; // `mind_disk` fails I/O if no replica is usable
         }
         self.propose(VolumeCommand::Outdate { server: me, epoch, copies: going }, todo);
     }
 
     /// Whether a peer that may be good must be committed as outdated.
-    fn goes(&self, name: &ServerName) -> bool {
+    fn must_outdate(&self, name: &ServerName) -> bool {
         let waited = self.tenure.as_ref().is_some_and(|tenure| tenure.waited || tenure.promoted);
         let Some(peer) = self.peers.get(name) else { return true }; // no longer configured
         if self.is_left_good(name, peer) {
@@ -94,14 +104,14 @@ impl Mirror {
             // It reconnected while the outcome of its "UpToDate" proposal was unknown.
             Stream::Met(..) => self.claimed.contains_key(name),
             Stream::InStep => false,
-            Stream::Behind { .. } => peer.is_behind() && !mutant::is(MirrorMutant::TargetStaysGood),
+            Stream::Behind { .. } => peer.is_behind() && !mutant::is_active(MirrorMutant::TargetStaysGood),
         }
     }
 
     /// Proposes a resynced replica as up to date. It counts as good from this point (R26).
-    pub(super) fn take_back(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn propose_up_to_date(&mut self, todo: &mut Vec<Action>) {
         let ends = self.tenure.as_ref().is_some_and(|tenure| tenure.ends.is_some());
-        if self.asked.is_some() || !self.is_stepped() || ends || self.disk.is_failed() {
+        if self.pending.is_some() || !self.has_latest_generation() || ends || self.disk.is_failed() {
             return;
         }
         let back = self.peers.iter().find(|(name, peer)| peer.is_back() && !self.is_good(name));
@@ -113,13 +123,13 @@ impl Mirror {
     }
 
     /// Commits a larger size after the volume has grown.
-    pub(super) fn grow(&mut self, todo: &mut Vec<Action>) {
+    pub(super) fn propose_resize(&mut self, todo: &mut Vec<Action>) {
         let is_there = self.tenure.as_ref().is_some_and(|tenure| tenure.device == Device::There);
-        let (Some(own), Some((facts, _)), Some(epoch)) = (&self.own, &self.facts, self.epoch()) else {
+        let (Some(own), Some((facts, _)), Some(epoch)) = (&self.own, &self.volume, self.epoch()) else {
             return;
         };
         let size = own.geometry.size;
-        if is_there && self.asked.is_none() && self.disk == OwnDisk::Works && size > facts.size {
+        if is_there && self.pending.is_none() && self.disk == OwnDisk::Works && size > facts.size {
             let server = self.rules.me.clone();
             self.propose(VolumeCommand::Resize { server, epoch, size }, todo);
         }

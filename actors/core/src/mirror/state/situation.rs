@@ -10,10 +10,10 @@ impl Mirror {
     /// The volume's state, then each peer's.
     pub fn situation(&self) -> Vec<String> {
         let peers = self.peers.values().map(Peer::situation);
-        std::iter::once(self.own_situation().to_owned()).chain(peers).collect()
+        std::iter::once(self.own_state_name().to_owned()).chain(peers).collect()
     }
 
-    fn own_situation(&self) -> &'static str {
+    fn own_state_name(&self) -> &'static str {
         let Some(tenure) = &self.tenure else { return "Closed" };
         if tenure.failing {
             return "Failing";

@@ -60,13 +60,13 @@ pub fn event(event: &Event) -> String {
         Event::AttachFailed { why } => format!("no device: {why}"),
         Event::Detached => "the device is away".to_owned(),
         Event::Resized { size } => format!("grown to {size}"),
-        Event::Wish(wish) => format!("an operator: {}", wished(wish)),
+        Event::Wish(request) => format!("an operator: {}", wished(request)),
         Event::Woken(wake) => format!("time is up: {wake:?}"),
     }
 }
 
-fn wished(wish: &ResyncRequest) -> String {
-    match wish {
+fn wished(request: &ResyncRequest) -> String {
+    match request {
         ResyncRequest::Rebuild { peer, full, discard } => {
             let all = if *full { ", all of it" } else { "" };
             let discard = if *discard { ", also over what only it has" } else { "" };
@@ -115,6 +115,6 @@ pub fn action(action: &Action) -> String {
         Action::Promoted(Err(why)) => format!("say: not open: {why}"),
         Action::Demoted => "say: closed".to_owned(),
         Action::Wake(wake) => format!("wake me: {wake:?}"),
-        Action::Tell(said) => format!("tell: {}", note(said)),
+        Action::Tell(notice) => format!("tell: {}", note(notice)),
     }
 }

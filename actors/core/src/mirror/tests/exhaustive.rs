@@ -185,10 +185,10 @@ fn without_a_rule_an_interleaving_is_found() {
         (None, Some(Gap::FlushAlone)),
     ];
     for (lapse, gap) in rules {
-        mutant::take_out(lapse);
+        mutant::inject(lapse);
         let starts = [opened(gap), answered(gap), in_resync(gap)];
         let found = starts.into_iter().try_for_each(|start| explore(start, 5).map(drop));
-        mutant::take_out(None);
+        mutant::inject(None);
         assert!(found.is_err(), "{lapse:?} {gap:?}: taken out, and no interleaving noticed");
     }
 }

@@ -35,10 +35,10 @@ impl World {
         if self.telling {
             self.say(format!("  {} takes {} of {}", name(to), frame.brief(), name(from)));
         }
-        let Some(word) = self.take(from, to, frame) else { return true };
+        let Some(reply) = self.take(from, to, frame) else { return true };
         let it = &mut self.streams[at];
         if !it.broken && it.open_from {
-            it.up.push_back(word);
+            it.up.push_back(reply);
         }
         true
     }
@@ -97,15 +97,15 @@ impl World {
         if !it.open_from || self.process(from).is_none() {
             return false;
         }
-        let Some(word) = self.streams[at].up.pop_front() else { return false };
+        let Some(reply) = self.streams[at].up.pop_front() else { return false };
         if let Some(process) = self.process(from) {
             let path = &mut process.path;
-            match word {
+            match reply {
                 Word::Written(id) | Word::Flushed(id) => {
                     if let Some(flight) = path.flights.iter_mut().find(|flight| flight.id == id) {
                         flight.legs[to] = Leg::Done;
                     }
-                    if matches!(word, Word::Flushed(_)) {
+                    if matches!(reply, Word::Flushed(_)) {
                         // Writes sent before the flush are durable on the peer.
                         path.sent[to].retain(|_, number| *number > id);
                     }
@@ -129,8 +129,8 @@ impl World {
     }
 
     pub fn start_resync(&mut self, side: Side, peer: Side, full: bool) {
-        let (stands, extents) = (self.stands(side, peer), self.settings.extents);
-        let Some(process) = self.process(side).filter(|_| stands) else { return };
+        let (connected, extents) = (self.stands(side, peer), self.settings.extents);
+        let Some(process) = self.process(side).filter(|_| connected) else { return };
         let path = &mut process.path;
         path.resync[peer] = Copying::Asked;
         path.resting[peer] = false;
@@ -193,9 +193,9 @@ impl World {
     /// Copies the next extent of a resync.
     pub fn copy(&mut self, side: Side, peer: Side) -> bool {
         let (gap, extents) = (self.settings.gap, self.settings.extents);
-        let stands = self.stands(side, peer);
+        let connected = self.stands(side, peer);
         let failed = self.servers[side].disk.failed;
-        let Some(process) = self.process(side).filter(|_| stands && !failed) else { return false };
+        let Some(process) = self.process(side).filter(|_| connected && !failed) else { return false };
         let path = &mut process.path;
         let Copying::Runs { under_way: None, copied } = &path.resync[peer] else { return false };
         if path.resting[peer] {

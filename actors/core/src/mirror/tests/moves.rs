@@ -131,7 +131,7 @@ impl World {
             Move::FailDisk(side) => self.process(side).is_some() && self.fail_disk(side),
             Move::MendDisk { side, other } => self.mend_disk(side, other),
             Move::Slow(side, peer) => self.slow(side, peer),
-            Move::Wish(side, ref wish) => self.wish(side, wish.clone()),
+            Move::Wish(side, ref request) => self.wish(side, request.clone()),
             Move::Force(side) => self.force(side),
             Move::Grow(side) => self.grow(side),
             _ => false,
@@ -140,8 +140,8 @@ impl World {
 
     /// The data path times out an unresponsive peer.
     fn slow(&mut self, side: Side, peer: Side) -> bool {
-        let stands = self.stands(side, peer);
-        let Some(process) = self.process(side).filter(|_| stands) else { return false };
+        let connected = self.stands(side, peer);
+        let Some(process) = self.process(side).filter(|_| connected) else { return false };
         let incarnation = process.incarnation;
         self.mail(side, incarnation, Event::PeerSlow { peer: name(peer) });
         true
@@ -165,7 +165,7 @@ impl World {
         }
         for (side, peer) in pairs(sides) {
             for it in [Move::Notice(side, peer), Move::Dial(side, peer)] {
-                let again = matches!(it, Move::Dial(..)) && !self.is_news(side, peer);
+                let again = matches!(it, Move::Dial(..)) && !self.handshake_would_change(side, peer);
                 if !again && !self.held.is_held(&it) && self.make(&it) {
                     return Some(it);
                 }
@@ -179,7 +179,7 @@ impl World {
     }
 
     /// Whether a handshake would get a different answer from the last one.
-    fn is_news(&mut self, side: Side, peer: Side) -> bool {
+    fn handshake_would_change(&mut self, side: Side, peer: Side) -> bool {
         match self.said_to(side, peer) {
             None => false,
             Some(Ok(_)) => true,

@@ -34,10 +34,10 @@ impl World {
     /// Performs the next action, unless it has to wait.
     pub fn obey(&mut self, side: Side) -> bool {
         let Some(process) = self.process(side) else { return false };
-        let Some(order) = process.orders.pop_front() else { return false };
+        let Some(request) = process.orders.pop_front() else { return false };
         let incarnation = process.incarnation;
         let failed = self.servers[side].disk.failed;
-        match order.clone() {
+        match request.clone() {
             Order::StoreEpoch(_) if failed => {
                 self.mail(side, incarnation, Event::DiskFailed { why: "test".into() });
             }
@@ -53,9 +53,9 @@ impl World {
                 self.mail(side, incarnation, Event::EpochStored);
             }
             Order::StoreStep(generation, by) => self.store_step(side, generation, &by),
-            _ if self.waits(side, &order) => {
+            _ if self.waits(side, &request) => {
                 if let Some(process) = self.process(side) {
-                    process.orders.push_front(order);
+                    process.orders.push_front(request);
                 }
                 return false;
             }
@@ -99,8 +99,8 @@ impl World {
     }
 
     /// Whether the action needs a reply from a frozen peer.
-    fn waits(&self, side: Side, order: &Order) -> bool {
-        let (Order::SetPeer(peer, PeerMode::Required) | Order::GoDiskless(peer)) = *order else {
+    fn waits(&self, side: Side, request: &Order) -> bool {
+        let (Order::SetPeer(peer, PeerMode::Required) | Order::GoDiskless(peer)) = *request else {
             return false;
         };
         self.servers[peer].frozen && self.stands(side, peer)
@@ -162,9 +162,9 @@ impl World {
         let gap = self.settings.gap;
         let Some(process) = self.process(side) else { return };
         process.path.through = Some(peer);
-        let lacks: Vec<u64> = process.path.lacks_locally();
+        let missing: Vec<u64> = process.path.lacks_locally();
         if gap != Some(Gap::NotRecorded) {
-            self.record(peer, side, &lacks);
+            self.record(peer, side, &missing);
         }
     }
 

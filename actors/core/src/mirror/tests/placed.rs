@@ -35,15 +35,15 @@ fn given(boots: &[usize]) -> Option<usize> {
 
 #[test]
 fn r40_a_group_stays_unassigned_until_the_good_replica_boots() {
-    mutant::take_out(None);
+    mutant::inject(None);
     assert_eq!(given(&[1]), None);
     assert_eq!(given(&[1, 0]), Some(0));
 }
 
 #[test]
 fn r40_without_it_the_first_server_to_boot_gets_the_group() {
-    mutant::take_out(Some(MirrorMutant::AnyCopy));
+    mutant::inject(Some(MirrorMutant::AnyCopy));
     let given = given(&[1]);
-    mutant::take_out(None);
+    mutant::inject(None);
     assert_eq!(given, Some(1));
 }

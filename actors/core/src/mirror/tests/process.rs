@@ -137,23 +137,23 @@ impl World {
 
     fn perform(&mut self, side: Side, action: Action) {
         let Some(process) = &mut self.servers[side].process else { return };
-        let mut order = |order| process.orders.push_back(order);
+        let mut enqueue = |enqueue| process.orders.push_back(enqueue);
         match action {
             Action::StoreEpoch(epoch) => {
-                order(Order::StoreEpoch(epoch));
+                enqueue(Order::StoreEpoch(epoch));
                 process.epoch = epoch;
             }
-            Action::StoreStep { generation, by } => order(Order::StoreStep(generation, by)),
-            Action::SetPeer { peer, mode } => order(Order::SetPeer(side_of(&peer), mode)),
+            Action::StoreStep { generation, by } => enqueue(Order::StoreStep(generation, by)),
+            Action::SetPeer { peer, mode } => enqueue(Order::SetPeer(side_of(&peer), mode)),
             Action::StartResync { peer, full, .. } => {
-                order(Order::StartResync { peer: side_of(&peer), full });
+                enqueue(Order::StartResync { peer: side_of(&peer), full });
             }
-            Action::StopResync { peer } => order(Order::StopResync(side_of(&peer))),
-            Action::PauseResync { peer, rest } => order(Order::PauseResync(side_of(&peer), rest)),
+            Action::StopResync { peer } => enqueue(Order::StopResync(side_of(&peer))),
+            Action::PauseResync { peer, rest } => enqueue(Order::PauseResync(side_of(&peer), rest)),
             Action::Tell(note) => self.note(side, note),
-            Action::Attach => order(Order::Attach),
-            Action::Detach => order(Order::Detach),
-            Action::GoDiskless { through } => order(Order::GoDiskless(side_of(&through))),
+            Action::Attach => enqueue(Order::Attach),
+            Action::Detach => enqueue(Order::Detach),
+            Action::GoDiskless { through } => enqueue(Order::GoDiskless(side_of(&through))),
             Action::Connect { peer, epoch } => {
                 process.path.calling[side_of(&peer)] = Some(epoch);
                 process.path.refusals[side_of(&peer)] = None;
@@ -182,7 +182,7 @@ impl World {
                     process.orders.push_back(Order::LetGo { released: false });
                 }
             }
-            Action::Demoted => order(Order::LetGo { released: true }),
+            Action::Demoted => enqueue(Order::LetGo { released: true }),
             Action::Wake(wake) => drop(process.wakes.insert(wake)),
         }
     }

@@ -144,7 +144,7 @@ impl World {
         if !is_owner || !path.attached || path.failing || path.primary.is_none() || path.primary != epoch {
             return false;
         }
-        let under_way: Vec<u64> = path.flights.iter().map(|flight| flight.id).collect();
+        let in_flight: Vec<u64> = path.flights.iter().map(|flight| flight.id).collect();
         let from = match (failed, path.through) {
             (false, _) => side,
             (true, Some(peer)) if self.stream_of(side, peer).is_some_and(|at| self.streams[at].stands()) => {
@@ -157,7 +157,7 @@ impl World {
             let seen = self.servers[from].disk.holds(extent);
             let known = &mut self.promise.extents[extent as usize];
             let acknowledged = known.acknowledged;
-            if under_way.contains(&seen) {
+            if in_flight.contains(&seen) {
                 continue;
             }
             if seen < acknowledged {

@@ -22,12 +22,12 @@ impl World {
     pub fn commit(&mut self, author: Author, command: Command, read: Vec<(Key, Revision)>) -> Reply {
         let lineage = self.state.lineage.clone();
         let proposal = Proposal { id: None, author, at: WallTime(1), lineage, read, reason: None, command };
-        let said = if self.telling { proposal.command.to_string() } else { String::new() };
+        let description = if self.telling { proposal.command.to_string() } else { String::new() };
         let reply = apply(Rc::make_mut(&mut self.state), &proposal);
         match &reply {
             Reply::Applied { .. } => {
                 if self.telling {
-                    self.say(format!("   committed: {said}"));
+                    self.say(format!("   committed: {description}"));
                 }
                 let ownership = self.state.groups.get(&group()).map(|entry| entry.ownership.value.clone());
                 let ownership = ownership.unwrap_or_default();
@@ -40,8 +40,8 @@ impl World {
                 self.shown.push(Rc::new(shown));
             }
             Reply::Refused(why) => {
-                if self.telling && !said.contains(" owns ") {
-                    self.say(format!("   refused: {said}: {why}"));
+                if self.telling && !description.contains(" owns ") {
+                    self.say(format!("   refused: {description}: {why}"));
                 }
             }
         }
@@ -55,7 +55,7 @@ impl World {
         }
         let Asked { from, incarnation, command, read, answered } = self.asked.remove(at);
         let mut read = vec![(Key::Volume(volume()), read.unwrap_or_default())];
-        if mutant::is(MirrorMutant::OlderFacts) || mutant::is(MirrorMutant::AnyEpoch) {
+        if mutant::is_active(MirrorMutant::OlderFacts) || mutant::is_active(MirrorMutant::AnyEpoch) {
             read.clear();
         }
         let whole = Command::Volume { volume: volume(), command: command.clone() };
@@ -168,15 +168,15 @@ impl World {
     }
 
     /// An operator's resync request to the primary.
-    pub fn wish(&mut self, side: Side, wish: crate::mirror::state::ResyncRequest) -> bool {
+    pub fn wish(&mut self, side: Side, request: crate::mirror::state::ResyncRequest) -> bool {
         use crate::mirror::state::ResyncRequest;
         let Some(process) = self.process(side) else { return false };
         let incarnation = process.incarnation;
-        if let ResyncRequest::Rebuild { peer, discard: true, .. } = &wish {
+        if let ResyncRequest::Rebuild { peer, discard: true, .. } = &request {
             let peer = side_of(peer);
             self.apart.remove(&(side, peer));
         }
-        self.mail(side, incarnation, Event::Wish(wish));
+        self.mail(side, incarnation, Event::Wish(request));
         true
     }
 }

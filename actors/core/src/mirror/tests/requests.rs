@@ -138,8 +138,8 @@ impl World {
         self.servers[side].disk.flush();
         let Some(process) = self.process(side) else { return };
         let flights = &process.path.flights;
-        let under_way: Vec<u64> = flights.iter().filter(|it| !it.local).map(|it| it.id).collect();
-        process.path.local.retain(|_, number| under_way.contains(number));
+        let in_flight: Vec<u64> = flights.iter().filter(|it| !it.local).map(|it| it.id).collect();
+        process.path.local.retain(|_, number| in_flight.contains(number));
     }
 
     /// The local leg of a request.
@@ -219,12 +219,12 @@ impl World {
     /// Sets a peer's replication mode; returns whether it took effect.
     pub fn set_peer(&mut self, side: Side, peer: Side, mode: PeerMode) -> bool {
         let open = self.stream_of(side, peer).is_some();
-        let stands = self.stands(side, peer);
+        let connected = self.stands(side, peer);
         let works = !self.servers[peer].disk.failed;
         let Some(process) = self.process(side) else { return false };
         let path = &mut process.path;
         if mode == PeerMode::Required {
-            if !stands || !works || !path.maps[peer].is_empty() {
+            if !connected || !works || !path.maps[peer].is_empty() {
                 return false;
             }
             let history = path.history.clone();

@@ -88,9 +88,9 @@ impl Walk {
                     continue;
                 }
                 self.make(Move::Wake(owner, Wake::Patience));
-                let wish = ResyncRequest::Rebuild { peer: name(peer), full: false, discard: true };
+                let request = ResyncRequest::Rebuild { peer: name(peer), full: false, discard: true };
                 self.make(Move::Wish(owner, ResyncRequest::Resume));
-                self.make(Move::Wish(owner, wish));
+                self.make(Move::Wish(owner, request));
             }
         }
     }

@@ -34,15 +34,15 @@ fn read(head: &str) -> Story {
             let (rule, why) = rest.split_once(": ").unwrap();
             story.without = Some((rule.to_owned(), why.to_owned()));
         }
-        for word in line.strip_prefix("with ").into_iter().flat_map(|words| words.split(", ")) {
+        for option in line.strip_prefix("with ").into_iter().flat_map(|options| options.split(", ")) {
             let settings = &mut story.settings;
-            match word.split_once(' ') {
+            match option.split_once(' ') {
                 Some((number, "copies")) => settings.sides = number.parse().unwrap(),
                 Some((number, "extents" | "extent")) => settings.extents = number.parse().unwrap(),
                 Some(("known", "equal")) => settings.known_equal = true,
                 Some(("resync", "by hand")) => settings.automatic = false,
                 Some(("no", "going on without a disk")) => settings.diskless = false,
-                _ => panic!("{word} is nothing that a story can have"),
+                _ => panic!("{option} is nothing that a story can have"),
             }
         }
     }
@@ -84,7 +84,7 @@ impl World {
             ["vanish"] => self.make(&Move::Vanish(0)),
             ["deliver"] => self.deliver_one(),
             ["drop"] => (0..self.streams.len()).any(|at| self.make(&Move::Drop(at))),
-            ["wish", who, ref wish @ ..] => self.make(&Move::Wish(side(who), wish_of(wish))),
+            ["wish", who, ref args @ ..] => self.make(&Move::Wish(side(who), parse_resync_request(args))),
             ["hold", ref what @ ..] => self.hold(what, true),
             ["let", "go", _, ..] => self.hold(&words[2..], false),
             ["let", "go"] => {
@@ -128,7 +128,7 @@ impl World {
     }
 }
 
-fn wish_of(words: &[&str]) -> ResyncRequest {
+fn parse_resync_request(words: &[&str]) -> ResyncRequest {
     match *words {
         ["pause"] => ResyncRequest::Pause,
         ["resume"] => ResyncRequest::Resume,
@@ -153,8 +153,8 @@ fn played(text: &str, settings: &Settings, table: &mut Table) -> (String, Option
     for line in script.lines() {
         if let Some(command) = line.strip_prefix("> ") {
             out += &format!("> {command}\n");
-            for said in world.line(command) {
-                out += &format!("  {said}\n");
+            for output in world.line(command) {
+                out += &format!("  {output}\n");
             }
         } else if !line.starts_with("  ") {
             out += &format!("{line}\n"); // comments and blank lines stay
@@ -180,8 +180,8 @@ fn taken_out(rule: &str) -> (Option<MirrorMutant>, Option<Gap>) {
 
 /// All scenarios with their paths.
 fn stories() -> Vec<(std::path::PathBuf, String)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/mirror/tests/stories");
-    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/mirror/tests/stories");
+    let mut files: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files.into_iter().map(|file| (file.clone(), fs::read_to_string(file).unwrap())).collect()
 }
@@ -222,11 +222,11 @@ fn every_story_of_a_rule_ends_badly_without_it() {
         let Story { mut settings, without: Some((rule, expected)) } = read(&text) else { continue };
         let (lapse, gap) = taken_out(&rule);
         settings.gap = gap;
-        mutant::take_out(lapse);
-        let (told, broken) = played(&text, &settings, &mut Table::default());
-        mutant::take_out(None);
+        mutant::inject(lapse);
+        let (transcript, broken) = played(&text, &settings, &mut Table::default());
+        mutant::inject(None);
         if broken.as_ref() != Some(&expected) {
-            wrong.push(format!("{}: {broken:?} instead of {expected}\n{told}", file.display()));
+            wrong.push(format!("{}: {broken:?} instead of {expected}\n{transcript}", file.display()));
         }
         seen.push(rule);
     }

@@ -250,7 +250,7 @@ impl Walk {
                 16 => Move::FailDisk(owner),
                 17 => Move::MendDisk { side, other: random.chance(50) },
                 18 => Move::Slow(owner, peer),
-                19..=20 => Move::Wish(owner, some_wish(random, peer)),
+                19..=20 => Move::Wish(owner, random_resync_request(random, peer)),
                 21 if random.chance(40) => Move::Force(side),
                 22 if random.chance(50) => Move::Grow(owner),
                 _ => Move::Assign(side),
@@ -262,7 +262,7 @@ impl Walk {
     }
 }
 
-fn some_wish(random: &mut Random, peer: Side) -> ResyncRequest {
+fn random_resync_request(random: &mut Random, peer: Side) -> ResyncRequest {
     let rebuild = |full, discard| ResyncRequest::Rebuild { peer: name(peer), full, discard };
     match random.below(6) {
         0 => ResyncRequest::Pause,

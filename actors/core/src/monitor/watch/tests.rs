@@ -40,22 +40,22 @@ fn new(config: &MonitorConfig) -> Watch {
     Watch::new(config, &"kiki".into(), at(0))
 }
 
-fn say(actions: &[Action]) -> String {
-    let words = actions.iter().map(|action| match action {
+fn describe(actions: &[Action]) -> String {
+    let parts = actions.iter().map(|action| match action {
         Action::Look => "look".to_owned(),
         Action::Report(report) if report.detail.is_empty() => report.state.to_string(),
         Action::Report(report) => format!("{} ({})", report.state, report.detail),
         Action::Found { detail } => format!("found: {detail}"),
         Action::Mended => "mended".to_owned(),
     });
-    words.collect::<Vec<_>>().join(", ")
+    parts.collect::<Vec<_>>().join(", ")
 }
 
 /// Runs a scenario. Each row has the second, the event, the expected actions and the next wake-up.
-fn play(watch: &mut Watch, story: &[(u64, Event, &str, Option<u64>)]) {
+fn run_scenario(watch: &mut Watch, story: &[(u64, Event, &str, Option<u64>)]) {
     for (second, event, expected, wakes) in story {
         let actions = watch.on(event.clone(), at(*second));
-        assert_eq!(say(&actions), *expected, "at {second} s, {event:?}");
+        assert_eq!(describe(&actions), *expected, "at {second} s, {event:?}");
         assert_eq!(watch.wakes(), wakes.map(at), "woken after {second} s, {event:?}");
     }
 }
@@ -70,7 +70,7 @@ const GOOD: Event = Event::Answer(Ok(()));
 fn oracle_watch_finds_the_end_of_its_process_at_once_after_the_start_delay() {
     let mut watch = new(&watch(MonitorKind::Pid, MonitorTiming::WhileActive, 0));
     let ended = || Event::Ended("killed by signal 9".into());
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::TargetOnline(false), "Unused (its target is not online here)", None),
@@ -96,7 +96,7 @@ fn a_resyncing_replica_is_a_caution_and_no_failure() {
         ..watch(MonitorKind::Mirror, MonitorTiming::Always, 0)
     });
     let doubtful = || Event::Doubtful("resync: 40 %".into());
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::Suspended(false), "Unknown, look", None),
@@ -118,7 +118,7 @@ fn a_change_is_probed_at_once_and_a_caution_gives_its_reason() {
         ..watch(MonitorKind::Mirror, MonitorTiming::Always, 0)
     });
     let doubtful = |what: &str| Event::Doubtful(what.into());
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::Suspended(false), "Unknown, look", None),
@@ -138,7 +138,7 @@ fn a_change_is_probed_at_once_and_a_caution_gives_its_reason() {
 fn a_requested_probe_runs_at_once_and_reports_again() {
     let asked = |by: &[&str]| Event::Asked(by.iter().map(|name| (*name).into()).collect());
     let mut watch = new(&watch(script(), MonitorTiming::Always, 1));
-    play(
+    run_scenario(
         &mut watch,
         &[
             (30, Event::Tick, "Unknown, look", None),
@@ -163,7 +163,7 @@ fn a_requested_probe_runs_at_once_and_reports_again() {
 #[test]
 fn a_requested_probe_runs_although_its_target_is_elsewhere() {
     let mut watch = new(&watch(script(), MonitorTiming::WhileActive, 0));
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::TargetOnline(false), "Unused (its target is not online here)", None),
@@ -177,7 +177,7 @@ fn a_requested_probe_runs_although_its_target_is_elsewhere() {
 #[test]
 fn a_process_that_ends_within_the_start_delay_is_found_when_that_is_over() {
     let mut watch = new(&watch(MonitorKind::Pid, MonitorTiming::WhileActive, 0));
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::TargetOnline(true), "Unknown", Some(30)),
@@ -190,7 +190,7 @@ fn a_process_that_ends_within_the_start_delay_is_found_when_that_is_over() {
 #[test]
 fn the_interval_runs_from_the_end_of_one_probe_to_the_next() {
     let mut watch = new(&watch(script(), MonitorTiming::WhileActive, 0));
-    play(
+    run_scenario(
         &mut watch,
         &[
             (2, Event::TargetOnline(true), "Unknown", Some(32)),
@@ -206,7 +206,7 @@ fn the_interval_runs_from_the_end_of_one_probe_to_the_next() {
 #[test]
 fn a_failure_needs_more_consecutive_failed_probes_than_retries() {
     let mut watch = new(&watch(script(), MonitorTiming::WhileActive, 2));
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::TargetOnline(true), "Unknown", Some(30)),
@@ -236,7 +236,7 @@ fn a_failure_needs_more_consecutive_failed_probes_than_retries() {
 #[test]
 fn always_counts_its_delay_from_the_nodes_start_and_asks_for_no_target() {
     let mut watch = new(&watch(script(), MonitorTiming::Always, 0));
-    play(
+    run_scenario(
         &mut watch,
         &[
             (1, Event::TargetOnline(false), "Unknown", Some(30)),
@@ -251,7 +251,7 @@ fn always_counts_its_delay_from_the_nodes_start_and_asks_for_no_target() {
 #[test]
 fn a_suspended_monitor_does_not_probe_and_ignores_pending_results() {
     let mut watch = new(&watch(script(), MonitorTiming::WhileActive, 0));
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::TargetOnline(true), "Unknown", Some(30)),
@@ -273,7 +273,7 @@ fn a_server_that_is_not_in_its_list_never_probes() {
     let mut config = watch(script(), MonitorTiming::Always, 0);
     config.servers = vec!["lala".into()];
     let mut watch = new(&config);
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::TargetOnline(true), "Unused (this server is not in its list)", None),
@@ -288,7 +288,7 @@ fn a_late_probe_is_no_failure_and_is_reported_if_the_next_is_late_too() {
     let mut config = watch(script(), MonitorTiming::Always, 1);
     config.start_delay = Duration::ZERO;
     let mut watch = new(&config);
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::Tick, "Unknown, look", None),
@@ -319,7 +319,7 @@ fn a_late_probe_is_no_failure_and_is_reported_if_the_next_is_late_too() {
 fn a_suspended_monitor_withdraws_its_failure_and_stops_probing() {
     let mut watch =
         new(&MonitorConfig { start_delay: Duration::ZERO, ..watch(script(), MonitorTiming::Always, 0) });
-    play(
+    run_scenario(
         &mut watch,
         &[
             (0, Event::Tick, "Unknown, look", None),
@@ -341,15 +341,15 @@ fn an_injected_failure_is_reported_once_and_lasts_a_while() {
     let mut config = watch(script(), MonitorTiming::Always, 3);
     (config.start_delay, config.interval) = (Duration::ZERO, Duration::from_secs(20));
     let mut watch = new(&config);
-    let said = || Event::Said("as said".into());
-    play(
+    let injected = || Event::Said("as said".into());
+    run_scenario(
         &mut watch,
         &[
             (0, Event::Tick, "Unknown, look", None),
             (1, GOOD, "Normal, mended", Some(21)),
             (21, Event::Tick, "look", None),
             // The probe in flight does not affect an injected failure, and retries are skipped.
-            (22, said(), "Error (as said), found: as said", None),
+            (22, injected(), "Error (as said), found: as said", None),
             (23, GOOD, "", Some(42)),
             // Another server is now healthier, so the affected groups are notified.
             (24, Event::Changed, "found: as said", Some(42)),
@@ -364,19 +364,19 @@ fn an_injected_process_failure_ends_with_the_restart() {
     let mut config = watch(MonitorKind::Pid, MonitorTiming::WhileActive, 0);
     config.start_delay = Duration::ZERO;
     let mut watch = new(&config);
-    let said = || Event::Said("as said".into());
-    play(
+    let injected = || Event::Said("as said".into());
+    run_scenario(
         &mut watch,
         &[
-            (0, said(), "Unused (its target is not online here)", None),
+            (0, injected(), "Unused (its target is not online here)", None),
             (1, Event::TargetOnline(true), "Normal, mended", None),
-            (2, said(), "Error (as said), found: as said", Some(7)),
+            (2, injected(), "Error (as said), found: as said", Some(7)),
             (3, Event::TargetOnline(false), "Unused (its target is not online here)", None),
             (4, Event::TargetOnline(true), "Normal, mended", None),
-            (5, said(), "Error (as said), found: as said", Some(10)),
+            (5, injected(), "Error (as said), found: as said", Some(10)),
             (10, Event::Tick, "Normal, mended", None),
             // A real exit counts at once.
-            (11, said(), "Error (as said), found: as said", Some(16)),
+            (11, injected(), "Error (as said), found: as said", Some(16)),
             (12, Event::Ended("exit code 1".into()), "found: exit code 1", Some(17)),
         ],
     );
@@ -423,7 +423,7 @@ fn table_of_all_transitions() {
     for (situation, watch) in situations() {
         for (name, event) in &events {
             let mut watch = watch.clone();
-            let actions = say(&watch.on(event.clone(), at(100)));
+            let actions = describe(&watch.on(event.clone(), at(100)));
             let actions = actions.replace(" (its target is not online here)", " (no target)");
             table += &format!("{situation:18} {name:8} {:8} {actions}\n", watch.state().to_string());
         }
@@ -436,7 +436,7 @@ fn table_of_all_transitions() {
 /// Checks the invariants after each event.
 struct Witness {
     looking: bool,
-    ended_look: Option<u64>,
+    last_probe_end: Option<u64>,
     was_off: bool,
     bad: u32,
     last: Option<MonitorState>,
@@ -449,14 +449,14 @@ impl Witness {
             self.was_off = true; // it need not wait for the interval
         }
         if let (true, Event::Answer(answer)) = (self.looking, event) {
-            (self.looking, self.ended_look) = (false, Some(second));
+            (self.looking, self.last_probe_end) = (false, Some(second));
             self.bad = if answer.is_ok() { 0 } else { self.bad + 1 };
         }
         for action in actions {
             match action {
                 Action::Look => {
                     assert!(!self.looking, "two looks at a time: {script}");
-                    let rested = self.ended_look.is_none_or(|end| second >= end + 5);
+                    let rested = self.last_probe_end.is_none_or(|end| second >= end + 5);
                     assert!(rested || self.was_off, "too early: {script}");
                     (self.looking, self.was_off) = (true, false);
                 }
@@ -519,7 +519,7 @@ fn every_short_script_keeps_the_rules() {
     ] {
         let mut config = watch(script(), timing, retries);
         config.start_delay = Duration::from_secs(5);
-        let witness = Witness { looking: false, ended_look: None, was_off: true, bad: 0, last: None };
+        let witness = Witness { looking: false, last_probe_end: None, was_off: true, bad: 0, last: None };
         all_scripts(&new(&config), &witness, retries, 0, 6, &mut count);
     }
     assert_eq!(count, 4 * 8u64.pow(6));
@@ -541,7 +541,7 @@ fn an_initially_unhealthy_target_has_the_whole_interval_to_recover() {
 fn a_thousand_monitors_spread_their_probes_and_batch_close_ones() {
     let config = watch(script(), MonitorTiming::Always, 0);
     let config = MonitorConfig { start_delay: Duration::ZERO, target: None, ..config };
-    let mut looks: BTreeMap<Timestamp, usize> = BTreeMap::new();
+    let mut probes: BTreeMap<Timestamp, usize> = BTreeMap::new();
     for number in 0..1000 {
         let mut watch = new(&config).apart(&MonitorName::new(format!("look-{number}")), &"kiki".into());
         assert!(watch.on(Event::Suspended(false), at(0)).contains(&Action::Look));
@@ -552,8 +552,8 @@ fn a_thousand_monitors_spread_their_probes_and_batch_close_ones() {
         watch.on(GOOD, second + Duration::from_millis(number % 7));
         let third = watch.wakes().unwrap_or_default();
         assert!(third <= second + config.interval && third > (second + config.interval).before(TOGETHER.1));
-        *looks.entry(second).or_default() += 1;
+        *probes.entry(second).or_default() += 1;
     }
-    assert!(looks.len() <= 21, "{} times", looks.len());
-    assert!(looks.values().all(|together| *together < 100), "{looks:?}");
+    assert!(probes.len() <= 21, "{} times", probes.len());
+    assert!(probes.values().all(|together| *together < 100), "{probes:?}");
 }

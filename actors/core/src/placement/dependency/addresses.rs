@@ -17,7 +17,7 @@ pub fn addresses_of(state: &State, unit: &GroupName, server: &ServerName) -> Vec
     let Some(config) = entry.map(|entry| &entry.value) else { return Vec::new() };
     let needs = config.start.iter().any(|one| matches!(one.kind, StartKind::Hard { global: false, .. }));
     // This runs at every start and stop, and most units have no dependencies.
-    let all = if needs { near(state, unit, server) } else { vec![config] };
+    let all = if needs { with_local_dependencies(state, unit, server) } else { vec![config] };
     let floating = all.into_iter().flat_map(|config| config.addresses_on(server));
     let mut found: Vec<IpAddr> = floating.map(|(_, address)| address).collect();
     let networks = state.settings.iter().flat_map(|settings| &settings.value.networks);
@@ -31,7 +31,11 @@ pub fn addresses_of(state: &State, unit: &GroupName, server: &ServerName) -> Vec
 }
 
 /// A unit, followed by its transitive local hard dependencies that are up on the server.
-fn near<'a>(state: &'a State, unit: &GroupName, server: &ServerName) -> Vec<&'a GroupConfig> {
+fn with_local_dependencies<'a>(
+    state: &'a State,
+    unit: &GroupName,
+    server: &ServerName,
+) -> Vec<&'a GroupConfig> {
     let snapshot = Snapshot::new(state);
     let mut near: Vec<UnitId> = snapshot.unit(unit).into_iter().collect();
     let at = snapshot.server(server);
@@ -43,7 +47,7 @@ fn near<'a>(state: &'a State, unit: &GroupName, server: &ServerName) -> Vec<&'a 
             let members = at.and_then(|at| snapshot.targets[*target].at.get(&at));
             for member in members.into_iter().flatten() {
                 // Skip an address that has only failed over to this server (`Intermediate`).
-                if !near.contains(&member.unit) && member.standing.is_up(false) {
+                if !near.contains(&member.unit) && member.state.is_up(false) {
                     near.push(member.unit);
                 }
             }

@@ -33,26 +33,26 @@ pub(in crate::placement) struct Reach {
     /// Dependencies first.
     pub(in crate::placement) order: Vec<UnitId>,
     /// Units in the same dependency cycle have the same number.
-    circle: Vec<usize>,
+    cycle: Vec<usize>,
     servers: Vec<Vec<ServerId>>,
 }
 
 impl Reach {
     pub(in crate::placement) fn new(board: &Board<'_>) -> Self {
         let count = board.snapshot.units.len();
-        let vacant: Vec<UnitId> = (0..count).filter(|unit| board.vacant(*unit)).collect();
+        let vacant: Vec<UnitId> = (0..count).filter(|unit| board.is_vacant(*unit)).collect();
         if vacant.iter().all(|unit| board.snapshot.units[*unit].start.is_empty()) {
-            return Self { order: vacant, circle: Vec::new(), servers: Vec::new() };
+            return Self { order: vacant, cycle: Vec::new(), servers: Vec::new() };
         }
-        let matters = matters(board, &vacant);
+        let matters = relevant_nodes(board, &vacant);
         let waits = |kind: &StartKind| {
             matches!(kind, StartKind::Hard { .. } | StartKind::Weak { concurrent: false, .. })
         };
-        let circle = DependencyOrder::of(&graph(board, &matters, waits)).circle;
+        let cycle = DependencyOrder::of(&graph(board, &matters, waits)).cycle;
         let any = |kind: &StartKind| !matches!(kind, StartKind::Pullup { .. });
         let nodes = DependencyOrder::of(&graph(board, &matters, any)).nodes.into_iter();
         let order: Vec<UnitId> = nodes.filter(|node| *node < count && matters[*node]).collect();
-        let mut reach = Self { order: Vec::new(), circle, servers: vec![Vec::new(); count] };
+        let mut reach = Self { order: Vec::new(), cycle, servers: vec![Vec::new(); count] };
         for unit in &order {
             reach.servers[*unit] = reach.servers_for(board, *unit);
         }
@@ -67,7 +67,7 @@ impl Reach {
         }
         let Some(config) = snapshot.config else { return Vec::new() };
         if let Some(owner) = snapshot.owner
-            && !board.leaves(unit)
+            && !board.is_leaving(unit)
         {
             let report = snapshot.entry.report.as_ref().map(|report| &report.value);
             let failed = report.is_some_and(|report| {
@@ -75,29 +75,34 @@ impl Reach {
             });
             return if failed { Vec::new() } else { vec![owner] };
         }
-        let event = board.event(unit);
+        let event = board.start_event(unit);
         let open = match snapshot.owner {
             Some(_) => config.enabled && snapshot.entry.target.value == Target::Online,
-            None => board.closed(unit, config).is_none(),
+            None => board.start_blocker(unit, config).is_none(),
         };
         if !open {
             return Vec::new();
         }
         let servers = board.candidates(unit, event).into_iter().map(|(server, _)| server);
-        servers.filter(|server| self.may_hold(board, unit, *server)).collect()
+        servers.filter(|server| self.dependencies_may_hold(board, unit, *server)).collect()
     }
 
     /// Whether every hard dependency of the unit is up, or may come up, for this server.
-    pub(in crate::placement) fn may_hold(&self, board: &Board<'_>, unit: UnitId, server: ServerId) -> bool {
-        board.hard(unit).all(|(target, intermediate, global)| {
+    pub(in crate::placement) fn dependencies_may_hold(
+        &self,
+        board: &Board<'_>,
+        unit: UnitId,
+        server: ServerId,
+    ) -> bool {
+        board.hard_dependencies(unit).all(|(target, intermediate, global)| {
             let on = (!global).then_some(server);
             board.is_up(target, unit, on, intermediate)
-                || self.comes(board, target, unit, |s| global || s == server)
+                || self.member_may_come_up(board, target, unit, |s| global || s == server)
         })
     }
 
     /// Whether a member of a target may come up on one of these servers.
-    pub(in crate::placement) fn comes(
+    pub(in crate::placement) fn member_may_come_up(
         &self,
         board: &Board<'_>,
         target: TargetId,
@@ -115,15 +120,15 @@ impl Reach {
     fn awaits(&self, board: &Board<'_>, target: TargetId, unit: UnitId) -> bool {
         board.snapshot.targets[target].members.iter().any(|member| {
             member.unit != unit
-                && !board.gave_way[member.unit]
-                && self.circle.get(member.unit) != self.circle.get(unit)
+                && !board.yielded[member.unit]
+                && self.cycle.get(member.unit) != self.cycle.get(unit)
                 && self.servers.get(member.unit).is_some_and(|reach| !reach.is_empty())
         })
     }
 }
 
 /// For units, then targets: whether each is unowned, or a transitive dependency of an unowned unit.
-fn matters(board: &Board<'_>, vacant: &[UnitId]) -> Vec<bool> {
+fn relevant_nodes(board: &Board<'_>, vacant: &[UnitId]) -> Vec<bool> {
     let (units, targets) = (&board.snapshot.units, &board.snapshot.targets);
     let mut matters = vec![false; units.len() + targets.len()];
     let mut left = vacant.to_vec();
@@ -163,7 +168,11 @@ pub(in crate::placement) struct DependencyStart {
 }
 
 impl Board<'_> {
-    pub(in crate::placement) fn closed(&self, unit: UnitId, config: &GroupConfig) -> Option<StartBlocker> {
+    pub(in crate::placement) fn start_blocker(
+        &self,
+        unit: UnitId,
+        config: &GroupConfig,
+    ) -> Option<StartBlocker> {
         let entry = self.snapshot.units[unit].entry;
         if !config.enabled {
             return Some(StartBlocker::Disabled);
@@ -184,10 +193,10 @@ impl Board<'_> {
     }
 
     /// Whether a unit needs a server, now or after its release.
-    pub(in crate::placement) fn seeks(&self, unit: UnitId) -> bool {
+    pub(in crate::placement) fn needs_server(&self, unit: UnitId) -> bool {
         let of = &self.snapshot.units[unit];
         let enabled = of.config.is_some_and(|config| config.enabled);
-        enabled && of.entry.target.value == Target::Online && (self.vacant(unit) || self.leaves(unit))
+        enabled && of.entry.target.value == Target::Online && (self.is_vacant(unit) || self.is_leaving(unit))
     }
 
     /// The members that pull up an unowned unit, each with the server that the unit must then run on (`None`:
@@ -201,13 +210,15 @@ impl Board<'_> {
             if offline && !always {
                 continue;
             }
-            let fresh = |m: &&Member| m.standing.is_up(intermediate) && m.rose > since;
-            let place = |m: &Member| self.snapshot.units[m.unit].owner.filter(|_| !global);
+            let fresh = |m: &&Member| m.state.is_up(intermediate) && m.online_at > since;
+            let server_of = |m: &Member| self.snapshot.units[m.unit].owner.filter(|_| !global);
             if global {
-                let first = self.members(*target, unit, None).filter(fresh).min_by_key(|m| (m.rose, m.unit));
+                let first =
+                    self.members(*target, unit, None).filter(fresh).min_by_key(|m| (m.online_at, m.unit));
                 pulled.extend(first.map(|member| (member.unit, None)));
             } else {
-                pulled.extend(self.members(*target, unit, None).filter(fresh).map(|m| (m.unit, place(m))));
+                pulled
+                    .extend(self.members(*target, unit, None).filter(fresh).map(|m| (m.unit, server_of(m))));
             }
         }
         pulled
@@ -235,7 +246,7 @@ impl Board<'_> {
     }
 
     /// The revision at which a unit's start was requested.
-    pub(in crate::placement) fn asked(&self, unit: UnitId) -> Revision {
+    pub(in crate::placement) fn start_requested_at(&self, unit: UnitId) -> Revision {
         let entry = self.snapshot.units[unit].entry;
         let asked = matches!(
             entry.ownership.value.vacated.as_ref().map(|vacated| &vacated.reason),
@@ -250,10 +261,10 @@ impl Board<'_> {
     }
 
     /// Whether a stopped unit may be started for a dependant whose start was requested at revision `asked`.
-    fn can_be_woken(&self, unit: UnitId, asked: Revision) -> bool {
+    fn can_start_as_dependency(&self, unit: UnitId, asked: Revision) -> bool {
         let of = &self.snapshot.units[unit];
-        let Some(config) = of.config.filter(|_| self.vacant(unit)) else { return false };
-        match self.closed(unit, config) {
+        let Some(config) = of.config.filter(|_| self.is_vacant(unit)) else { return false };
+        match self.start_blocker(unit, config) {
             Some(StartBlocker::Offline) => of.entry.target.modified <= asked,
             Some(StartBlocker::Manual | StartBlocker::Stopped { .. }) => of.entry.ownership.modified <= asked,
             Some(StartBlocker::Disabled) | None => false,
@@ -261,29 +272,35 @@ impl Board<'_> {
     }
 
     /// The first stopped member that could run on one of these servers, preferring earlier servers.
-    fn sleeper(&self, target: TargetId, unit: UnitId, servers: &[ServerId]) -> Option<(UnitId, ServerId)> {
-        let asked = self.asked(unit);
+    fn startable_member(
+        &self,
+        target: TargetId,
+        unit: UnitId,
+        servers: &[ServerId],
+    ) -> Option<(UnitId, ServerId)> {
+        let asked = self.start_requested_at(unit);
         let members = &self.snapshot.targets[target].members;
         let sleeping: Vec<UnitId> = members
             .iter()
             .map(|member| member.unit)
-            .filter(|member| *member != unit && self.can_be_woken(*member, asked))
+            .filter(|member| *member != unit && self.can_start_as_dependency(*member, asked))
             .collect();
         servers.iter().find_map(|server| {
-            let takes =
-                |id: &&UnitId| self.lists(**id, *server).is_ok() && self.allows(**id, *server).is_ok();
+            let takes = |id: &&UnitId| {
+                self.check_listed(**id, *server).is_ok() && self.check_eligible(**id, *server).is_ok()
+            };
             sleeping.iter().find(takes).map(|id| (*id, *server))
         })
     }
 
     /// Every server, for units that may run anywhere.
-    fn everywhere(&self) -> Vec<ServerId> {
+    fn all_servers(&self) -> Vec<ServerId> {
         (0..self.snapshot.servers.len()).collect()
     }
 
     /// For a unit whose hard dependencies hold on none of these servers (best first): the units to start, and
     /// the dependency that it waits for. Starts nothing unless that satisfies all of them.
-    pub(in crate::placement) fn wake_for_hard(
+    pub(in crate::placement) fn starts_for_hard(
         &self,
         unit: UnitId,
         servers: &[ServerId],
@@ -291,7 +308,7 @@ impl Board<'_> {
     ) -> (Vec<DependencyStart>, Option<DependencyTarget>) {
         let mut best: Option<(Vec<DependencyStart>, Option<DependencyTarget>)> = None;
         for server in servers {
-            let Some(found) = self.missing(unit, *server, reach) else { continue };
+            let Some(found) = self.missing_dependencies(unit, *server, reach) else { continue };
             if found.0.is_empty() {
                 return found; // every dependency is already starting
             }
@@ -301,48 +318,49 @@ impl Board<'_> {
             let holds = |target: &TargetId, intermediate: bool, global: bool| {
                 servers.iter().any(|s| self.is_up(*target, unit, (!global).then_some(*s), intermediate))
             };
-            let mut hard = self.hard(unit);
+            let mut hard = self.hard_dependencies(unit);
             let first = hard.find(|(target, intermediate, global)| !holds(target, *intermediate, *global));
-            let any = first.or_else(|| self.hard(unit).next());
+            let any = first.or_else(|| self.hard_dependencies(unit).next());
             (Vec::new(), any.map(|(target, ..)| self.snapshot.targets[target].named.clone()))
         })
     }
 
     /// The units to start so that a unit can run on a server, and the first dependency that it waits for;
     /// `None` if its dependencies cannot be satisfied there.
-    fn missing(
+    fn missing_dependencies(
         &self,
         unit: UnitId,
         server: ServerId,
         reach: &Reach,
     ) -> Option<(Vec<DependencyStart>, Option<DependencyTarget>)> {
         let (mut needed, mut waits) = (Vec::new(), None);
-        for (target, intermediate, global) in self.hard(unit) {
+        for (target, intermediate, global) in self.hard_dependencies(unit) {
             if self.is_up(target, unit, (!global).then_some(server), intermediate) {
                 continue;
             }
             waits.get_or_insert_with(|| self.snapshot.targets[target].named.clone());
-            if reach.comes(self, target, unit, |at| global || at == server) {
+            if reach.member_may_come_up(self, target, unit, |at| global || at == server) {
                 continue;
             }
             let here = [server];
-            let everywhere = if global { self.everywhere() } else { Vec::new() };
-            let (sleeper, _) = self.sleeper(target, unit, if global { &everywhere } else { &here })?;
-            let on = self.chosen(unit).filter(|chosen| !global && *chosen == server);
+            let everywhere = if global { self.all_servers() } else { Vec::new() };
+            let (sleeper, _) =
+                self.startable_member(target, unit, if global { &everywhere } else { &here })?;
+            let on = self.chosen_server(unit).filter(|chosen| !global && *chosen == server);
             needed.push(DependencyStart { unit: sleeper, on });
         }
         Some((needed, waits))
     }
 
     /// The server that was chosen for a vacant unit.
-    fn chosen(&self, unit: UnitId) -> Option<ServerId> {
+    fn chosen_server(&self, unit: UnitId) -> Option<ServerId> {
         let vacated = self.snapshot.units[unit].entry.ownership.value.vacated.as_ref()?;
         vacated.to.as_ref().and_then(|to| self.snapshot.server(to))
     }
 
     /// For a unit that goes to the first of these servers: the units to start for its weak dependencies, and
     /// the dependency that it waits for.
-    pub(in crate::placement) fn wake_for_weak(
+    pub(in crate::placement) fn starts_for_weak(
         &self,
         unit: UnitId,
         servers: &[ServerId],
@@ -354,20 +372,21 @@ impl Board<'_> {
             let here = |server: ServerId| global || servers.contains(&server);
             let there = self.members(*target, unit, None).any(|member| {
                 let at = self.snapshot.units[member.unit].owner;
-                member.standing != MemberState::Failed && at.is_none_or(here)
+                member.state != MemberState::Failed && at.is_none_or(here)
             });
-            let everywhere = self.everywhere();
+            let everywhere = self.all_servers();
             if uniform {
-                let asked = self.asked(unit);
+                let asked = self.start_requested_at(unit);
                 let members = self.snapshot.targets[*target].members.iter().map(|member| member.unit);
-                let sleeping = members.filter(|member| *member != unit && self.can_be_woken(*member, asked));
+                let sleeping =
+                    members.filter(|member| *member != unit && self.can_start_as_dependency(*member, asked));
                 let runnable = sleeping.filter(|id| !self.candidates(*id, StartEvent::Start).is_empty());
                 needed.extend(runnable.map(|unit| DependencyStart { unit, on: None }));
-            } else if !there && !reach.comes(self, *target, unit, here) {
-                let near = if global { None } else { self.sleeper(*target, unit, servers) };
+            } else if !there && !reach.member_may_come_up(self, *target, unit, here) {
+                let near = if global { None } else { self.startable_member(*target, unit, servers) };
                 let found = near.map(|(unit, server)| DependencyStart { unit, on: Some(server) });
                 let anywhere = || {
-                    self.sleeper(*target, unit, &everywhere)
+                    self.startable_member(*target, unit, &everywhere)
                         .map(|(unit, _)| DependencyStart { unit, on: None })
                 };
                 needed.extend(found.or_else(anywhere));

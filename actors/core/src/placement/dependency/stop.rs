@@ -28,37 +28,41 @@ pub(in crate::placement) struct LostDependency {
 impl Board<'_> {
     /// The stop dependency that a running unit has lost, if any. With `only_leaving`, only units that are
     /// being released count.
-    pub(in crate::placement) fn lost(&self, unit: UnitId, only_leaving: bool) -> Option<LostDependency> {
+    pub(in crate::placement) fn lost_dependency(
+        &self,
+        unit: UnitId,
+        only_leaving: bool,
+    ) -> Option<LostDependency> {
         let of = &self.snapshot.units[unit];
         let owner = of.owner?;
         let on = of.stop.iter().find_map(|(target, dependency)| {
             let scope = (!dependency.global).then_some(owner);
             if self.is_up(*target, unit, scope, dependency.intermediate) {
-                return self.fell_meanwhile(unit, *target, dependency).filter(|_| !only_leaving);
+                return self.bounced_member(unit, *target, dependency).filter(|_| !only_leaving);
             }
             let leaving = self.up_but_leaving(*target, dependency, unit, scope);
             if leaving.is_some() || only_leaving || dependency.shutdown {
                 return leaving;
             }
             // A dependency that was never up while the unit ran is not a loss.
-            let fall = self.snapshot.targets[*target].last_fall(unit, scope, dependency.intermediate);
+            let fall = self.snapshot.targets[*target].last_down_at(unit, scope, dependency.intermediate);
             fall.filter(|(at, _)| *at > of.entry.ownership.modified).map(|(_, on)| on)
         })?;
         let follows = self.destination(on).filter(|(to, reason)| self.can_follow(unit, on, to, reason));
-        Some(LostDependency { on, follows: follows.or_else(|| self.elsewhere(unit, on)) })
+        Some(LostDependency { on, follows: follows.or_else(|| self.failover_destination(unit, on)) })
     }
 
     /// The member of a target that went down and came back between two placement rounds, after the unit had
     /// come up. That still counts as a loss.
-    fn fell_meanwhile(&self, unit: UnitId, target: TargetId, dependency: &StopDependency) -> Option<UnitId> {
+    fn bounced_member(&self, unit: UnitId, target: TargetId, dependency: &StopDependency) -> Option<UnitId> {
         let of = &self.snapshot.units[unit];
         if dependency.shutdown {
             return None; // nothing leaves
         }
         let scope = of.owner.filter(|_| !dependency.global);
-        let (fell, on) = self.snapshot.targets[target].last_fall(unit, scope, dependency.intermediate)?;
-        let mut up = self.members(target, unit, scope).filter(|m| m.standing.is_up(dependency.intermediate));
-        (fell > self.up_since_revision(unit)? && up.all(|member| member.rose > fell)).then_some(on)
+        let (fell, on) = self.snapshot.targets[target].last_down_at(unit, scope, dependency.intermediate)?;
+        let mut up = self.members(target, unit, scope).filter(|m| m.state.is_up(dependency.intermediate));
+        (fell > self.up_since_revision(unit)? && up.all(|member| member.online_at > fell)).then_some(on)
     }
 
     /// The revision since which a unit has been up without interruption, with the same configuration, cluster
@@ -79,7 +83,7 @@ impl Board<'_> {
 
     /// The best other server for a unit whose dependency, an instance bound to this server, has failed. If
     /// the instance was stopped deliberately, the unit waits for it instead.
-    fn elsewhere(&self, unit: UnitId, on: UnitId) -> Option<(ServerName, Reason)> {
+    fn failover_destination(&self, unit: UnitId, on: UnitId) -> Option<(ServerName, Reason)> {
         let of = &self.snapshot.units[unit];
         let instance = |unit: UnitId| self.snapshot.units[unit].config?.instance.as_ref();
         let bound = instance(on).is_some_and(|instance| instance.bound.is_some());
@@ -112,7 +116,11 @@ impl Board<'_> {
     }
 
     /// A stop dependency of an unowned unit that, on this server, only units being released would satisfy.
-    pub(in crate::placement) fn stopping(&self, unit: UnitId, server: ServerId) -> Option<TargetId> {
+    pub(in crate::placement) fn stopping_dependency(
+        &self,
+        unit: UnitId,
+        server: ServerId,
+    ) -> Option<TargetId> {
         let stop = self.snapshot.units[unit].stop.iter();
         let mut stopping = stop.filter(|(target, dependency)| {
             let scope = (!dependency.global).then_some(server);
@@ -136,8 +144,8 @@ impl Board<'_> {
             member.unit != unit
                 && owner.is_some()
                 && (scope.is_none() || owner == scope)
-                && self.leaves(member.unit)
-                && member.standing.is_up(dependency.intermediate)
+                && self.is_leaving(member.unit)
+                && member.state.is_up(dependency.intermediate)
                 && self.applies(dependency, owner)
         });
         found.map(|member| member.unit)
@@ -178,31 +186,31 @@ impl Board<'_> {
                 && self.snapshot.units[on].serves.contains(target)
         };
         (leaves_too || self.snapshot.units[unit].start.iter().any(shares))
-            && self.lists(unit, server).is_ok()
-            && self.allows(unit, server).is_ok()
+            && self.check_listed(unit, server).is_ok()
+            && self.check_eligible(unit, server).is_ok()
     }
 
     /// The owned units with a stop dependency that only `unit` satisfies.
-    pub(in crate::placement) fn rely_on(&self, unit: UnitId) -> impl Iterator<Item = UnitId> {
+    pub(in crate::placement) fn stop_dependents(&self, unit: UnitId) -> impl Iterator<Item = UnitId> {
         let served = self.snapshot.units[unit].serves.iter();
-        let stops = served.flat_map(|target| self.snapshot.targets[*target].stops.iter().copied());
-        stops.filter(move |dependent| *dependent != unit && self.relies(*dependent, unit))
+        let stops = served.flat_map(|target| self.snapshot.targets[*target].stop_dependents.iter().copied());
+        stops.filter(move |dependent| *dependent != unit && self.relies_on(*dependent, unit))
     }
 
-    fn relies(&self, dependent: UnitId, unit: UnitId) -> bool {
+    fn relies_on(&self, dependent: UnitId, unit: UnitId) -> bool {
         let of = &self.snapshot.units[dependent];
         let (Some(owner), Some(server)) = (of.owner, self.snapshot.units[unit].owner) else { return false };
         of.stop.iter().any(|(target, dependency)| {
             let scope = (!dependency.global).then_some(owner);
             let up = |m: &&crate::placement::snapshot::Member| {
-                m.unit == unit && (m.standing.is_up(dependency.intermediate) || self.leaves(dependent))
+                m.unit == unit && (m.state.is_up(dependency.intermediate) || self.is_leaving(dependent))
             };
             (dependency.global || owner == server)
                 && self.applies(dependency, Some(server))
                 && self.snapshot.targets[*target].members.iter().any(|member| up(&member))
                 && !self
                     .members(*target, dependent, scope)
-                    .any(|m| m.unit != unit && m.standing.is_up(dependency.intermediate))
+                    .any(|m| m.unit != unit && m.state.is_up(dependency.intermediate))
         })
     }
 
@@ -237,7 +245,7 @@ pub fn waits_for(state: &State, unit: &GroupName) -> Vec<GroupName> {
     let board = Board::new(state, None);
     let Some(id) = board.snapshot.unit(unit) else { return Vec::new() };
     let first: BTreeSet<UnitId> =
-        board.rely_on(id).filter(|dependent| !board.stops_with(id, *dependent)).collect();
+        board.stop_dependents(id).filter(|dependent| !board.stops_with(id, *dependent)).collect();
     first.into_iter().map(|id| board.snapshot.units[id].name.clone()).collect()
 }
 
@@ -245,17 +253,21 @@ pub fn waits_for(state: &State, unit: &GroupName) -> Vec<GroupName> {
 #[must_use]
 pub fn stopped_by(state: &State, unit: &GroupName) -> Vec<GroupName> {
     let reason = Reason::OperatorStopped { by: String::new() };
-    stopped(state, unit, &(None, reason))
+    stopped_by_release(state, unit, &(None, reason))
 }
 
 /// The running units that moving `unit` would stop: they depend on it and cannot follow it.
 #[must_use]
 pub fn stopped_by_move(state: &State, unit: &GroupName, to: &ServerName) -> Vec<GroupName> {
     let reason = Reason::OperatorMoved { by: String::new() };
-    stopped(state, unit, &(Some(to.clone()), reason))
+    stopped_by_release(state, unit, &(Some(to.clone()), reason))
 }
 
-fn stopped(state: &State, unit: &GroupName, leaves: &(Option<ServerName>, Reason)) -> Vec<GroupName> {
+fn stopped_by_release(
+    state: &State,
+    unit: &GroupName,
+    leaves: &(Option<ServerName>, Reason),
+) -> Vec<GroupName> {
     if !has_stop_dependencies(state) {
         return Vec::new();
     }
@@ -266,7 +278,8 @@ fn stopped(state: &State, unit: &GroupName, leaves: &(Option<ServerName>, Reason
     let mut stopped = BTreeSet::new();
     let mut left = vec![id];
     while let Some(next) = left.pop() {
-        let rely: BTreeSet<UnitId> = board.rely_on(next).filter(|id| !board.leaves(*id)).collect();
+        let rely: BTreeSet<UnitId> =
+            board.stop_dependents(next).filter(|id| !board.is_leaving(*id)).collect();
         for dependent in rely {
             let follows = board.destination(next);
             let follows = follows.filter(|(to, reason)| board.can_follow(dependent, next, to, reason));

@@ -57,8 +57,8 @@ pub(super) fn phase(group: &GroupName, state: &State, silent: &BTreeSet<ServerNa
     let Some(owner) = ownership.owner.as_ref().filter(|owner| !silent.contains(*owner)) else {
         return Some(Phase::Waiting);
     };
-    let lack = state.lacking.get(group).filter(|lack| lack.value.epoch == ownership.epoch);
-    if lack.is_some() {
+    let missing = state.lacking.get(group).filter(|missing| missing.value.epoch == ownership.epoch);
+    if missing.is_some() {
         // Its resources may all be running, but clients cannot reach them.
         return Some(if ownership.release.is_some() { Phase::Stopping } else { Phase::Waiting });
     }
@@ -106,7 +106,7 @@ impl Outage {
         (self.phase, self.since, self.changed) = (phase, now, true);
     }
 
-    pub(super) fn not_measured(&mut self, resource: &ResourceName) {
+    pub(super) fn mark_unmeasured(&mut self, resource: &ResourceName) {
         self.unknown.insert(resource.clone());
     }
 

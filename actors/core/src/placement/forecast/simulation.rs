@@ -59,21 +59,21 @@ enum ScheduledEvent {
 struct Owner {
     epoch: Epoch,
     server: ServerName,
-    life: Lifecycle,
+    lifecycle: Lifecycle,
     releasing: bool,
 }
 
 pub(super) struct Simulation<'a> {
-    picture: &'a ClusterSnapshot,
-    by: Author,
+    snapshot: &'a ClusterSnapshot,
+    author: Author,
     state: State,
-    fit: BTreeSet<ServerName>,
+    lease_renewed: BTreeSet<ServerName>,
     silent: BTreeSet<ServerName>,
     /// Links that are down.
-    dark: BTreeSet<(ServerName, NetworkName)>,
+    down_links: BTreeSet<(ServerName, NetworkName)>,
     base: WallTime,
     now: u64,
-    agenda: BTreeMap<(u64, u64), ScheduledEvent>,
+    event_queue: BTreeMap<(u64, u64), ScheduledEvent>,
     sequence: u64,
     owners: BTreeMap<GroupName, Owner>,
     /// Groups with changes that their owners have not handled yet.
@@ -81,34 +81,34 @@ pub(super) struct Simulation<'a> {
     /// Released groups that wait for their dependants to stop.
     held: BTreeSet<GroupName>,
     /// Whether any unit has a stop dependency. If none has, stops need no ordering.
-    stops: bool,
+    has_stop_dependencies: bool,
     steps: Vec<Step>,
     outages: BTreeMap<GroupName, Outage>,
 }
 
 impl<'a> Simulation<'a> {
-    pub(super) fn new(picture: &'a ClusterSnapshot, by: &str) -> Self {
-        let state = picture.state.clone();
+    pub(super) fn new(snapshot: &'a ClusterSnapshot, by: &str) -> Self {
+        let state = snapshot.state.clone();
         let none = BTreeSet::new();
         let outage = |name| Outage::new(name, &state, &none);
         let outages = state.groups.keys().filter_map(|name| Some((name.clone(), outage(name)?)));
         let outages = outages.collect();
         let last = state.groups.values().map(|g| g.ownership.at.max(g.target.at)).max();
         Self {
-            picture,
-            by: Author::Operator(by.to_owned()),
-            base: state.history.back().map(|change| change.at).max(last).unwrap_or_default().max(picture.at),
-            fit: picture.fit.clone(),
+            snapshot,
+            author: Author::Operator(by.to_owned()),
+            base: state.history.back().map(|change| change.at).max(last).unwrap_or_default().max(snapshot.at),
+            lease_renewed: snapshot.fit.clone(),
             silent: BTreeSet::new(),
-            dark: BTreeSet::new(),
+            down_links: BTreeSet::new(),
             now: 0,
-            agenda: BTreeMap::new(),
+            event_queue: BTreeMap::new(),
             sequence: 0,
             owners: BTreeMap::new(),
             touched: state.groups.keys().cloned().collect(),
             held: BTreeSet::new(),
             steps: Vec::new(),
-            stops: false,
+            has_stop_dependencies: false,
             outages,
             state,
         }
@@ -116,67 +116,67 @@ impl<'a> Simulation<'a> {
 
     pub(super) fn run(mut self, what_if: &[Change]) -> Result<Forecast, ForecastError> {
         for change in what_if {
-            self.suppose(change)?;
+            self.apply_change(change)?;
         }
         let mut configs = self.state.groups.values().filter_map(|entry| entry.config.as_ref());
-        self.stops = configs.any(|config| !config.value.stop.is_empty());
-        let ended = match self.quorum() {
+        self.has_stop_dependencies = configs.any(|config| !config.value.stop.is_empty());
+        let ended = match self.check_quorum() {
             Some(none) => {
-                self.stand_down();
+                self.self_fence_all();
                 none
             }
-            None => self.play(),
+            None => self.run_rounds(),
         };
-        Ok(self.close(ended))
+        Ok(self.finish(ended))
     }
 
     // --- quorum -----------------------------------------------------------------------------------
 
-    fn quorum(&self) -> Option<ForecastOutcome> {
-        let voting = self.picture.voting();
+    fn check_quorum(&self) -> Option<ForecastOutcome> {
+        let voting = self.snapshot.voting();
         let lives = |server: &&ServerName| {
             // The registry does not track witnesses: assume that one is up unless the forecast loses it.
             let entry = self.state.servers.get(*server);
             let witness = entry.is_some_and(|entry| !entry.config.value.role.runs_groups());
             let up = witness || self.state.presence(server).is_some_and(|p| p.up);
-            !self.silent.contains(*server) && !self.picture.unheard.contains(*server) && up
+            !self.silent.contains(*server) && !self.snapshot.unheard.contains(*server) && up
         };
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
         let (voters, left) = (count(voting.len()), count(voting.iter().filter(lives).count()));
         // The survivor of two voters wins the tie-break, unless `no_tie_break` is set.
         let settings = self.state.settings.as_ref().map(|settings| &settings.value);
         let tie_break = settings.is_some_and(|settings| settings.votes.tie_break != TieBreak::None)
-            && !self.picture.no_tie_break;
+            && !self.snapshot.no_tie_break;
         let needed = if voters == 2 && tie_break { 1 } else { voters / 2 + 1 };
         (left < needed).then_some(ForecastOutcome::NoQuorum { voters, left, needed })
     }
 
-    fn stand_down(&mut self) {
+    fn self_fence_all(&mut self) {
         let lease = self.state.timing().map(|timing| timing.lease);
         self.now += lease.map_or(0, millis);
-        self.say(StepKind::StandDown, None);
+        self.record_step(StepKind::StandDown, None);
         self.silent.extend(self.state.servers.keys().cloned());
         let all: Vec<GroupName> = self.state.groups.keys().cloned().collect();
         for group in all {
-            self.clock(&group);
+            self.update_outage(&group);
         }
     }
 
     // --- rounds -----------------------------------------------------------------------------------
 
-    fn play(&mut self) -> ForecastOutcome {
+    fn run_rounds(&mut self) -> ForecastOutcome {
         for _ in 0..ROUNDS {
-            self.look();
+            self.reconcile_owners();
             let lost = self.silent.len();
             let (decided, refusal) = self.decide();
             if self.silent.len() > lost
-                && let Some(none) = self.quorum()
+                && let Some(none) = self.check_quorum()
             {
-                self.stand_down();
+                self.self_fence_all();
                 return none;
             }
-            self.look();
-            if decided || self.servers_end() || self.next() {
+            self.reconcile_owners();
+            if decided || self.stop_drained_server() || self.advance_clock() {
                 continue;
             }
             return match refusal {
@@ -192,14 +192,14 @@ impl<'a> Simulation<'a> {
     fn decide(&mut self) -> (bool, Option<Refusal>) {
         // Skip the cold-start wait for home servers: a forecast is about a running cluster.
         let since_start = Duration::MAX;
-        let decisions = decide(&Input { state: &self.state, fit: &self.fit, since_start });
-        let Some(leader) = self.fit.iter().next().cloned() else { return (false, None) };
+        let decisions = decide(&Input { state: &self.state, fit: &self.lease_renewed, since_start });
+        let Some(leader) = self.lease_renewed.iter().next().cloned() else { return (false, None) };
         let (mut any, mut refused) = (false, None);
         for Decision { command, reason, read } in decisions {
-            let what = self.named(&command);
+            let what = self.step_kind(&command);
             let author = Author::Leader(leader.clone());
             let at = self.steps.len();
-            let resets = self.resets(&command);
+            let resets = self.reset_target(&command);
             match self.apply(author, Some(reason.clone()), read, command) {
                 Ok(()) => {
                     any = true;
@@ -209,7 +209,7 @@ impl<'a> Simulation<'a> {
                     if let Some(server) = resets {
                         // A reset stops nothing first. The error for a server that is already lost is
                         // ignored.
-                        let _ = self.lose(&server);
+                        let _ = self.lose_server(&server);
                     }
                 }
                 Err(refusal) => refused = Some(refusal),
@@ -219,12 +219,12 @@ impl<'a> Simulation<'a> {
     }
 
     /// The server that a final action resets.
-    fn resets(&self, command: &Command) -> Option<ServerName> {
+    fn reset_target(&self, command: &Command) -> Option<ServerName> {
         let Command::Finally { group, action: FinalAction::Reset, .. } = command else { return None };
         self.state.groups.get(group)?.ownership.value.owner.clone()
     }
 
-    fn named(&self, command: &Command) -> Option<StepKind> {
+    fn step_kind(&self, command: &Command) -> Option<StepKind> {
         let owner = |group: &GroupName| {
             let owner = &self.state.groups.get(group)?.ownership.value.owner;
             owner.clone()
@@ -246,7 +246,7 @@ impl<'a> Simulation<'a> {
     }
 
     /// Stops a server that is shutting down and owns no more groups.
-    fn servers_end(&mut self) -> bool {
+    fn stop_drained_server(&mut self) -> bool {
         let ends = |name: &&ServerName| {
             let leaving = self.state.presence(name).is_some_and(|p| p.up && p.mode != ServerMode::Active);
             let stops = leaving || self.state.stops_with_cluster(name).is_some();
@@ -256,41 +256,41 @@ impl<'a> Simulation<'a> {
         let Some(presence) = self.state.presence(&server) else { return false };
         let command = Command::ServerStopped { server: server.clone(), incarnation: presence.incarnation };
         let done = self.apply(Author::Server(server.clone()), Some(Reason::SaidSo), Vec::new(), command);
-        self.fit.remove(&server);
-        self.say(StepKind::Stopped { server }, None);
+        self.lease_renewed.remove(&server);
+        self.record_step(StepKind::Stopped { server }, None);
         done.is_ok()
     }
 
     /// Advances the clock to the next scheduled event.
-    fn next(&mut self) -> bool {
-        let Some((&(at, _), _)) = self.agenda.first_key_value() else { return false };
+    fn advance_clock(&mut self) -> bool {
+        let Some((&(at, _), _)) = self.event_queue.first_key_value() else { return false };
         let until = if self.state.groups.len() > MANY { at + BLUR } else { at };
-        while let Some(entry) = self.agenda.first_entry().filter(|entry| entry.key().0 <= until) {
+        while let Some(entry) = self.event_queue.first_entry().filter(|entry| entry.key().0 <= until) {
             let ((at, _), due) = entry.remove_entry();
             self.now = self.now.max(at);
             match due {
-                ScheduledEvent::Gone(server) => self.gone(&server),
+                ScheduledEvent::Gone(server) => self.declare_dead(&server),
                 ScheduledEvent::Ends { group, epoch, resource, start } => {
                     if self.owners.get(&group).is_none_or(|owner| owner.epoch != epoch) {
                         continue;
                     }
                     if start {
-                        self.tell(&group, Event::Started(resource.clone()));
+                        self.dispatch(&group, Event::Started(resource.clone()));
                         // The measured start time includes the wait for the first successful check.
-                        self.tell(&group, Event::Checked(resource, CheckedState::Online, String::new()));
+                        self.dispatch(&group, Event::Checked(resource, CheckedState::Online, String::new()));
                     } else {
-                        self.tell(&group, Event::Stopped(resource));
+                        self.dispatch(&group, Event::Stopped(resource));
                     }
                 }
                 ScheduledEvent::Looked { group, epoch, resource } => {
-                    self.others_look(&group, epoch, &resource)
+                    self.check_other_servers(&group, epoch, &resource)
                 }
             }
         }
         true
     }
 
-    fn gone(&mut self, server: &ServerName) {
+    fn declare_dead(&mut self, server: &ServerName) {
         let Some(presence) = self.state.presence(server) else { return };
         let (name, incarnation) = (server.clone(), presence.incarnation);
         // A server with fencing devices is fenced, with the same consequences (R36).
@@ -300,8 +300,8 @@ impl<'a> Simulation<'a> {
             None => Command::ServerGone { server: name, incarnation },
         };
         let silent = Duration::from_millis(self.now);
-        let Some(leader) = self.fit.iter().next().cloned() else { return };
-        self.say(StepKind::Gone { server: server.clone() }, None);
+        let Some(leader) = self.lease_renewed.iter().next().cloned() else { return };
+        self.record_step(StepKind::Gone { server: server.clone() }, None);
         // Refused, correctly, if the server has left in the meantime.
         let _ = self.apply(Author::Leader(leader), Some(Reason::LeaseRanOut { silent }), Vec::new(), command);
     }
@@ -309,15 +309,15 @@ impl<'a> Simulation<'a> {
     // --- owners -----------------------------------------------------------------------------------
 
     /// Lets every owner handle the changes to its groups.
-    fn look(&mut self) {
+    fn reconcile_owners(&mut self) {
         let mut groups = mem::take(&mut self.touched);
         groups.append(&mut self.held);
         for group in groups {
-            self.attend(&group);
+            self.reconcile_group(&group);
         }
     }
 
-    fn attend(&mut self, group: &GroupName) {
+    fn reconcile_group(&mut self, group: &GroupName) {
         let Some(entry) = self.state.groups.get(group) else {
             self.owners.remove(group);
             return;
@@ -345,7 +345,7 @@ impl<'a> Simulation<'a> {
             // A group whose owner has given up cannot fail again.
             let failed = report.and_then(|report| report.failed.as_ref());
             let stuck = failed.is_some_and(|failed| failed.kind != FailureKind::Found);
-            let ends = !stuck && config.is_some_and(|config| self.is_dark(config, &server));
+            let ends = !stuck && config.is_some_and(|config| self.has_link_down(config, &server));
             if settled && !released && !ends {
                 return;
             }
@@ -359,32 +359,32 @@ impl<'a> Simulation<'a> {
             let (failures, now) = (&entry.failures.value, self.clock_now());
             let life = Lifecycle::new(config.cloned().unwrap_or_default(), &server, failures, now);
             let life = life.remembering(failures, &server, self.wall(), now);
-            let owner = Owner { epoch, server, life, releasing: false };
+            let owner = Owner { epoch, server, lifecycle: life, releasing: false };
             self.owners.insert(group.clone(), owner);
             if !released {
-                self.tell(group, Event::Begin { running });
+                self.dispatch(group, Event::Begin { running });
             }
         }
         if released
             && let Some(owner) = self.owners.get_mut(group)
             && !mem::replace(&mut owner.releasing, true)
         {
-            self.tell(group, Event::Release);
+            self.dispatch(group, Event::Release);
         }
         if !released {
-            self.end_dark(group);
+            self.fail_on_down_links(group);
         }
     }
 
     /// Whether dependants have to stop first.
     fn must_wait(&self, group: &GroupName) -> bool {
-        self.stops && !waits_for(&self.state, group).is_empty()
+        self.has_stop_dependencies && !waits_for(&self.state, group).is_empty()
     }
 
-    fn tell(&mut self, group: &GroupName, event: Event) {
+    fn dispatch(&mut self, group: &GroupName, event: Event) {
         let now = self.clock_now();
         let Some(owner) = self.owners.get_mut(group) else { return };
-        for action in owner.life.on(event, now) {
+        for action in owner.lifecycle.on(event, now) {
             self.perform(group, action);
         }
     }
@@ -393,14 +393,14 @@ impl<'a> Simulation<'a> {
         let Some(owner) = self.owners.get(group) else { return };
         let (server, epoch) = (owner.server.clone(), owner.epoch);
         match action {
-            Action::Start(resource) => self.begin(group, &resource, server, epoch, true),
-            Action::Stop(resource) => self.begin(group, &resource, server, epoch, false),
+            Action::Start(resource) => self.begin_operation(group, &resource, server, epoch, true),
+            Action::Stop(resource) => self.begin_operation(group, &resource, server, epoch, false),
             Action::Report => self.report(group),
             Action::Released => {
                 let command = Command::Released { group: group.clone(), epoch, server: server.clone() };
                 let done = self.apply(Author::Server(server.clone()), None, Vec::new(), command);
                 if done.is_ok() {
-                    self.say(StepKind::Released { group: group.clone(), server }, None);
+                    self.record_step(StepKind::Released { group: group.clone(), server }, None);
                 }
             }
             Action::CountRetry(resource, kind) => {
@@ -414,7 +414,9 @@ impl<'a> Simulation<'a> {
                 // Refused if the server is no longer the owner; a real owner ignores that too.
                 let _ = self.apply(Author::Server(server), None, Vec::new(), command);
             }
-            Action::Lacks(resource, what) => self.lacks(group, epoch, &server, &resource, what),
+            Action::Lacks(resource, what) => {
+                self.on_missing_prerequisite(group, epoch, &server, &resource, what)
+            }
             // The simulation has no monitors, no agents, no failures and no time for a resource to become
             // stable.
             Action::Reload(_)
@@ -424,7 +426,7 @@ impl<'a> Simulation<'a> {
         }
     }
 
-    fn begin(
+    fn begin_operation(
         &mut self,
         group: &GroupName,
         resource: &ResourceName,
@@ -433,23 +435,23 @@ impl<'a> Simulation<'a> {
         start: bool,
     ) {
         let due = ScheduledEvent::Ends { group: group.clone(), epoch, resource: resource.clone(), start };
-        let config = self.owners.get(group).map(|owner| owner.life.config()).filter(|_| start);
-        if let Some(network) = config.and_then(|config| self.dark(config, resource, &server)) {
+        let config = self.owners.get(group).map(|owner| owner.lifecycle.config()).filter(|_| start);
+        if let Some(network) = config.and_then(|config| self.down_network(config, resource, &server)) {
             let what = Some(link_failure::no_carrier(&network));
             let (of, name) = (group.clone(), resource.clone());
-            self.say(StepKind::Fails { group: of, resource: name, server, network, start }, None);
-            self.tell(group, Event::Missing(resource.clone(), what)); // its start goes on once it can
+            self.record_step(StepKind::Fails { group: of, resource: name, server, network, start }, None);
+            self.dispatch(group, Event::Missing(resource.clone(), what)); // its start goes on once it can
             return;
         }
-        let facts = self.facts(group, resource);
+        let facts = self.timings(group, resource);
         let takes_ms = facts.and_then(|facts| if start { facts.start_took } else { facts.stop_took });
         if takes_ms.is_none()
             && let Some(outage) = self.outages.get_mut(group)
         {
-            outage.not_measured(resource);
+            outage.mark_unmeasured(resource);
         }
         let (g, r) = (group.clone(), resource.clone());
-        self.say(
+        self.record_step(
             if start {
                 StepKind::Start { group: g, resource: r, server, takes_ms }
             } else {
@@ -457,12 +459,12 @@ impl<'a> Simulation<'a> {
             },
             None,
         );
-        self.plan(takes_ms.unwrap_or(0), due);
+        self.schedule(takes_ms.unwrap_or(0), due);
     }
 
     /// A resource's recorded timings, or those of another instance if this one never ran.
-    fn facts(&self, group: &GroupName, resource: &ResourceName) -> Option<&'a Facts> {
-        let known = &self.picture.state.groups;
+    fn timings(&self, group: &GroupName, resource: &ResourceName) -> Option<&'a Facts> {
+        let known = &self.snapshot.state.groups;
         let of = |name: &GroupName| known.get(name)?.facts.get(resource).map(|item| &item.value);
         of(group).or_else(|| {
             let definition = instances::resource_of(group)?;
@@ -475,22 +477,22 @@ impl<'a> Simulation<'a> {
     fn report(&mut self, group: &GroupName) {
         let Some(owner) = self.owners.get(group) else { return };
         let since = self.wall();
-        let resources = owner.life.resources().map(|(name, state, detail)| {
+        let resources = owner.lifecycle.resources().map(|(name, state, detail)| {
             (name.clone(), ResourceReport { state, detail: detail.to_owned(), since })
         });
         let report = GroupReport {
             epoch: owner.epoch,
             server: owner.server.clone(),
-            state: owner.life.state(),
+            state: owner.lifecycle.state(),
             resources: resources.collect(),
-            failed: owner.life.failed().cloned(),
+            failed: owner.lifecycle.failed().cloned(),
         };
         let (server, online) = (owner.server.clone(), report.state == GroupState::Online);
         let command = Command::Report { group: group.clone(), report };
         let was_down = self.outages.get(group).is_some_and(Outage::is_down);
         let done = self.apply(Author::Server(server.clone()), None, Vec::new(), command);
         if done.is_ok() && online && was_down {
-            self.say(StepKind::Online { group: group.clone(), server }, None);
+            self.record_step(StepKind::Online { group: group.clone(), server }, None);
         }
     }
 
@@ -511,7 +513,7 @@ impl<'a> Simulation<'a> {
                 let keys = self.state.history.back().map(|change| change.keys.clone());
                 for key in keys.into_iter().flatten() {
                     if let Some(group) = group_of(key) {
-                        self.clock(&group);
+                        self.update_outage(&group);
                         self.touched.insert(group);
                     }
                 }
@@ -521,7 +523,7 @@ impl<'a> Simulation<'a> {
     }
 
     /// Updates a group's outage from the registry.
-    fn clock(&mut self, group: &GroupName) {
+    fn update_outage(&mut self, group: &GroupName) {
         let (state, silent) = (&self.state, &self.silent);
         let Some(phase) = phase(group, state, silent) else { return };
         if !self.outages.contains_key(group)
@@ -543,16 +545,16 @@ impl<'a> Simulation<'a> {
         Timestamp(self.wall().0.saturating_mul(1_000_000))
     }
 
-    fn plan(&mut self, after: u64, due: ScheduledEvent) {
+    fn schedule(&mut self, after: u64, due: ScheduledEvent) {
         self.sequence += 1;
-        self.agenda.insert((self.now.saturating_add(after), self.sequence), due);
+        self.event_queue.insert((self.now.saturating_add(after), self.sequence), due);
     }
 
-    fn say(&mut self, what: StepKind, reason: Option<Reason>) {
+    fn record_step(&mut self, what: StepKind, reason: Option<Reason>) {
         self.steps.push(Step { after_ms: self.now, what, reason });
     }
 
-    fn close(self, ended: ForecastOutcome) -> Forecast {
+    fn finish(self, ended: ForecastOutcome) -> Forecast {
         let Self { state, outages, silent, steps, .. } = self;
         let wanted_and_not_up = state
             .groups

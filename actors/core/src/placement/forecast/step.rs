@@ -147,7 +147,7 @@ impl StepKind {
     }
 }
 
-fn takes(f: &mut fmt::Formatter<'_>, takes_ms: Option<u64>) -> fmt::Result {
+fn write_duration(f: &mut fmt::Formatter<'_>, takes_ms: Option<u64>) -> fmt::Result {
     match takes_ms {
         Some(ms) => write!(f, " ({ms} ms last time)"),
         None => f.write_str(" (never measured)"),
@@ -179,11 +179,11 @@ impl fmt::Display for StepKind {
             }
             Self::Stop { group, resource, server, takes_ms } => {
                 write!(f, "{server} stops {resource} of {group}")?;
-                takes(f, *takes_ms)
+                write_duration(f, *takes_ms)
             }
             Self::Start { group, resource, server, takes_ms } => {
                 write!(f, "{server} starts {resource} of {group}")?;
-                takes(f, *takes_ms)
+                write_duration(f, *takes_ms)
             }
             Self::Fails { group, resource, server, network, start: true } => {
                 write!(

@@ -62,7 +62,7 @@ fn config(servers: &[&str], networks: &[&str]) -> ClusterConfig {
     }
 }
 
-fn tell(state: &mut State, command: Command) {
+fn submit(state: &mut State, command: Command) {
     let proposal = Proposal {
         id: None,
         author: Author::Operator("root".into()),
@@ -84,18 +84,18 @@ fn running(servers: &[&str], networks: &[&str]) -> ClusterSnapshot {
 fn running_with(config: ClusterConfig, servers: &[&str], owners: &[(&str, &str)]) -> ClusterSnapshot {
     let mut state = State::default();
     let lineage = Lineage::new("l");
-    tell(&mut state, Command::Initialise { lineage, config, founder: "kiki".into(), text: None });
+    submit(&mut state, Command::Initialise { lineage, config, founder: "kiki".into(), text: None });
     for server in servers.iter().skip(1) {
         let (id, digest, expires) = ((*server).to_owned(), "d".to_owned(), WallTime(9));
-        tell(
+        submit(
             &mut state,
             Command::IssueToken { id: id.clone(), digest: digest.clone(), server: None, expires },
         );
-        tell(&mut state, Command::Join { token: id, digest, server: (*server).into() });
+        submit(&mut state, Command::Join { token: id, digest, server: (*server).into() });
     }
     for server in servers {
         let boot = BootId::new(*server);
-        tell(
+        submit(
             &mut state,
             Command::ServerStarted { server: (*server).into(), incarnation: Incarnation(1), boot },
         );
@@ -104,7 +104,7 @@ fn running_with(config: ClusterConfig, servers: &[&str], owners: &[(&str, &str)]
         let epoch = Epoch(1);
         let (group, server): (GroupName, ServerName) = ((*group).into(), (*server).into());
         let event = StartEvent::Start;
-        tell(&mut state, Command::Assign { group: group.clone(), server: server.clone(), epoch, event });
+        submit(&mut state, Command::Assign { group: group.clone(), server: server.clone(), epoch, event });
         let up = ResourceReport { state: ResourceState::Online, detail: String::new(), since: WallTime(1) };
         let names: Vec<ResourceName> =
             state.groups[&group].config.as_ref().unwrap().value.resources.keys().cloned().collect();
@@ -115,7 +115,7 @@ fn running_with(config: ClusterConfig, servers: &[&str], owners: &[(&str, &str)]
             resources: names.iter().map(|name| (name.clone(), up.clone())).collect(),
             failed: None,
         };
-        tell(&mut state, Command::Report { group: group.clone(), report });
+        submit(&mut state, Command::Report { group: group.clone(), report });
         for resource in names {
             let (created, modified, at) = (Revision(1), Revision(1), WallTime(1));
             let facts = &mut state.groups.get_mut(&group).unwrap().facts;
@@ -139,11 +139,11 @@ fn about<'a>(forecast: &'a Forecast, group: &str) -> &'a Interruption {
 
 #[test]
 fn a_lost_server_is_taken_over_after_the_wait_in_the_order_of_its_resources() {
-    let picture = running(&THREE, &["lan"]);
-    let before = picture.clone();
+    let snapshot = running(&THREE, &["lan"]);
+    let before = snapshot.clone();
     let what_if = [Change::ServerDown { server: "kiki".into() }];
-    let forecast = forecast(&picture, &what_if, "aoi").unwrap();
-    assert_eq!(picture, before, "nothing is changed");
+    let forecast = forecast(&snapshot, &what_if, "aoi").unwrap();
+    assert_eq!(snapshot, before, "nothing is changed");
     // 800 ms lease, 100 ms budget, 136 ms margin.
     assert_eq!(
         steps(&forecast),
@@ -199,34 +199,34 @@ fn a_move_stops_first_and_starts_then() {
 
 #[test]
 fn unmeasured_durations_are_named() {
-    let mut picture = running(&THREE, &["lan"]);
-    picture.state.groups.get_mut(&"web".into()).unwrap().facts.remove(&"app".into());
+    let mut snapshot = running(&THREE, &["lan"]);
+    snapshot.state.groups.get_mut(&"web".into()).unwrap().facts.remove(&"app".into());
     let what_if = [Change::ServerDown { server: "kiki".into() }];
-    let forecast = forecast(&picture, &what_if, "aoi").unwrap();
+    let forecast = forecast(&snapshot, &what_if, "aoi").unwrap();
     let web = about(&forecast, "web");
     assert_eq!((web.total_ms(), &web.unknown), (Some(1094), &BTreeSet::from(["app".into()])));
 }
 
 #[test]
 fn stopped_groups_are_down_by_request() {
-    let picture = running(&THREE, &["lan"]);
-    let stopped = forecast(&picture, &[Change::Stop { group: "web".into() }], "aoi").unwrap();
+    let snapshot = running(&THREE, &["lan"]);
+    let stopped = forecast(&snapshot, &[Change::Stop { group: "web".into() }], "aoi").unwrap();
     assert_eq!((about(&stopped, "web").total_ms(), &stopped.down), (None, &vec![]));
 }
 
 #[test]
 fn without_a_quorum_everything_ends_with_its_lease() {
     let down = |server: &str| Change::ServerDown { server: server.into() };
-    let picture = running(&THREE, &["lan"]);
-    let forecast = forecast(&picture, &[down("kiki"), down("lala")], "aoi").unwrap();
+    let snapshot = running(&THREE, &["lan"]);
+    let forecast = forecast(&snapshot, &[down("kiki"), down("lala")], "aoi").unwrap();
     assert_eq!(forecast.ended, ForecastOutcome::NoQuorum { voters: 3, left: 1, needed: 2 });
     assert_eq!(forecast.down, ["mail".into(), "web".into()]);
 }
 
 #[test]
 fn impossible_scenarios_are_refused() {
-    let picture = running(&THREE, &["lan"]);
-    let impossible = |change: Change| forecast(&picture, &[change], "aoi").unwrap_err().to_string();
+    let snapshot = running(&THREE, &["lan"]);
+    let impossible = |change: Change| forecast(&snapshot, &[change], "aoi").unwrap_err().to_string();
     assert_eq!(
         impossible(Change::ServerDown { server: "momo".into() }),
         "losing server momo: no server is called momo"
@@ -239,14 +239,14 @@ fn impossible_scenarios_are_refused() {
 
 #[test]
 fn a_server_that_comes_back_takes_home_what_fails_back() {
-    let mut picture = running(&THREE, &["lan"]);
-    let mut config = picture.state.config().unwrap();
+    let mut snapshot = running(&THREE, &["lan"]);
+    let mut config = snapshot.state.config().unwrap();
     config.groups.get_mut(&"web".into()).unwrap().failback = Automatic::Auto;
-    tell(&mut picture.state, Command::SetConfig { config });
-    tell(&mut picture.state, Command::ServerGone { server: "kiki".into(), incarnation: Incarnation(1) });
-    let picture = ClusterSnapshot::of(picture.state);
+    submit(&mut snapshot.state, Command::SetConfig { config });
+    submit(&mut snapshot.state, Command::ServerGone { server: "kiki".into(), incarnation: Incarnation(1) });
+    let snapshot = ClusterSnapshot::of(snapshot.state);
     // The pending move to lala completes first; then the home server returns.
-    let forecast = forecast(&picture, &[Change::ServerUp { server: "kiki".into() }], "aoi").unwrap();
+    let forecast = forecast(&snapshot, &[Change::ServerUp { server: "kiki".into() }], "aoi").unwrap();
     let web = about(&forecast, "web");
     assert_eq!(web.to, Some("kiki".into()));
 }
@@ -260,9 +260,9 @@ fn a_group_with_only_one_possible_server_is_stranded() {
         "only lala may run it"
     );
     let without = |servers: &[&str]| {
-        let mut picture = running(&THREE, &["lan"]);
-        picture.fit.retain(|server| !servers.contains(&server.as_str()));
-        stranded(&picture, &none)
+        let mut snapshot = running(&THREE, &["lan"]);
+        snapshot.fit.retain(|server| !servers.contains(&server.as_str()));
+        stranded(&snapshot, &none)
     };
     assert_eq!(
         without(&["mimi"]),
@@ -295,8 +295,8 @@ fn the_matrix_has_a_row_for_each_server_link_and_network() {
 fn the_only_link_of_a_server_cuts_it_off_and_the_only_network_all() {
     let rows = matrix(&running(&THREE, &["lan"]), &BTreeSet::new());
     let of = |loss: &Loss| rows.iter().find(|row| row.loss == *loss).unwrap();
-    let cable = of(&Loss::Cable { server: "kiki".into(), network: "lan".into() });
-    assert_eq!((&cable.cut_off, cable.interruptions.len()), (&vec!["kiki".into()], 1));
+    let link = of(&Loss::Cable { server: "kiki".into(), network: "lan".into() });
+    assert_eq!((&link.cut_off, link.interruptions.len()), (&vec!["kiki".into()], 1));
     let network = of(&Loss::Network { network: "lan".into() });
     assert_eq!((network.cut_off.len(), &network.down), (3, &vec!["mail".into(), "web".into()]));
     assert!(matches!(network.ended, ForecastOutcome::NoQuorum { .. }));
@@ -334,7 +334,7 @@ fn dependents_of_a_group_stop_before_it_and_start_after_it() {
     let what_if = [Change::Move { group: "mail".into(), to: Some("lala".into()) }];
     let moved = super::forecast(&dependent(), &what_if, "aoi").unwrap();
     let text = steps(&moved);
-    let at = |words: &str| text.iter().position(|step| step.contains(words)).unwrap();
+    let at = |needle: &str| text.iter().position(|step| step.contains(needle)).unwrap();
     assert!(at("kiki has stopped web") < at("kiki stops post"), "{text:#?}");
     assert!(at("mail is online on lala") < at("lala starts app"), "{text:#?}");
     assert_eq!((&moved.ended, &moved.down), (&ForecastOutcome::Settled, &vec![]), "{text:#?}");

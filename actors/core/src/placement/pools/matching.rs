@@ -47,8 +47,8 @@ impl Cost {
     fn less_than(&self, other: &Self) -> bool {
         let length = self.0.len().max(other.0.len());
         let part = |cost: &Self, at: usize| cost.0.get(at).copied().unwrap_or_default();
-        let order = (0..length).map(|at| part(self, at).cmp(&part(other, at))).find(|o| o.is_ne());
-        order == Some(Ordering::Less)
+        let ordering = (0..length).map(|at| part(self, at).cmp(&part(other, at))).find(|o| o.is_ne());
+        ordering == Some(Ordering::Less)
     }
 }
 
@@ -72,10 +72,10 @@ pub(super) fn solve(problem: &impl Problem) -> Vec<usize> {
     let mut members = vec![0u32; problem.places()];
     for server in 0..problem.servers() {
         let swaps = swaps(problem, &placed);
-        let ways = ways(problem, server, &swaps);
-        let ends = ways.iter().enumerate().filter_map(|(place, way)| {
+        let paths = shortest_paths(problem, server, &swaps);
+        let ends = paths.iter().enumerate().filter_map(|(place, path)| {
             let more = problem.cost_of_having(place, *members.get(place)?)?;
-            Some((place, way.as_ref()?.cost.plus(&more)))
+            Some((place, path.as_ref()?.cost.plus(&more)))
         });
         let best = ends.reduce(|best, other| if other.1.less_than(&best.1) { other } else { best });
         let Some((end, _)) = best else {
@@ -83,7 +83,7 @@ pub(super) fn solve(problem: &impl Problem) -> Vec<usize> {
             continue;
         };
         let mut place = end;
-        while let Some(Some(AugmentingPath { by: Some((from, moved)), .. })) = ways.get(place) {
+        while let Some(Some(AugmentingPath { via: Some((from, moved)), .. })) = paths.get(place) {
             if let Some(at) = placed.get_mut(*moved) {
                 *at = place;
             }
@@ -127,20 +127,20 @@ struct AugmentingPath {
     cost: Cost,
     /// The previous place on the path, and the server that moves from there; `None` if the new server comes
     /// here itself.
-    by: Option<(usize, usize)>,
+    via: Option<(usize, usize)>,
 }
 
-fn ways(problem: &impl Problem, server: usize, swaps: &[Swap]) -> Vec<Option<AugmentingPath>> {
-    let direct = |place| Some(AugmentingPath { cost: problem.cost_of_moving(server, place)?, by: None });
-    let mut ways: Vec<Option<AugmentingPath>> = (0..problem.places()).map(direct).collect();
+fn shortest_paths(problem: &impl Problem, server: usize, swaps: &[Swap]) -> Vec<Option<AugmentingPath>> {
+    let direct = |place| Some(AugmentingPath { cost: problem.cost_of_moving(server, place)?, via: None });
+    let mut paths: Vec<Option<AugmentingPath>> = (0..problem.places()).map(direct).collect();
     for _ in 0..problem.places() {
         let mut shorter = false;
         for swap in swaps {
-            let Some(Some(before)) = ways.get(swap.from) else { continue };
+            let Some(Some(before)) = paths.get(swap.from) else { continue };
             let cost = before.cost.plus(&swap.cost);
-            let Some(known) = ways.get_mut(swap.to) else { continue };
+            let Some(known) = paths.get_mut(swap.to) else { continue };
             if known.as_ref().is_none_or(|known| cost.less_than(&known.cost)) {
-                *known = Some(AugmentingPath { cost, by: Some((swap.from, swap.server)) });
+                *known = Some(AugmentingPath { cost, via: Some((swap.from, swap.server)) });
                 shorter = true;
             }
         }
@@ -148,5 +148,5 @@ fn ways(problem: &impl Problem, server: usize, swaps: &[Swap]) -> Vec<Option<Aug
             break;
         }
     }
-    ways
+    paths
 }

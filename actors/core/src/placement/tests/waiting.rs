@@ -28,7 +28,7 @@ fn with_address() -> Story {
 fn push(story: &mut Story, change: impl FnOnce(&mut ClusterConfig)) {
     let mut config = story.state.config().unwrap();
     change(&mut config);
-    assert!(matches!(story.tell(Command::SetConfig { config }), Reply::Applied { .. }));
+    assert!(matches!(story.submit(Command::SetConfig { config }), Reply::Applied { .. }));
 }
 
 fn why_nowhere(story: &Story, group: &str) -> String {
@@ -86,10 +86,10 @@ fn unrelated_groups_are_not_waited_for() {
     assert_eq!(story.decide(), "kiki owns www, epoch 1 (the group starts with the cluster)");
 }
 
-fn lacks(story: &mut Story, server: &str, what: Option<&str>) {
+fn report_missing(story: &mut Story, server: &str, what: Option<&str>) {
     let (epoch, what) = (story.epoch(), what.map(Into::into));
     let (group, resource, server) = ("web".into(), "ip".into(), server.into());
-    let reply = story.tell(Command::Lacks { group, epoch, resource, server, what });
+    let reply = story.submit(Command::Lacks { group, epoch, resource, server, what });
     assert!(matches!(reply, Reply::Applied { .. }), "{reply:?}");
 }
 
@@ -99,16 +99,16 @@ const BETTER: &str = "web (epoch 1) should be released \
 #[test]
 fn a_blocked_group_moves_to_the_best_capable_server_after_it_has_probed() {
     let mut story = with_address();
-    lacks(&mut story, "kiki", Some("no carrier"));
+    report_missing(&mut story, "kiki", Some("no carrier"));
     assert_eq!(story.decide(), "");
-    lacks(&mut story, "mimi", None);
+    report_missing(&mut story, "mimi", None);
     assert_eq!(story.decide(), "", "lala would be better, and has not looked yet");
     let mut other = Story { state: story.state.clone(), fit: story.fit.clone(), ..story };
-    lacks(&mut story, "lala", None);
+    report_missing(&mut story, "lala", None);
     assert_eq!(story.decide(), BETTER);
     let to = |story: &Story| story.state.groups[&"web".into()].ownership.value.release.clone().unwrap().to;
     assert_eq!(to(&story), Some("lala".into()));
-    lacks(&mut other, "lala", Some("no carrier"));
+    report_missing(&mut other, "lala", Some("no carrier"));
     assert_eq!((other.decide().as_str(), to(&other)), (BETTER, Some("mimi".into())));
 }
 
@@ -116,14 +116,14 @@ fn a_blocked_group_moves_to_the_best_capable_server_after_it_has_probed() {
 fn a_prerequisite_missing_everywhere_moves_nothing_and_clears_on_return() {
     let mut story = with_address();
     for server in ["kiki", "lala", "mimi"] {
-        lacks(&mut story, server, Some("no carrier"));
+        report_missing(&mut story, server, Some("no carrier"));
     }
     assert_eq!(story.decide(), "");
-    lacks(&mut story, "kiki", None);
+    report_missing(&mut story, "kiki", None);
     assert!(story.state.lacking.is_empty());
     let (group, epoch, resource) = ("web".into(), story.epoch(), "ip".into());
     let late = Command::Lacks { group, epoch, resource, server: "lala".into(), what: None };
-    assert!(matches!(story.tell(late), Reply::Refused(_)), "nobody asks any more");
+    assert!(matches!(story.submit(late), Reply::Refused(_)), "nobody asks any more");
     assert_eq!(story.decide(), "");
 }
 
@@ -131,9 +131,9 @@ fn a_prerequisite_missing_everywhere_moves_nothing_and_clears_on_return() {
 fn no_failback_until_the_missing_prerequisite_returns() {
     let mut story = with_address();
     push(&mut story, |config| config.groups.get_mut(&"web".into()).unwrap().failback = Automatic::Auto);
-    lacks(&mut story, "kiki", Some("no carrier"));
-    lacks(&mut story, "lala", Some("no carrier"));
-    lacks(&mut story, "mimi", None);
+    report_missing(&mut story, "kiki", Some("no carrier"));
+    report_missing(&mut story, "lala", Some("no carrier"));
+    report_missing(&mut story, "mimi", None);
     assert_eq!(story.decide(), BETTER);
     story.released();
     story.decide();
@@ -142,7 +142,7 @@ fn no_failback_until_the_missing_prerequisite_returns() {
     // lala monitors its interface as long as any server lacks it.
     let (group, resource) = ("web".into(), "ip".into());
     let back = Command::Lacks { group, epoch: Epoch(1), resource, server: "lala".into(), what: None };
-    assert!(matches!(story.tell(back), Reply::Applied { .. }));
+    assert!(matches!(story.submit(back), Reply::Applied { .. }));
     assert_eq!(story.decide(), "web (epoch 2) should be released (its home server lala is back)");
 }
 
@@ -150,7 +150,7 @@ fn no_failback_until_the_missing_prerequisite_returns() {
 fn manual_failover_waits_for_the_link() {
     let mut story = with_address();
     push(&mut story, |config| config.groups.get_mut(&"web".into()).unwrap().failover = Automatic::Manual);
-    lacks(&mut story, "kiki", Some("no carrier"));
-    lacks(&mut story, "lala", None);
+    report_missing(&mut story, "kiki", Some("no carrier"));
+    report_missing(&mut story, "lala", None);
     assert_eq!(story.decide(), "");
 }

@@ -15,7 +15,7 @@ use crate::{
 const KEPT: u64 = 90 * 24 * 3600 * 1000;
 
 /// The revocation record for a member's former key.
-fn given_up(server: &ServerName, at: WallTime, by: &Author) -> Revocation {
+fn former_key_revocation(server: &ServerName, at: WallTime, by: &Author) -> Revocation {
     Revocation { whose: Some(format!("server {server}")), at, by: by.clone() }
 }
 
@@ -29,12 +29,12 @@ impl Change<'_> {
         let mut access = before.clone();
         change(&mut access);
         if access != before {
-            self.state.access = Some(self.renewed(access, Key::Access, |s| s.access.as_ref()));
+            self.state.access = Some(self.updated_item(access, Key::Access, |s| s.access.as_ref()));
         }
     }
 
     /// Registers a member's key. Only the store with the current Raft id may do so, and only with one key.
-    pub(super) fn show_key(
+    pub(super) fn register_key(
         &mut self,
         server: &ServerName,
         raft_id: RaftId,
@@ -51,7 +51,7 @@ impl Change<'_> {
     }
 
     /// A revoked key is never accepted again.
-    pub(super) fn is_new_key(&self, server: &ServerName, key: &Fingerprint) -> Result<(), Refusal> {
+    pub(super) fn check_not_revoked(&self, server: &ServerName, key: &Fingerprint) -> Result<(), Refusal> {
         match self.access().revoked.contains_key(key) {
             true => Err(Refusal::OtherKey(server.clone())),
             false => Ok(()),
@@ -59,7 +59,7 @@ impl Change<'_> {
     }
 
     /// Replaces or removes a server's key, and revokes the previous one.
-    pub(super) fn hand_place_to(&mut self, server: &ServerName, key: Option<&Fingerprint>, author: &Author) {
+    pub(super) fn replace_key(&mut self, server: &ServerName, key: Option<&Fingerprint>, author: &Author) {
         let at = self.at;
         self.change_access(|access| {
             // The new machine may lack the rotated keys that the old one had.
@@ -73,7 +73,7 @@ impl Change<'_> {
                 None => access.members.remove(server),
             };
             for before in [before, next].into_iter().flatten().filter(|before| Some(before) != key) {
-                access.revoked.insert(before, given_up(server, at, author));
+                access.revoked.insert(before, former_key_revocation(server, at, author));
             }
         });
     }
@@ -86,21 +86,21 @@ impl Change<'_> {
         until: WallTime,
     ) -> Result<(), Refusal> {
         self.presence(server)?;
-        self.is_new_key(server, key)?;
+        self.check_not_revoked(server, key)?;
         let certified = MemberCertificate { key: key.clone(), since: self.at, until };
         self.change_access(|access| drop(access.certified.insert(server.clone(), certified)));
         Ok(())
     }
 
     /// The member now uses only this key.
-    pub(super) fn uses_key(
+    pub(super) fn commit_key(
         &mut self,
         server: &ServerName,
         key: &Fingerprint,
         author: &Author,
     ) -> Result<(), Refusal> {
         self.presence(server)?;
-        self.is_new_key(server, key)?;
+        self.check_not_revoked(server, key)?;
         if !self.state.has_next_key(server, key) {
             return Err(Refusal::OtherKey(server.clone()));
         }
@@ -108,7 +108,7 @@ impl Change<'_> {
         self.change_access(|access| {
             let before = access.members.insert(server.clone(), key.clone());
             if let Some(before) = before.filter(|before| before != key) {
-                access.revoked.insert(before, given_up(server, at, author));
+                access.revoked.insert(before, former_key_revocation(server, at, author));
             }
         });
         Ok(())

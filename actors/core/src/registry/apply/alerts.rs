@@ -20,7 +20,7 @@ impl Change<'_> {
         let (revision, at) = (self.state.revision.next(), self.at);
         let alerts = &mut self.state.alerts;
         match command {
-            AlertCommand::Note { alert } => alerts.keep(alert.clone()),
+            AlertCommand::Note { alert } => alerts.record_alert(alert.clone()),
             AlertCommand::Seen { ids } => {
                 let by = match author {
                     Author::Operator(name) => name.clone(),
@@ -30,23 +30,23 @@ impl Change<'_> {
                 unseen.for_each(|alert| Arc::make_mut(alert).seen = Some(AlertAck { by: by.clone(), at }));
             }
             AlertCommand::Told { outlet, to } => {
-                if let Some(told) = alerts.told.get_mut(outlet) {
-                    *told = (*told).max(*to);
+                if let Some(delivered) = alerts.told.get_mut(outlet) {
+                    *delivered = (*delivered).max(*to);
                 }
             }
         }
         alerts.modified = revision;
-        self.touched(Key::Alerts);
+        self.touch(Key::Alerts);
     }
 }
 
 impl Alerts {
     /// A lasting condition is recorded once when it begins, and once when it is resolved.
-    fn keep(&mut self, mut alert: Alert) {
+    fn record_alert(&mut self, mut alert: Alert) {
         if let Some(lasting) = alert.lasting() {
-            let is_news =
+            let changed =
                 if alert.over { self.lasting.remove(&lasting) } else { self.lasting.insert(lasting) };
-            if !is_news {
+            if !changed {
                 return;
             }
         } else if self.kept.iter().rev().take(AGAIN).any(|known| alert.is_same_as(known)) {
@@ -77,7 +77,7 @@ pub(super) fn follow(state: &mut State) {
         }
     }
     for alert in noted(state, &change) {
-        state.alerts.keep(alert);
+        state.alerts.record_alert(alert);
     }
     let may_end = |key: &Key| {
         matches!(
@@ -91,13 +91,13 @@ pub(super) fn follow(state: &mut State) {
     };
     if !state.alerts.lasting.is_empty() && change.keys.iter().any(may_end) {
         let mut lasting = std::mem::take(&mut state.alerts.lasting);
-        lasting.retain(|one| still_means(state, one));
+        lasting.retain(|one| subject_exists(state, one));
         state.alerts.lasting = lasting;
     }
 }
 
 /// Whether an active alert's subject still exists. A restarted node reports its own findings again.
-fn still_means(state: &State, lasting: &ActiveCondition) -> bool {
+fn subject_exists(state: &State, lasting: &ActiveCondition) -> bool {
     if let Some(server) = &lasting.found_by {
         let presence = state.presence(server);
         return presence.is_some_and(|presence| presence.up && presence.started != state.revision);

@@ -27,7 +27,7 @@ impl Change<'_> {
     }
 
     /// R5: "gone" and "stopped" are refused for any but the current incarnation.
-    pub(super) fn current_incarnation(&self, server: &ServerName, named: Incarnation) -> Result<(), Refusal> {
+    pub(super) fn check_incarnation(&self, server: &ServerName, named: Incarnation) -> Result<(), Refusal> {
         let presence = self.presence(server)?;
         if presence.incarnation != named {
             let current = presence.incarnation;
@@ -41,7 +41,7 @@ impl Change<'_> {
 
     /// Whether a server could be given a group now: it is listed for it, up, not leaving, in one of its
     /// pools, and has no conflicting exclusive group. Only placement checks dependencies.
-    pub(super) fn may_run(&self, group: &GroupName, server: &ServerName) -> Result<(), Refusal> {
+    pub(super) fn check_may_run(&self, group: &GroupName, server: &ServerName) -> Result<(), Refusal> {
         let not_allowed = || Refusal::NotAllowed { group: group.clone(), server: server.clone() };
         let config = &self.group(group)?.config.as_ref().ok_or_else(not_allowed)?.value;
         if !self.state.servers.contains_key(server) {
@@ -64,7 +64,7 @@ impl Change<'_> {
         if self.state.has_leftover(server, group) {
             return Err(Refusal::Leftover { group: group.clone(), server: server.clone() });
         }
-        self.enabled(group)?;
+        self.check_enabled(group)?;
         if !config.pools.is_empty() && !config.pools.contains(&pool_of(self.state, server)) {
             return Err(Refusal::NotInPool { group: group.clone(), server: server.clone() });
         }
@@ -72,10 +72,10 @@ impl Change<'_> {
         let bad = volumes_of(config).find(|volume| {
             self.state.volumes.get(volume).is_some_and(|facts| !facts.value.good.contains(server))
         });
-        if let Some(volume) = bad.filter(|_| !mutant::is(MirrorMutant::AnyCopy)) {
+        if let Some(volume) = bad.filter(|_| !mutant::is_active(MirrorMutant::AnyCopy)) {
             return Err(Refusal::NotGood { volume, server: server.clone() });
         }
-        match self.does_not_share(group, config, server) {
+        match self.conflicting_group(group, config, server) {
             Some(other) => {
                 Err(Refusal::Exclusive { group: group.clone(), server: server.clone(), other: other.clone() })
             }
@@ -85,7 +85,7 @@ impl Change<'_> {
 
     /// Whether the resources that a group promotes run on a server, and may be promoted there. Otherwise a
     /// move would only interrupt the service.
-    pub(super) fn could_promote(&self, group: &GroupName, server: &ServerName) -> Result<(), Refusal> {
+    pub(super) fn check_promotable(&self, group: &GroupName, server: &ServerName) -> Result<(), Refusal> {
         let config = self.group(group)?.config.as_ref().map(|config| &config.value);
         let mut promoted = config
             .into_iter()
@@ -104,7 +104,7 @@ impl Change<'_> {
     }
 
     /// The group on a server that conflicts with this one: both are exclusive, and one of them completely.
-    fn does_not_share(
+    fn conflicting_group(
         &self,
         group: &GroupName,
         config: &GroupConfig,
@@ -127,7 +127,7 @@ impl Change<'_> {
     }
 
     /// Refuses a disabled group.
-    pub(super) fn enabled(&self, group: &GroupName) -> Result<(), Refusal> {
+    pub(super) fn check_enabled(&self, group: &GroupName) -> Result<(), Refusal> {
         let config = self.group(group)?.config.as_ref();
         if config.is_some_and(|config| !config.value.enabled) {
             return Err(Refusal::Disabled(group.clone()));
@@ -144,7 +144,7 @@ impl Change<'_> {
         ownership.owner.clone().ok_or_else(|| Refusal::NotRunning(group.clone()))
     }
 
-    pub(super) fn owned_by_at(
+    pub(super) fn check_owner(
         &self,
         group: &GroupName,
         server: &ServerName,

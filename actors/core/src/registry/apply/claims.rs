@@ -16,7 +16,7 @@ impl Change<'_> {
         match command {
             ClaimCommand::Enter { place, id, server, incarnation, says } => {
                 // A dead incarnation has no client that could learn of the claim.
-                self.current_incarnation(server, *incarnation)?;
+                self.check_incarnation(server, *incarnation)?;
                 let claim = Claim {
                     id: *id,
                     server: server.clone(),
@@ -40,12 +40,12 @@ impl Change<'_> {
 
     /// Ends the claims of a server whose node is gone. Its presence is already updated: a server that is up
     /// has restarted its node, and one that is down has provably stopped.
-    pub(super) fn claims_end(&mut self, server: &ServerName) {
+    pub(super) fn end_claims(&mut self, server: &ServerName) {
         let above = self.state.retired_epoch;
         if self.state.presence(server).is_some_and(|presence| presence.up) {
-            self.state.claims.restart_of(server, above);
+            self.state.claims.on_node_restart(server, above);
         } else {
-            self.state.claims.end_of(server, above);
+            self.state.claims.remove_all_of(server, above);
         }
     }
 }

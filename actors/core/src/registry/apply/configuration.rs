@@ -30,7 +30,7 @@ impl Change<'_> {
         }
         self.state.lineage = Some(lineage.clone());
         let text_needs = text.map_or(Level::BASE, |_| Level::ROLES);
-        self.begin_at(level::of_config(config).max(text_needs));
+        self.set_initial_level(level::of_config(config).max(text_needs));
         self.set_config(config, text, author);
         self.admit(founder);
         Ok(())
@@ -42,13 +42,13 @@ impl Change<'_> {
         text: Option<&str>,
         author: &Author,
     ) -> Result<(), Refusal> {
-        self.may_leave_out(config, None)?;
+        self.check_no_member_omitted(config, None)?;
         self.set_config(config, text, author);
         Ok(())
     }
 
     /// No member may be omitted, except the one that is being removed.
-    pub(super) fn may_leave_out(
+    pub(super) fn check_no_member_omitted(
         &self,
         config: &ClusterConfig,
         removed: Option<&ServerName>,
@@ -59,7 +59,7 @@ impl Change<'_> {
         };
         match self.state.servers.keys().find(in_use) {
             Some(server) => Err(Refusal::ServerInUse(server.clone())),
-            None => self.keeps_good_copies(config),
+            None => self.check_keeps_good_replicas(config),
         }
     }
 
@@ -67,30 +67,30 @@ impl Change<'_> {
         // With a fixed `detect` the last automatic value is kept: takeovers may have to wait for its leases
         // (R9).
         if config.settings.timing.automatic && !self.state.sets_detect() && self.state.knob.take().is_some() {
-            self.touched(Key::Knob);
+            self.touch(Key::Knob);
         }
-        self.keep_version(config, text, author);
+        self.record_version(config, text, author);
         self.set_catalogue(config);
         self.set_monitors(config);
         // A removed server leaves no object with a revision, so it counts as a change of the settings, from
         // which the profile's number derives.
         let fewer = self.state.servers.keys().any(|name| !config.servers.contains_key(name));
         if fewer || self.state.settings.as_ref().map(|s| &s.value) != Some(&config.settings) {
-            let item = self.renewed(config.settings.clone(), Key::Settings, |s| s.settings.as_ref());
+            let item = self.updated_item(config.settings.clone(), Key::Settings, |s| s.settings.as_ref());
             self.state.settings = Some(item);
         }
         self.set_servers(config);
         self.set_units(config);
-        self.follow_configuration();
+        self.reconcile_volumes();
     }
 
     /// Keeps the configuration for `config diff` and `config rollback`, unless it equals the last one
     /// (including its text, if there is one).
-    fn keep_version(&mut self, config: &ClusterConfig, text: Option<&str>, author: &Author) {
-        let says_nothing_new = |last: &Arc<ConfigVersion>| {
+    fn record_version(&mut self, config: &ClusterConfig, text: Option<&str>, author: &Author) {
+        let is_unchanged = |last: &Arc<ConfigVersion>| {
             last.config == *config && (text.is_none() || last.text.as_deref() == text)
         };
-        if self.state.versions.back().is_some_and(says_nothing_new) {
+        if self.state.versions.back().is_some_and(is_unchanged) {
             return;
         }
         let (revision, at) = (self.state.revision.next(), self.at);
@@ -116,7 +116,7 @@ impl Change<'_> {
             self.state.servers.keys().filter(|name| !config.servers.contains_key(*name)).cloned().collect();
         for name in gone {
             self.state.servers.remove(&name);
-            self.touched(Key::ServerConfig(name));
+            self.touch(Key::ServerConfig(name));
         }
         for (name, server) in &config.servers {
             let known = self.state.servers.get(name);
@@ -124,7 +124,7 @@ impl Change<'_> {
                 continue;
             }
             let key = Key::ServerConfig(name.clone());
-            let item = self.renewed(server.clone(), key, |s| s.servers.get(name).map(|s| &s.config));
+            let item = self.updated_item(server.clone(), key, |s| s.servers.get(name).map(|s| &s.config));
             match self.state.servers.get_mut(name) {
                 Some(known) => known.config = item,
                 None => {
@@ -156,11 +156,11 @@ impl Change<'_> {
             if before.is_some_and(|before| !before.reports.is_empty()) {
                 keys.push(Key::MonitorReports(name.clone()));
             }
-            let goes = before.filter(|_| !config.monitors.contains_key(name));
-            let said = goes.and_then(|before| before.suspended.as_ref());
-            keys.extend(said.map(|_| Key::MonitorSuspension(name.clone())));
-            let said = goes.and_then(|before| before.failed.as_ref());
-            keys.extend(said.map(|_| Key::MonitorFailure(name.clone())));
+            let removed = before.filter(|_| !config.monitors.contains_key(name));
+            let setting = removed.and_then(|before| before.suspended.as_ref());
+            keys.extend(setting.map(|_| Key::MonitorSuspension(name.clone())));
+            let setting = removed.and_then(|before| before.failed.as_ref());
+            keys.extend(setting.map(|_| Key::MonitorFailure(name.clone())));
         };
         self.state.monitors.retain(|name, entry| {
             let stays = config.monitors.contains_key(name);

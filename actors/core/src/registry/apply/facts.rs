@@ -26,10 +26,10 @@ impl Change<'_> {
             let then = before.and_then(|before| before.resources.get(name));
             self.change_facts(group, name, |facts| match now.state {
                 ResourceState::Online | ResourceState::Intermediate => {
-                    facts.comes_up(then, now, report, revision);
+                    facts.note_up(then, now, report, revision);
                 }
                 ResourceState::Unknown => {}
-                _ => facts.goes_down(then, Some(now), revision),
+                _ => facts.note_down(then, Some(now), revision),
             });
         }
         // A resource that the owner no longer reports is not running.
@@ -38,7 +38,7 @@ impl Change<'_> {
         });
         for name in unnamed {
             let then = before.and_then(|before| before.resources.get(&name));
-            self.change_facts(group, &name, |facts| facts.goes_down(then, None, revision));
+            self.change_facts(group, &name, |facts| facts.note_down(then, None, revision));
         }
     }
 
@@ -69,7 +69,7 @@ impl Change<'_> {
                 since,
             });
             self.change_facts(group, &name, |facts| {
-                facts.goes_down(then.as_ref(), offline.as_ref(), revision)
+                facts.note_down(then.as_ref(), offline.as_ref(), revision)
             });
         }
     }
@@ -85,7 +85,7 @@ impl Change<'_> {
         }
         let created = known.map_or(modified, |known| known.created);
         entry.facts.insert(resource.clone(), Item { value: facts, created, modified, at });
-        self.touched(Key::Facts(group.clone()));
+        self.touch(Key::Facts(group.clone()));
     }
 }
 
@@ -94,7 +94,7 @@ impl Facts {
         self.rose > self.fell
     }
 
-    fn comes_up(
+    fn note_up(
         &mut self,
         then: Option<&ResourceReport>,
         now: &ResourceReport,
@@ -108,7 +108,7 @@ impl Facts {
             self.rose = revision;
             self.last_restart = now.since;
             self.last_server = Some(report.server.clone());
-            self.start_took = took(then, now, ResourceState::OnlinePending);
+            self.start_took = pending_duration(then, now, ResourceState::OnlinePending);
         } else if online && (was_intermediate || self.left_online > self.rose) {
             self.rose = revision; // online again, though it never stopped
         } else if !online && !was_intermediate && self.left_online < self.rose {
@@ -126,9 +126,9 @@ impl Facts {
     }
 
     /// It is neither ONLINE nor INTERMEDIATE; `now` is its report, if there is one.
-    fn goes_down(&mut self, then: Option<&ResourceReport>, now: Option<&ResourceReport>, revision: Revision) {
+    fn note_down(&mut self, then: Option<&ResourceReport>, now: Option<&ResourceReport>, revision: Revision) {
         if let Some(now) = now.filter(|now| now.state == ResourceState::Offline) {
-            self.stop_took = took(then, now, ResourceState::OfflinePending).or(self.stop_took);
+            self.stop_took = pending_duration(then, now, ResourceState::OfflinePending).or(self.stop_took);
         }
         if !self.is_up() {
             return;
@@ -142,6 +142,10 @@ impl Facts {
 }
 
 /// How long it was in a pending state, when that was reported.
-fn took(then: Option<&ResourceReport>, now: &ResourceReport, pending: ResourceState) -> Option<u64> {
+fn pending_duration(
+    then: Option<&ResourceReport>,
+    now: &ResourceReport,
+    pending: ResourceState,
+) -> Option<u64> {
     then.filter(|then| then.state == pending).map(|then| now.since.0.saturating_sub(then.since.0))
 }

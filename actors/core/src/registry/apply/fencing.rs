@@ -13,7 +13,12 @@ use crate::{
 
 impl Change<'_> {
     /// R15: numbers only increase, and `made` stays set while the store is the same.
-    pub(super) fn note_tie_break(&mut self, record: &Record, made: bool, place: &str) -> Result<(), Refusal> {
+    pub(super) fn note_tie_break(
+        &mut self,
+        record: &Record,
+        made: bool,
+        location: &str,
+    ) -> Result<(), Refusal> {
         if self.state.lineage.as_ref() != Some(&record.lineage) {
             return Err(Refusal::OtherLineage(Some(record.lineage.clone())));
         }
@@ -24,10 +29,10 @@ impl Change<'_> {
             return Err(Refusal::OlderRecord { known, named });
         }
         let known = self.state.tie_break.as_ref().map(|known| &known.value);
-        let made = made || known.is_some_and(|known| known.made && known.place == place);
-        let note = TieBreakNote { record: record.clone(), made, place: place.to_owned() };
+        let made = made || known.is_some_and(|known| known.made && known.place == location);
+        let note = TieBreakNote { record: record.clone(), made, place: location.to_owned() };
         if self.state.tie_break.as_ref().is_none_or(|known| known.value != note) {
-            self.state.tie_break = Some(self.renewed(note, Key::TieBreak, |s| s.tie_break.as_ref()));
+            self.state.tie_break = Some(self.updated_item(note, Key::TieBreak, |s| s.tie_break.as_ref()));
         }
         Ok(())
     }
@@ -57,7 +62,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    pub(super) fn fence_tried(
+    pub(super) fn fence_attempted(
         &mut self,
         server: &ServerName,
         incarnation: Incarnation,
@@ -98,7 +103,7 @@ impl Change<'_> {
         if up {
             let devices = by.iter().map(FenceName::as_str).collect::<Vec<_>>().join(" and ");
             let why = Reason::Fenced { server: server.clone(), by: devices };
-            self.take_down(server, why, &Reason::ServerGone { server: server.clone() });
+            self.mark_down(server, why, &Reason::ServerGone { server: server.clone() });
         }
         Ok(())
     }
@@ -117,8 +122,8 @@ impl Change<'_> {
     /// The server has started. An unconfirmed fencing of its previous incarnation is abandoned; a confirmed
     /// one lasts until it is lifted. If the machine has not rebooted, it was never powered off, which is
     /// recorded as a failed try.
-    pub(super) fn fencing_of_returned(&mut self, server: &ServerName, rebooted: bool) {
-        self.fencing_is_moot(server);
+    pub(super) fn update_fencing_on_start(&mut self, server: &ServerName, rebooted: bool) {
+        self.abandon_fencing(server);
         let entry = self.state.servers.get(server).and_then(|entry| entry.fencing.as_ref());
         let Some(mut fencing) = entry.map(|entry| entry.value.clone()) else { return };
         let FencingState::Confirmed { by } = &fencing.state else { return };
@@ -135,7 +140,7 @@ impl Change<'_> {
     }
 
     /// Abandons a fencing whose target stopped or restarted before it was confirmed.
-    pub(super) fn fencing_is_moot(&mut self, server: &ServerName) {
+    pub(super) fn abandon_fencing(&mut self, server: &ServerName) {
         let entry = self.state.servers.get(server).and_then(|entry| entry.fencing.as_ref());
         let Some(mut fencing) = entry.map(|entry| entry.value.clone()) else { return };
         if matches!(fencing.state, FencingState::Requested | FencingState::Failed) {
@@ -154,7 +159,7 @@ impl Change<'_> {
 
     fn set_fencing(&mut self, server: &ServerName, fencing: Fencing) {
         let key = Key::Fencing(server.clone());
-        let item = self.renewed(fencing, key, |s| s.servers.get(server)?.fencing.as_ref());
+        let item = self.updated_item(fencing, key, |s| s.servers.get(server)?.fencing.as_ref());
         if let Some(entry) = self.state.servers.get_mut(server) {
             entry.fencing = Some(item);
         }

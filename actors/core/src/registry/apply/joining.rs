@@ -32,7 +32,7 @@ impl Change<'_> {
         }
         let token =
             Token { digest: digest.to_owned(), server: server.cloned(), expires, used_by: None, gave: None };
-        let item = self.fresh(token, Key::Token(id.to_owned()));
+        let item = self.new_item(token, Key::Token(id.to_owned()));
         self.state.tokens.insert(id.to_owned(), item);
         Ok(())
     }
@@ -53,9 +53,9 @@ impl Change<'_> {
             entry => entry?,
         };
         if entry == JoinOutcome::Anew {
-            by.map_or(Ok(()), |by| self.is_new_key(server, &by.key))?;
+            by.map_or(Ok(()), |by| self.check_not_revoked(server, &by.key))?;
         }
-        self.touched(Key::Token(token.to_owned()));
+        self.touch(Key::Token(token.to_owned()));
         if let JoinOutcome::Again(raft_id) = entry {
             self.raft_id = Some(raft_id);
             return Ok(());
@@ -64,10 +64,10 @@ impl Change<'_> {
         if let Some(known) = self.state.tokens.get(token).map(|token| token.value.clone()) {
             let gave = by.map(|by| GrantedRaftId { to: by.clone(), raft_id });
             let used = Token { used_by: Some(server.clone()), gave, ..known };
-            let item = self.renewed(used, Key::Token(token.to_owned()), |s| s.tokens.get(token));
+            let item = self.updated_item(used, Key::Token(token.to_owned()), |s| s.tokens.get(token));
             self.state.tokens.insert(token.to_owned(), item);
         }
-        self.hand_place_to(server, by.map(|by| &by.key), author);
+        self.replace_key(server, by.map(|by| &by.key), author);
         Ok(())
     }
 
@@ -87,13 +87,13 @@ impl Change<'_> {
         if let Some((group, _)) = self.state.owned_by(server).next() {
             return Err(Refusal::StillOwned { group: group.clone(), owner: server.clone() });
         }
-        self.may_leave_out(config, Some(server))?;
-        self.touched(Key::Presence(server.clone()));
+        self.check_no_member_omitted(config, Some(server))?;
+        self.touch(Key::Presence(server.clone()));
         if let Some(entry) = self.state.servers.get_mut(server) {
             (entry.presence, entry.fencing) = (None, None);
         }
-        self.forget_notes_of(server, true);
-        self.hand_place_to(server, None, author);
+        self.clear_attributes_of(server, true);
+        self.replace_key(server, None, author);
         self.set_config(config, text, author);
         Ok(())
     }
@@ -121,7 +121,7 @@ impl Change<'_> {
             |before| Presence { raft_id, speaks: None, ..before },
         );
         let key = Key::Presence(server.clone());
-        let item = self.renewed(presence, key, |s| s.servers.get(server)?.presence.as_ref());
+        let item = self.updated_item(presence, key, |s| s.servers.get(server)?.presence.as_ref());
         if let Some(entry) = self.state.servers.get_mut(server) {
             entry.presence = Some(item);
         }

@@ -11,7 +11,7 @@ impl Change<'_> {
         let at = self.at;
         let authority = match command {
             KeysCommand::Certify { server, key, until } => return self.certify(server, key, *until),
-            KeysCommand::Uses { server, key } => return self.uses_key(server, key, author),
+            KeysCommand::Uses { server, key } => return self.commit_key(server, key, author),
             KeysCommand::Begin { authority, server } => {
                 self.presence(server)?;
                 // Mid-switch, a new rotation would leave members without a commonly trusted key.

@@ -30,7 +30,7 @@ impl Change<'_> {
             let up: Vec<ServerName> =
                 self.state.servers.keys().filter(|it| self.is_up(it)).cloned().collect();
             for server in up {
-                self.keep_lease_bound(&server, self.state.lease_bound_under(timing, &server));
+                self.set_lease_bound(&server, self.state.lease_bound_under(timing, &server));
             }
         }
     }
@@ -44,7 +44,7 @@ impl Change<'_> {
         // While elections take as long as before a change, this server needs the long leases too.
         let granted = timing_transition::not_followed(self.state).map(|timing| LeaseBound::of(&timing));
         if let Some(bound) = inherited.into_iter().chain(granted).reduce(LeaseBound::union) {
-            self.keep_lease_bound(server, bound);
+            self.set_lease_bound(server, bound);
         }
     }
 
@@ -53,7 +53,7 @@ impl Change<'_> {
         self.state.lease_bounds.retain(|server, earlier| servers.get(server) != Some(&earlier.since));
     }
 
-    fn keep_lease_bound(&mut self, server: &ServerName, bound: LeaseBound) {
+    fn set_lease_bound(&mut self, server: &ServerName, bound: LeaseBound) {
         if self.state.timing().is_some_and(|present| LeaseBound::of(&present).covers(bound)) {
             self.state.lease_bounds.remove(server);
         } else {

@@ -28,9 +28,9 @@ impl Change<'_> {
 
     /// The first configuration is written before any member has announced a level, so it sets the level that
     /// later members must support. Versions up to level 3 did not record that.
-    pub(super) fn begin_at(&mut self, level: Level) {
+    pub(super) fn set_initial_level(&mut self, level: Level) {
         if level > Level::PATIENCE {
-            self.state.level = Some(self.renewed(level, Key::Level, |s| s.level.as_ref()));
+            self.state.level = Some(self.updated_item(level, Key::Level, |s| s.level.as_ref()));
         }
     }
 
@@ -38,7 +38,7 @@ impl Change<'_> {
         if level <= self.state.level() || !self.state.below(level).is_empty() {
             return Err(self.state.not_yet(level));
         }
-        self.state.level = Some(self.renewed(level, Key::Level, |s| s.level.as_ref()));
+        self.state.level = Some(self.updated_item(level, Key::Level, |s| s.level.as_ref()));
         Ok(())
     }
 }

@@ -28,44 +28,46 @@ impl Change<'_> {
         let key = Key::Volume(name.clone());
         let by_hand = matches!(command, VolumeCommand::Force { .. } | VolumeCommand::Forget);
         let names_it = read.iter().any(|(named, _)| *named == key);
-        let lapsed = mutant::is(MirrorMutant::OlderFacts) || mutant::is(MirrorMutant::AnyEpoch);
+        let lapsed = mutant::is_active(MirrorMutant::OlderFacts) || mutant::is_active(MirrorMutant::AnyEpoch);
         if !by_hand && !names_it && !lapsed {
             let now = self.state.revision_of(&key);
             return Err(Refusal::MovedOn { key, then: Revision(0), now });
         }
         let volume = match command {
             VolumeCommand::Form { group, server, group_epoch, size, good } => {
-                self.owned_by_at(group, server, *group_epoch)?;
-                self.formed(name, group, *size, good)?
+                self.check_owner(group, server, *group_epoch)?;
+                self.form_volume(name, group, *size, good)?
             }
             VolumeCommand::Open { server, group_epoch, epoch, without } => {
-                self.open_by(name, server, *group_epoch, *epoch, without)?
+                self.open_volume(name, server, *group_epoch, *epoch, without)?
             }
             VolumeCommand::Outdate { server, epoch, copies } => {
-                let mut volume = self.opened(name, server, *epoch)?;
-                without(name, &mut volume, copies)?;
+                let mut volume = self.volume_opened_by(name, server, *epoch)?;
+                mark_outdated(name, &mut volume, copies)?;
                 volume
             }
-            VolumeCommand::UpToDate { server, epoch, copy } => self.up_to_date(name, server, *epoch, copy)?,
+            VolumeCommand::UpToDate { server, epoch, copy } => {
+                self.mark_up_to_date(name, server, *epoch, copy)?
+            }
             VolumeCommand::Resize { server, epoch, size } => {
-                let mut volume = self.opened(name, server, *epoch)?;
+                let mut volume = self.volume_opened_by(name, server, *epoch)?;
                 volume.size = volume.size.max(*size);
                 volume
             }
             VolumeCommand::Close { server, epoch } => {
-                let mut volume = self.opened(name, server, *epoch)?;
+                let mut volume = self.volume_opened_by(name, server, *epoch)?;
                 volume.owner = None;
                 volume
             }
-            VolumeCommand::Force { server } => self.forced(name, server)?,
+            VolumeCommand::Force { server } => self.force_volume(name, server)?,
             VolumeCommand::Forget => {
-                self.not_open(name, &self.existing_volume(name)?)?;
+                self.check_not_open(name, &self.existing_volume(name)?)?;
                 self.forget_volume(name);
                 return Ok(());
             }
         };
         self.set_volume(name, volume);
-        self.follow_configuration();
+        self.reconcile_volumes();
         Ok(())
     }
 
@@ -75,10 +77,15 @@ impl Change<'_> {
     }
 
     /// The volume, if this server has it open under this epoch (R25).
-    fn opened(&self, name: &VolumeName, server: &ServerName, epoch: Epoch) -> Result<Volume, Refusal> {
+    fn volume_opened_by(
+        &self,
+        name: &VolumeName,
+        server: &ServerName,
+        epoch: Epoch,
+    ) -> Result<Volume, Refusal> {
         let volume = self.existing_volume(name)?;
         let is_theirs = volume.epoch == epoch && volume.owner.as_ref() == Some(server);
-        if !is_theirs && !mutant::is(MirrorMutant::AnyEpoch) {
+        if !is_theirs && !mutant::is_active(MirrorMutant::AnyEpoch) {
             let (volume, current) = (name.clone(), volume.epoch);
             return Err(Refusal::OtherVolumeEpoch { volume, named: epoch, current });
         }
@@ -86,20 +93,20 @@ impl Change<'_> {
     }
 
     /// The servers that are configured to hold a replica.
-    fn copies(&self, name: &VolumeName) -> BTreeSet<ServerName> {
+    fn replica_servers(&self, name: &VolumeName) -> BTreeSet<ServerName> {
         let groups = self.state.groups.iter();
         let configs = groups.filter_map(|(group, entry)| Some((group, &entry.config.as_ref()?.value)));
         configured_volume(configs, name).map(|(_, servers)| servers).unwrap_or_default()
     }
 
-    fn formed(
+    fn form_volume(
         &self,
         name: &VolumeName,
         group: &GroupName,
         size: u64,
         good: &BTreeSet<ServerName>,
     ) -> Result<Volume, Refusal> {
-        let copies = self.copies(name);
+        let copies = self.replica_servers(name);
         if copies.is_empty() {
             return Err(Refusal::NoSuchVolume(name.clone()));
         }
@@ -123,7 +130,7 @@ impl Change<'_> {
         })
     }
 
-    fn open_by(
+    fn open_volume(
         &self,
         name: &VolumeName,
         server: &ServerName,
@@ -132,15 +139,15 @@ impl Change<'_> {
         away: &BTreeSet<ServerName>,
     ) -> Result<Volume, Refusal> {
         let mut volume = self.existing_volume(name)?;
-        self.owned_by_at(&volume.group, server, group_epoch)?;
+        self.check_owner(&volume.group, server, group_epoch)?;
         if epoch != volume.epoch.next() {
             let (volume, current) = (name.clone(), volume.epoch);
             return Err(Refusal::OtherVolumeEpoch { volume, named: epoch, current });
         }
-        if !volume.good.contains(server) && !mutant::is(MirrorMutant::AnyCopy) {
+        if !volume.good.contains(server) && !mutant::is_active(MirrorMutant::AnyCopy) {
             return Err(Refusal::NotGood { volume: name.clone(), server: server.clone() });
         }
-        if mutant::is(MirrorMutant::AnyCopy) {
+        if mutant::is_active(MirrorMutant::AnyCopy) {
             volume.good.insert(server.clone());
         }
         let mut gone = away.clone();
@@ -149,36 +156,36 @@ impl Change<'_> {
             // from this one in those blocks.
             let thirds = volume.good.iter().filter(|copy| *copy != crashed && *copy != server);
             let thirds: BTreeSet<ServerName> = thirds.cloned().collect();
-            if !mutant::is(MirrorMutant::NotCompared) {
+            if !mutant::is_active(MirrorMutant::NotCompared) {
                 volume.compare.extend(thirds.iter().cloned());
                 gone.extend(thirds);
             }
         }
-        let copies = self.copies(name);
+        let copies = self.replica_servers(name);
         if volume.opened_by.as_ref().is_some_and(|last| last != server) && copies.len() > 2 {
             // The dirty maps of the outdated replicas are on another server.
             let others = copies.into_iter().filter(|copy| copy != server && !volume.good.contains(copy));
             volume.compare.extend(others.collect::<Vec<_>>());
         }
         (volume.epoch, volume.owner, volume.opened_by) = (epoch, Some(server.clone()), Some(server.clone()));
-        without(name, &mut volume, &gone)?;
+        mark_outdated(name, &mut volume, &gone)?;
         Ok(volume)
     }
 
     /// Marks a replica as good: the target of a resync from a good replica, or the owner's own recovered
     /// disk.
-    fn up_to_date(
+    fn mark_up_to_date(
         &self,
         name: &VolumeName,
         server: &ServerName,
         epoch: Epoch,
         copy: &ServerName,
     ) -> Result<Volume, Refusal> {
-        let mut volume = self.opened(name, server, epoch)?;
+        let mut volume = self.volume_opened_by(name, server, epoch)?;
         if copy != server && !volume.good.contains(server) {
             return Err(Refusal::NotGood { volume: name.clone(), server: server.clone() });
         }
-        if !self.copies(name).contains(copy) {
+        if !self.replica_servers(name).contains(copy) {
             return Err(Refusal::NotAllowed { group: volume.group, server: copy.clone() });
         }
         volume.good.insert(copy.clone());
@@ -187,10 +194,10 @@ impl Change<'_> {
     }
 
     /// Only for a volume that is not open.
-    fn forced(&self, name: &VolumeName, server: &ServerName) -> Result<Volume, Refusal> {
+    fn force_volume(&self, name: &VolumeName, server: &ServerName) -> Result<Volume, Refusal> {
         let mut volume = self.existing_volume(name)?;
-        self.not_open(name, &volume)?;
-        let copies = self.copies(name);
+        self.check_not_open(name, &volume)?;
+        let copies = self.replica_servers(name);
         if !copies.contains(server) {
             return Err(Refusal::NotAllowed { group: volume.group, server: server.clone() });
         }
@@ -209,7 +216,7 @@ impl Change<'_> {
         Ok(volume)
     }
 
-    fn not_open(&self, name: &VolumeName, volume: &Volume) -> Result<(), Refusal> {
+    fn check_not_open(&self, name: &VolumeName, volume: &Volume) -> Result<(), Refusal> {
         match &volume.owner {
             Some(server) if self.state.is_open(volume) => {
                 Err(Refusal::VolumeOpen { volume: name.clone(), server: server.clone() })
@@ -219,7 +226,7 @@ impl Change<'_> {
     }
 
     /// A configuration may not remove all good replicas of a volume that it keeps.
-    pub(super) fn keeps_good_copies(&self, config: &ClusterConfig) -> Result<(), Refusal> {
+    pub(super) fn check_keeps_good_replicas(&self, config: &ClusterConfig) -> Result<(), Refusal> {
         for (name, item) in &self.state.volumes {
             if let Some((_, servers)) = configured_volume(config.groups.iter(), name)
                 && servers.is_disjoint(&item.value.good)
@@ -232,7 +239,7 @@ impl Change<'_> {
 
     /// Updates volumes that were removed from the configuration or moved to other servers. An open volume is
     /// kept until it is closed.
-    pub(super) fn follow_configuration(&mut self) {
+    pub(super) fn reconcile_volumes(&mut self) {
         let names: Vec<VolumeName> = self.state.volumes.keys().cloned().collect();
         for name in names {
             let Ok(mut volume) = self.existing_volume(&name) else { continue };
@@ -268,20 +275,24 @@ impl Change<'_> {
     fn forget_volume(&mut self, name: &VolumeName) {
         if let Some(item) = self.state.volumes.remove(name) {
             self.state.retired_epoch = self.state.retired_epoch.max(item.value.epoch);
-            self.touched(Key::Volume(name.clone()));
+            self.touch(Key::Volume(name.clone()));
         }
     }
 
     fn set_volume(&mut self, name: &VolumeName, volume: Volume) {
-        let item = self.renewed(volume, Key::Volume(name.clone()), |state| state.volumes.get(name));
+        let item = self.updated_item(volume, Key::Volume(name.clone()), |state| state.volumes.get(name));
         self.state.volumes.insert(name.clone(), item);
     }
 }
 
 /// Marks replicas as outdated, but never the last good one. Begins a new generation if that changes the set.
-fn without(name: &VolumeName, volume: &mut Volume, copies: &BTreeSet<ServerName>) -> Result<(), Refusal> {
+fn mark_outdated(
+    name: &VolumeName,
+    volume: &mut Volume,
+    copies: &BTreeSet<ServerName>,
+) -> Result<(), Refusal> {
     let left: BTreeSet<ServerName> = volume.good.difference(copies).cloned().collect();
-    if left.is_empty() && !mutant::is(MirrorMutant::NoneGood) {
+    if left.is_empty() && !mutant::is_active(MirrorMutant::NoneGood) {
         return Err(Refusal::LastGood(name.clone()));
     }
     if left != volume.good {

@@ -18,7 +18,8 @@ impl Change<'_> {
     ) -> Result<(), Refusal> {
         self.monitor(monitor)?;
         let key = Key::MonitorSuspension(monitor.clone());
-        let item = self.renewed(Suspension { until }, key, |s| s.monitors.get(monitor)?.suspended.as_ref());
+        let item =
+            self.updated_item(Suspension { until }, key, |s| s.monitors.get(monitor)?.suspended.as_ref());
         self.monitor(monitor)?.suspended = Some(item);
         Ok(())
     }
@@ -27,7 +28,7 @@ impl Change<'_> {
         if self.monitor(monitor)?.suspended.take().is_none() {
             return Err(Refusal::MonitorNotSuspended(monitor.clone()));
         }
-        self.touched(Key::MonitorSuspension(monitor.clone()));
+        self.touch(Key::MonitorSuspension(monitor.clone()));
         Ok(())
     }
 
@@ -43,7 +44,7 @@ impl Change<'_> {
             return Err(Refusal::DoesNotLook { monitor: monitor.clone(), server: server.clone() });
         }
         let key = Key::MonitorFailure(monitor.clone());
-        let item = self.renewed(server.clone(), key, |s| s.monitors.get(monitor)?.failed.as_ref());
+        let item = self.updated_item(server.clone(), key, |s| s.monitors.get(monitor)?.failed.as_ref());
         self.monitor(monitor)?.failed = Some(item);
         Ok(())
     }

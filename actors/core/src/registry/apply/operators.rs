@@ -33,11 +33,11 @@ impl Change<'_> {
                 return Err(Refusal::AlreadyRuns { group: group.clone(), server: owner.clone() });
             }
         }
-        self.enabled(group)?;
+        self.check_enabled(group)?;
         if let Some(server) = on {
-            self.may_run(group, server)?;
+            self.check_may_run(group, server)?;
         }
-        self.running()?;
+        self.check_cluster_running()?;
         let reason = if by_leader {
             proposal.reason.clone().unwrap_or(Reason::StillWanted)
         } else {
@@ -67,7 +67,7 @@ impl Change<'_> {
             return Err(Refusal::NotRunning(group.clone()));
         }
         if owned && !force {
-            alone(group, stopped_by(self.state, group))?;
+            check_no_dependants(group, stopped_by(self.state, group))?;
         }
         let reason = Reason::OperatorStopped { by: proposal.author.to_string() };
         self.change_target(group, Target::Offline);
@@ -97,15 +97,15 @@ impl Change<'_> {
                 return Err(Refusal::AlreadyRuns { group: group.clone(), server: owner });
             }
             Some(to) => {
-                self.may_run(group, to)?;
-                self.could_promote(group, to)?;
+                self.check_may_run(group, to)?;
+                self.check_promotable(group, to)?;
                 to.clone()
             }
             None => self.next_server(group, &owner, force)?,
         };
-        self.running()?;
+        self.check_cluster_running()?;
         if !force {
-            alone(group, stopped_by_move(self.state, group, &to))?;
+            check_no_dependants(group, stopped_by_move(self.state, group, &to))?;
         }
         let reason = Reason::OperatorMoved { by: proposal.author.to_string() };
         self.change_ownership(group, |o| {
@@ -120,8 +120,8 @@ impl Change<'_> {
         let listed = self.group(group)?.config.as_ref().map(|c| c.value.servers.clone()).unwrap_or_default();
         let able: Vec<ServerName> = listed
             .into_iter()
-            .filter(|server| server != owner && self.may_run(group, server).is_ok())
-            .filter(|server| self.could_promote(group, server).is_ok())
+            .filter(|server| server != owner && self.check_may_run(group, server).is_ok())
+            .filter(|server| self.check_promotable(group, server).is_ok())
             .collect();
         let follow = |server: &&ServerName| force || stopped_by_move(self.state, group, server).is_empty();
         let chosen = able.iter().find(follow).or_else(|| able.first());
@@ -133,12 +133,12 @@ impl Change<'_> {
         self.change_failures(group, |f| *f = Failures::default());
         // The owner retries in place before any failover.
         if self.state.level() >= Level::PATIENCE {
-            self.forget_verdict(group);
+            self.clear_reported_failure(group);
         }
         Ok(())
     }
 
-    fn running(&self) -> Result<(), Refusal> {
+    fn check_cluster_running(&self) -> Result<(), Refusal> {
         match self.state.cluster_mode() {
             ClusterMode::Running => Ok(()),
             mode => Err(Refusal::WrongMode(ClusterModeLabel(mode))),
@@ -147,7 +147,7 @@ impl Change<'_> {
 }
 
 /// Refuses a change that would stop dependants.
-fn alone(group: &GroupName, dependents: Vec<GroupName>) -> Result<(), Refusal> {
+fn check_no_dependants(group: &GroupName, dependents: Vec<GroupName>) -> Result<(), Refusal> {
     if dependents.is_empty() {
         Ok(())
     } else {

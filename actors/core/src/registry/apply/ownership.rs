@@ -30,7 +30,7 @@ impl Change<'_> {
         if epoch != ownership.epoch.next() {
             return Err(Refusal::OtherEpoch { group: group.clone(), named: epoch, current: ownership.epoch });
         }
-        self.may_run(group, server)?;
+        self.check_may_run(group, server)?;
         let assigned = GroupAssignment {
             reason: proposal.reason.clone().unwrap_or(Reason::StillWanted),
             event,
@@ -84,9 +84,9 @@ impl Change<'_> {
         epoch: Epoch,
         server: &ServerName,
     ) -> Result<(), Refusal> {
-        self.owned_by_at(group, server, epoch)?;
+        self.check_owner(group, server, epoch)?;
         self.note_released(group);
-        self.lets_go(group);
+        self.clear_held(group);
         self.change_ownership(group, |o| {
             o.previous = o.owner.take();
             o.assigned = None;
@@ -100,7 +100,7 @@ impl Change<'_> {
         let groups: Vec<GroupName> = self.state.owned_by(server).map(|(name, _)| name.clone()).collect();
         for group in groups {
             self.note_lost(&group);
-            self.lets_go(&group);
+            self.clear_held(&group);
             self.change_ownership(&group, |o| {
                 o.previous = o.owner.take();
                 o.assigned = None;
@@ -115,7 +115,7 @@ impl Change<'_> {
     }
 
     /// The final action, which is the last escalation step.
-    pub(super) fn finally(
+    pub(super) fn final_action(
         &mut self,
         group: &GroupName,
         epoch: Epoch,

@@ -43,7 +43,7 @@ impl Change<'_> {
             .map(|(s, p)| (s.clone(), p.clone()))
             .collect();
         if self.state.pool_members.as_ref().is_none_or(|known| known.value != members) {
-            let item = self.renewed(members, Key::PoolMembers, |s| s.pool_members.as_ref());
+            let item = self.updated_item(members, Key::PoolMembers, |s| s.pool_members.as_ref());
             self.state.pool_members = Some(item);
         }
         Ok(())

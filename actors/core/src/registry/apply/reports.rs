@@ -16,7 +16,7 @@ use crate::{
 
 impl Change<'_> {
     pub(super) fn report(&mut self, group: &GroupName, report: &GroupReport) -> Result<(), Refusal> {
-        self.owned_by_at(group, &report.server, report.epoch)?;
+        self.check_owner(group, &report.server, report.epoch)?;
         let known = self.group(group)?.report.as_ref();
         if known.is_some_and(|known| known.value == *report) {
             return Ok(());
@@ -25,8 +25,9 @@ impl Change<'_> {
         let before = known.map(|known| &known.value).filter(|known| known.epoch == report.epoch).cloned();
         self.note_failures(group, before.as_ref(), report);
         self.note_facts(group, before.as_ref(), report);
-        let item = self
-            .renewed(report.clone(), Key::Report(group.clone()), |s| s.groups.get(group)?.report.as_deref());
+        let item = self.updated_item(report.clone(), Key::Report(group.clone()), |s| {
+            s.groups.get(group)?.report.as_deref()
+        });
         if let Some(entry) = self.state.groups.get_mut(group) {
             entry.report = Some(item.into());
         }
@@ -41,9 +42,9 @@ impl Change<'_> {
             if then.is_some_and(|then| then.state == now.state) {
                 continue;
             }
-            let Some(kind) = failed_by(then, now, report.failed_kind(name)) else { continue };
+            let Some(kind) = failure_cause(then, now, report.failed_kind(name)) else { continue };
             let record = FailureRecord { at: now.since, server: report.server.clone(), kind };
-            self.change_failures(group, |f| remember(f, name, record));
+            self.change_failures(group, |f| record_failure(f, name, record));
         }
     }
 
@@ -55,14 +56,14 @@ impl Change<'_> {
         server: &ServerName,
         kind: FailureKind,
     ) -> Result<(), Refusal> {
-        self.owned_by_at(group, server, epoch)?;
+        self.check_owner(group, server, epoch)?;
         let record = FailureRecord { at: self.at, server: server.clone(), kind };
         self.change_failures(group, |f| {
             // The owner counts stop retries itself; they do not use up start retries.
             if kind != FailureKind::Stop {
                 f.of_mut(resource, server).retries += 1;
             }
-            remember(f, resource, record);
+            record_failure(f, resource, record);
         });
         Ok(())
     }
@@ -75,20 +76,20 @@ impl Change<'_> {
         resource: &ResourceName,
         server: &ServerName,
     ) -> Result<(), Refusal> {
-        self.owned_by_at(group, server, epoch)?;
+        self.check_owner(group, server, epoch)?;
         if !self.state.monitors.contains_key(monitor) {
             return Err(Refusal::NoSuchMonitor(monitor.clone()));
         }
         let record = FailureRecord { at: self.at, server: server.clone(), kind: FailureKind::Found };
         self.change_failures(group, |f| {
             f.of_monitor_mut(monitor, server).retries += 1;
-            remember(f, resource, record);
+            record_failure(f, resource, record);
         });
         Ok(())
     }
 
     /// Resets the counters, but keeps the history.
-    pub(super) fn steady(
+    pub(super) fn reset_counters(
         &mut self,
         group: &GroupName,
         epoch: Epoch,
@@ -98,10 +99,10 @@ impl Change<'_> {
         let owner = self.owner_at(group, epoch)?;
         self.change_failures(group, |f| {
             // Only this server's counters: the resource may still be unable to run on the others.
-            forget(&mut f.counts, resource, &owner);
+            remove_counters(&mut f.counts, resource, &owner);
             f.rounds.remove(resource); // it runs again, so the back-off is reset
             for monitor in monitors {
-                forget(&mut f.monitors, monitor, &owner);
+                remove_counters(&mut f.monitors, monitor, &owner);
             }
         });
         Ok(())
@@ -132,7 +133,7 @@ impl Change<'_> {
         report: MonitorReport,
     ) {
         let key = Key::MonitorReports(monitor.clone());
-        let item = self.renewed(report, key, |s| s.monitors.get(monitor)?.reports.get(server));
+        let item = self.updated_item(report, key, |s| s.monitors.get(monitor)?.reports.get(server));
         if let Some(entry) = self.state.monitors.get_mut(monitor) {
             entry.reports.insert(server.clone(), item);
         }
@@ -147,7 +148,7 @@ impl GroupReport {
 }
 
 /// The kind of failure that led to this state; `None` if it is no failure.
-fn failed_by(
+fn failure_cause(
     then: Option<&ResourceReport>,
     now: &ResourceReport,
     given_up: Option<FailureKind>,
@@ -174,7 +175,7 @@ fn failed_by(
 }
 
 /// Keeps the last failures of each resource.
-fn remember(failures: &mut Failures, resource: &ResourceName, record: FailureRecord) {
+fn record_failure(failures: &mut Failures, resource: &ResourceName, record: FailureRecord) {
     let history = failures.history.entry(resource.clone()).or_default();
     if history.len() >= FAILURES_LIMIT {
         history.pop_front();
@@ -183,7 +184,11 @@ fn remember(failures: &mut Failures, resource: &ResourceName, record: FailureRec
 }
 
 /// Removes the counters of one resource or monitor on one server.
-fn forget<K: Ord, T>(counts: &mut BTreeMap<K, BTreeMap<ServerName, T>>, which: &K, server: &ServerName) {
+fn remove_counters<K: Ord, T>(
+    counts: &mut BTreeMap<K, BTreeMap<ServerName, T>>,
+    which: &K,
+    server: &ServerName,
+) {
     if let Some(by) = counts.get_mut(which) {
         by.remove(server);
         if by.is_empty() {

@@ -17,12 +17,12 @@ impl Change<'_> {
         &mut self,
         config: &ClusterConfig,
         text: &str,
-        wishes: &DesiredState,
+        desired: &DesiredState,
         author: &Author,
     ) -> Result<(), Refusal> {
-        self.may_leave_out(config, None)?;
+        self.check_no_member_omitted(config, None)?;
         // First, because restored groups start from this epoch.
-        self.state.retired_epoch = self.state.retired_epoch.max(wishes.epoch);
+        self.state.retired_epoch = self.state.retired_epoch.max(desired.epoch);
         self.set_config(config, Some(text), author);
         let groups: Vec<GroupName> = self
             .state
@@ -35,19 +35,27 @@ impl Change<'_> {
             // An owner keeps the epoch under which it runs.
             self.change_ownership(&group, |o| {
                 if o.owner.is_none() {
-                    o.epoch = o.epoch.max(wishes.epoch);
+                    o.epoch = o.epoch.max(desired.epoch);
                 }
             });
-            if wishes.online.contains(&group) {
-                self.want_again(&group, Target::Online, Reason::OperatorStarted { by: author.to_string() });
-            } else if wishes.offline.contains(&group) {
-                self.want_again(&group, Target::Offline, Reason::OperatorStopped { by: author.to_string() });
+            if desired.online.contains(&group) {
+                self.restore_target(
+                    &group,
+                    Target::Online,
+                    Reason::OperatorStarted { by: author.to_string() },
+                );
+            } else if desired.offline.contains(&group) {
+                self.restore_target(
+                    &group,
+                    Target::Offline,
+                    Reason::OperatorStopped { by: author.to_string() },
+                );
             }
         }
         Ok(())
     }
 
-    fn want_again(&mut self, group: &GroupName, target: Target, reason: Reason) {
+    fn restore_target(&mut self, group: &GroupName, target: Target, reason: Reason) {
         if self.state.groups.get(group).is_none_or(|entry| entry.target.value == target) {
             return;
         }

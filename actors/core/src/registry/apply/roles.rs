@@ -28,12 +28,12 @@ impl Change<'_> {
             }
             (Some(server), None) => drop(noted.servers.remove(server)),
         }
-        self.set_note(name, noted);
+        self.store_attribute(name, noted);
         Ok(())
     }
 
     /// Deletes a server's attributes: all of them, or those that last until a reboot.
-    pub(super) fn forget_notes_of(&mut self, server: &ServerName, all: bool) {
+    pub(super) fn clear_attributes_of(&mut self, server: &ServerName, all: bool) {
         let over =
             |noted: &AgentAttribute| noted.servers.get(server).is_some_and(|of| all || of.until_reboot);
         let notes = self.state.notes.iter().filter(|(_, item)| over(&item.value));
@@ -41,18 +41,18 @@ impl Change<'_> {
             notes.map(|(name, item)| (name.clone(), item.value.clone())).collect();
         for (name, mut noted) in stale {
             noted.servers.remove(server);
-            self.set_note(&name, noted);
+            self.store_attribute(&name, noted);
         }
     }
 
-    fn set_note(&mut self, name: &str, noted: AgentAttribute) {
+    fn store_attribute(&mut self, name: &str, noted: AgentAttribute) {
         let key = Key::Note(name.to_owned());
         if noted.is_empty() {
             if self.state.notes.remove(name).is_some() {
-                self.touched(key);
+                self.touch(key);
             }
         } else if self.state.notes.get(name).is_none_or(|known| known.value != noted) {
-            let item = self.renewed(noted, key, |s| s.notes.get(name));
+            let item = self.updated_item(noted, key, |s| s.notes.get(name));
             self.state.notes.insert(name.to_owned(), item);
         }
     }

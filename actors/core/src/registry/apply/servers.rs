@@ -35,13 +35,13 @@ impl Change<'_> {
         }
         // R5: a new boot means that what ran before has stopped. From level 11 on, the leader has waited for that.
         let rebooted = presence.boot.as_ref().is_some_and(|before| before != boot);
-        let anew = rebooted || !presence.up;
+        let fresh_start = rebooted || !presence.up;
         // A server that stopped cleanly reported that itself.
         let lost = presence.down_because.as_ref().map_or(rebooted, |why| *why != Reason::SaidSo);
         let after_loss = lost && self.state.level() >= Level::SET_ASIDE;
         let alone = !self.state.servers.keys().any(|other| other != server && self.is_up(other));
         let now = self.state.revision.next();
-        let inherited = self.state.lease_bound(server).filter(|_| !anew);
+        let inherited = self.state.lease_bound(server).filter(|_| !fresh_start);
         self.change_presence(server, |p| {
             p.incarnation = incarnation;
             p.started = now;
@@ -54,16 +54,16 @@ impl Change<'_> {
             p.after_loss = after_loss;
         });
         self.restart_lease_bound(server, inherited);
-        self.claims_end(server); // their connections ended with the previous node
-        self.fencing_of_returned(server, rebooted);
+        self.end_claims(server); // their connections ended with the previous node
+        self.update_fencing_on_start(server, rebooted);
         if rebooted {
-            self.forget_notes_of(server, false);
+            self.clear_attributes_of(server, false);
             self.vacate_all_of(server, &Reason::ServerGone { server: server.clone() });
         }
-        let starts_cluster = self.end_cluster_stop() || (anew && alone);
+        let starts_cluster = self.end_cluster_stop() || (fresh_start && alone);
         if starts_cluster {
             self.start_with_cluster();
-        } else if anew {
+        } else if fresh_start {
             self.start_with_server(server);
         }
         Ok(())
@@ -76,7 +76,7 @@ impl Change<'_> {
         incarnation: Incarnation,
         timeout: Duration,
     ) -> Result<(), Refusal> {
-        self.current_incarnation(server, incarnation)?;
+        self.check_incarnation(server, incarnation)?;
         self.change_presence(server, |p| p.watchdog = Some(timeout));
         Ok(())
     }
@@ -87,12 +87,12 @@ impl Change<'_> {
         incarnation: Incarnation,
         reason: Option<&Reason>,
     ) -> Result<(), Refusal> {
-        self.current_incarnation(server, incarnation)?;
+        self.check_incarnation(server, incarnation)?;
         if is_guarded(self.state, server) {
             return Err(Refusal::FenceFirst(server.clone())); // R36
         }
         let why = reason.cloned().unwrap_or(Reason::SaidSo);
-        self.take_down(server, why, &Reason::ServerGone { server: server.clone() });
+        self.mark_down(server, why, &Reason::ServerGone { server: server.clone() });
         Ok(())
     }
 
@@ -101,8 +101,8 @@ impl Change<'_> {
         server: &ServerName,
         incarnation: Incarnation,
     ) -> Result<(), Refusal> {
-        self.current_incarnation(server, incarnation)?;
-        self.take_down(server, Reason::SaidSo, &Reason::ServerLeaving { server: server.clone() });
+        self.check_incarnation(server, incarnation)?;
+        self.mark_down(server, Reason::SaidSo, &Reason::ServerLeaving { server: server.clone() });
         Ok(())
     }
 
@@ -126,9 +126,9 @@ impl Change<'_> {
         if self.state.servers.get(server).is_some_and(|entry| !entry.config.value.role.runs_groups()) {
             return Err(Refusal::RunsNoGroups(server.clone()));
         }
-        let told = Standby { until, force };
-        let item =
-            self.renewed(told, Key::Standby(server.clone()), |s| s.servers.get(server)?.standby.as_ref());
+        let standby = Standby { until, force };
+        let item = self
+            .updated_item(standby, Key::Standby(server.clone()), |s| s.servers.get(server)?.standby.as_ref());
         if let Some(entry) = self.state.servers.get_mut(server) {
             entry.standby = Some(item);
         }
@@ -141,27 +141,27 @@ impl Change<'_> {
         if entry.standby.take().is_none() {
             return Err(Refusal::NotOnStandby(server.clone()));
         }
-        self.touched(Key::Standby(server.clone()));
+        self.touch(Key::Standby(server.clone()));
         Ok(())
     }
 
     /// Marks the server as down, frees its groups and clears its monitor results.
-    pub(super) fn take_down(&mut self, server: &ServerName, why: Reason, vacate: &Reason) {
+    pub(super) fn mark_down(&mut self, server: &ServerName, why: Reason, vacate: &Reason) {
         self.change_presence(server, |p| {
             p.up = false;
             p.down_because = Some(why);
         });
         self.state.lease_bounds.remove(server);
-        self.fencing_is_moot(server);
-        self.claims_end(server);
+        self.abandon_fencing(server);
+        self.end_claims(server);
         self.vacate_all_of(server, vacate);
-        self.forget_findings_of(server);
+        self.clear_monitor_results(server);
         if self.end_cluster_stop() {
             self.start_with_cluster();
         }
     }
 
-    fn forget_findings_of(&mut self, server: &ServerName) {
+    fn clear_monitor_results(&mut self, server: &ServerName) {
         let found =
             |state| matches!(state, MonitorState::Normal | MonitorState::Caution | MonitorState::Error);
         let stale: Vec<MonitorName> = self
@@ -191,7 +191,7 @@ impl Change<'_> {
         if !allowed {
             return Err(Refusal::WrongMode(ClusterModeLabel(now)));
         }
-        let item = self.renewed(mode, Key::Mode, |s| s.mode.as_ref());
+        let item = self.updated_item(mode, Key::Mode, |s| s.mode.as_ref());
         self.state.mode = Some(item);
         Ok(())
     }
@@ -204,7 +204,7 @@ impl Change<'_> {
         if !stopping || old || !self.state.servers.keys().any(|name| self.is_up(name)) {
             return false;
         }
-        let item = self.renewed(ClusterMode::Running, Key::Mode, |s| s.mode.as_ref());
+        let item = self.updated_item(ClusterMode::Running, Key::Mode, |s| s.mode.as_ref());
         self.state.mode = Some(item);
         true
     }

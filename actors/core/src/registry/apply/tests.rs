@@ -149,39 +149,39 @@ fn refusal(reply: &Reply) -> &Refusal {
 impl Play {
     /// Initialised and configured; only kiki has joined.
     fn empty() -> Self {
-        let mut play = Self { state: State::default() };
+        let mut fixture = Self { state: State::default() };
         let (lineage, founder) = (Lineage::new("history-1"), "kiki".into());
-        play.ok(Command::Initialise { lineage, config: config(), founder, text: None });
-        play
+        fixture.ok(Command::Initialise { lineage, config: config(), founder, text: None });
+        fixture
     }
 
     /// All three have joined and are up, each on its first boot.
     fn all_up() -> Self {
-        let mut play = Self::empty();
+        let mut fixture = Self::empty();
         for server in ["lala", "momo"] {
-            play.issue(server, None, 1000);
-            play.ok(join(server, "secret", server));
+            fixture.issue(server, None, 1000);
+            fixture.ok(join(server, "secret", server));
         }
         for server in ["kiki", "lala", "momo"] {
-            play.start(server, 1, "boot-1");
+            fixture.start(server, 1, "boot-1");
         }
-        play
+        fixture
     }
 
     /// `web` runs on kiki under epoch 1.
     fn web_on_kiki() -> Self {
-        let mut play = Self::all_up();
-        play.assign("web", "kiki", 1);
-        play
+        let mut fixture = Self::all_up();
+        fixture.assign("web", "kiki", 1);
+        fixture
     }
 
-    fn say(&mut self, command: Command) -> Reply {
+    fn submit(&mut self, command: Command) -> Reply {
         let proposal = proposal(&self.state, command);
         apply(&mut self.state, &proposal)
     }
 
     fn ok(&mut self, command: Command) -> Revision {
-        match self.say(command) {
+        match self.submit(command) {
             Reply::Applied { revision, .. } => revision,
             Reply::Refused(refusal) => panic!("refused: {refusal}"),
         }
@@ -190,7 +190,7 @@ impl Play {
     /// Applies a command, and expects a refusal and an unchanged state.
     fn refused(&mut self, command: Command) -> Refusal {
         let before = self.state.clone();
-        let reply = self.say(command);
+        let reply = self.submit(command);
         assert_eq!(self.state, before, "a refusal changes nothing");
         refusal(&reply).clone()
     }
@@ -220,15 +220,15 @@ impl Play {
     }
 
     /// Applies a leader's command with its reason.
-    fn leader_says(&mut self, command: Command, reason: Reason) -> Reply {
-        let mut said = proposal(&self.state, command);
-        said.author = Author::Leader("momo".into());
-        said.reason = Some(reason);
-        apply(&mut self.state, &said)
+    fn submit_as_leader(&mut self, command: Command, reason: Reason) -> Reply {
+        let mut request = proposal(&self.state, command);
+        request.author = Author::Leader("momo".into());
+        request.reason = Some(reason);
+        apply(&mut self.state, &request)
     }
 
     /// Raises the cluster to the newest feature level.
-    fn read_all_words(&mut self) {
+    fn raise_to_newest_level(&mut self) {
         for server in ["kiki", "lala", "momo"] {
             let server = ServerName::from(server);
             let incarnation = self.state.presence(&server).unwrap().incarnation;

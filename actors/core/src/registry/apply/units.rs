@@ -23,7 +23,7 @@ impl Change<'_> {
         let gone: Vec<GroupName> =
             self.state.groups.iter().filter(taken_out).map(|(name, _)| name.clone()).collect();
         for name in gone {
-            self.take_out(&name);
+            self.remove_unit(&name);
         }
     }
 
@@ -32,14 +32,14 @@ impl Change<'_> {
         if known.is_some_and(|known| known.value == *unit) {
             return;
         }
-        self.still_holds(name, Some(unit));
+        self.retain_held(name, Some(unit));
         let key = Key::GroupConfig(name.clone());
-        let item = self.renewed(unit.clone(), key, |s| s.groups.get(name)?.config.as_deref());
-        let target = first_target(unit);
+        let item = self.updated_item(unit.clone(), key, |s| s.groups.get(name)?.config.as_deref());
+        let target = initial_target(unit);
         if let Some(known) = self.state.groups.get_mut(name) {
-            let comes_back = known.config.is_none();
+            let readded = known.config.is_none();
             known.config = Some(item.into());
-            if comes_back {
+            if readded {
                 // Its release continues, but its desired state was lost when it was removed.
                 self.change_target(name, target);
             }
@@ -51,23 +51,23 @@ impl Change<'_> {
         let ownership = Ownership { epoch, vacated: Some(vacated), ..Ownership::default() };
         let entry = GroupEntry {
             config: Some(item.into()),
-            target: self.fresh(target, Key::Target(name.clone())),
-            ownership: self.fresh(ownership, Key::Ownership(name.clone())),
+            target: self.new_item(target, Key::Target(name.clone())),
+            ownership: self.new_item(ownership, Key::Ownership(name.clone())),
             report: None,
-            failures: self.fresh(Failures::default(), Key::Failures(name.clone())),
+            failures: self.new_item(Failures::default(), Key::Failures(name.clone())),
             facts: Shared::default(),
         };
         self.state.groups.insert(name.clone(), entry);
     }
 
-    fn take_out(&mut self, name: &GroupName) {
-        self.touched(Key::GroupConfig(name.clone()));
+    fn remove_unit(&mut self, name: &GroupName) {
+        self.touch(Key::GroupConfig(name.clone()));
         let owned = self.state.groups.get(name).is_some_and(|g| g.ownership.value.owner.is_some());
         if !owned {
             self.retire(name);
             return;
         }
-        self.still_holds(name, None);
+        self.retain_held(name, None);
         self.change_target(name, Target::Offline);
         self.change_ownership(name, |o| {
             o.release = Some(Vacate { to: None, reason: Reason::NotConfigured, event: StartEvent::Start });
@@ -87,7 +87,7 @@ impl Change<'_> {
 }
 
 /// A new group's desired state. A disabled group waits until it is started.
-fn first_target(unit: &GroupConfig) -> Target {
+fn initial_target(unit: &GroupConfig) -> Target {
     match unit.startup {
         Startup::Always | Startup::Restore if unit.enabled => Target::Online,
         Startup::Always | Startup::Restore | Startup::Never => Target::Offline,

@@ -25,26 +25,26 @@ impl Change<'_> {
             f.counts.clear();
             *f.rounds.entry(resource.clone()).or_default() += 1;
         });
-        self.forget_verdict(group);
+        self.clear_reported_failure(group);
         Ok(())
     }
 
     /// Clears the reported failure: the owner retries locally, and placement does nothing until it fails
     /// again.
-    pub(super) fn forget_verdict(&mut self, group: &GroupName) {
+    pub(super) fn clear_reported_failure(&mut self, group: &GroupName) {
         let report = self.state.groups.get(group).and_then(|entry| entry.report.as_ref());
         let Some(mut report) = report.map(|report| report.value.clone()) else { return };
         if report.failed.take().is_none() {
             return;
         }
         let item =
-            self.renewed(report, Key::Report(group.clone()), |s| s.groups.get(group)?.report.as_deref());
+            self.updated_item(report, Key::Report(group.clone()), |s| s.groups.get(group)?.report.as_deref());
         if let Some(entry) = self.state.groups.get_mut(group) {
             entry.report = Some(item.into());
         }
     }
 
-    pub(super) fn lacks(
+    pub(super) fn report_prerequisite(
         &mut self,
         group: &GroupName,
         epoch: Epoch,
@@ -57,7 +57,7 @@ impl Change<'_> {
         let owner = ownership.owner.as_ref().filter(|_| current) == Some(server);
         let known = self.state.lacking.get(group).map(|item| &item.value);
         let known = known.filter(|known| known.epoch == epoch && known.resource == *resource).cloned();
-        let mut lack = match known {
+        let mut report = match known {
             Some(known) => known,
             None if owner && what.is_none() => return Ok(()),
             None if owner => {
@@ -67,45 +67,45 @@ impl Change<'_> {
             None => return Err(Refusal::NotOwner { group: group.clone(), server: server.clone() }),
         };
         if owner && what.is_none() {
-            lack.servers.clear();
+            report.servers.clear();
         } else {
-            lack.servers.insert(server.clone(), what.cloned());
+            report.servers.insert(server.clone(), what.cloned());
         }
-        self.set_lack(group, lack, current);
+        self.set_prerequisite_report(group, report, current);
         Ok(())
     }
 
     /// After an epoch has ended, keeps only the servers that lack something, so that the group does not
     /// return to them.
-    fn set_lack(&mut self, group: &GroupName, mut lack: PrerequisiteReport, current: bool) {
+    fn set_prerequisite_report(&mut self, group: &GroupName, mut report: PrerequisiteReport, current: bool) {
         if !current {
-            lack.servers.retain(|_, what| what.is_some());
+            report.servers.retain(|_, what| what.is_some());
         }
         let known = self.state.lacking.get(group);
-        if known.is_some_and(|known| known.value == lack) {
+        if known.is_some_and(|known| known.value == report) {
             return;
         }
-        if lack.servers.is_empty() {
+        if report.servers.is_empty() {
             if self.state.lacking.remove(group).is_some() {
-                self.touched(Key::Facts(group.clone()));
+                self.touch(Key::Facts(group.clone()));
             }
             return;
         }
-        let item = self.renewed(lack, Key::Facts(group.clone()), |s| s.lacking.get(group));
+        let item = self.updated_item(report, Key::Facts(group.clone()), |s| s.lacking.get(group));
         self.state.lacking.insert(group.clone(), item);
     }
 
     /// The group has no owner any more, and holds nothing.
-    pub(super) fn lets_go(&mut self, group: &GroupName) {
-        if let Some(lack) = self.state.lacking.get(group).map(|item| item.value.clone()) {
-            self.set_lack(group, lack, false);
+    pub(super) fn clear_held(&mut self, group: &GroupName) {
+        if let Some(report) = self.state.lacking.get(group).map(|item| item.value.clone()) {
+            self.set_prerequisite_report(group, report, false);
         }
         self.state.held.remove(group);
     }
 
     /// The configuration of a running group changes. Whatever the new one drops stays held until the group is
     /// released.
-    pub(super) fn still_holds(&mut self, group: &GroupName, next: Option<&GroupConfig>) {
+    pub(super) fn retain_held(&mut self, group: &GroupName, next: Option<&GroupConfig>) {
         if self.state.level() < Level::PATIENCE {
             return; // older members do not track this
         }

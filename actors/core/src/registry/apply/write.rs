@@ -14,11 +14,11 @@ use crate::{
 };
 
 impl Change<'_> {
-    pub(super) fn fresh<T>(&mut self, value: T, key: Key) -> Item<T> {
-        self.renewed(value, key, |_| None)
+    pub(super) fn new_item<T>(&mut self, value: T, key: Key) -> Item<T> {
+        self.updated_item(value, key, |_| None)
     }
 
-    pub(super) fn renewed<T>(
+    pub(super) fn updated_item<T>(
         &mut self,
         value: T,
         key: Key,
@@ -26,11 +26,11 @@ impl Change<'_> {
     ) -> Item<T> {
         let revision = self.state.revision.next();
         let created = old(self.state).map_or(revision, |old| old.created);
-        self.touched(key);
+        self.touch(key);
         Item { value, created, modified: revision, at: self.at }
     }
 
-    pub(super) fn touched(&mut self, key: Key) {
+    pub(super) fn touch(&mut self, key: Key) {
         if self.seen.insert(key.clone()) {
             self.keys.push(key);
         }
@@ -39,47 +39,47 @@ impl Change<'_> {
     pub(super) fn change_presence(&mut self, server: &ServerName, change: impl FnOnce(&mut Presence)) {
         let (revision, at) = (self.state.revision.next(), self.at);
         if let Some(item) = self.state.servers.get_mut(server).and_then(|s| s.presence.as_mut())
-            && changed(item, revision, at, change)
+            && update_item(item, revision, at, change)
         {
-            self.touched(Key::Presence(server.clone()));
+            self.touch(Key::Presence(server.clone()));
         }
     }
 
     pub(super) fn change_ownership(&mut self, group: &GroupName, change: impl FnOnce(&mut Ownership)) {
         let (revision, at) = (self.state.revision.next(), self.at);
         let Some(entry) = self.state.groups.get_mut(group) else { return };
-        if !changed(&mut entry.ownership, revision, at, change) {
+        if !update_item(&mut entry.ownership, revision, at, change) {
             return;
         }
         let finished = entry.config.is_none() && entry.ownership.value.owner.is_none();
         if finished {
             self.retire(group);
         }
-        self.touched(Key::Ownership(group.clone()));
-        self.follow_configuration();
+        self.touch(Key::Ownership(group.clone()));
+        self.reconcile_volumes();
     }
 
     pub(super) fn change_target(&mut self, group: &GroupName, target: Target) {
         let (revision, at) = (self.state.revision.next(), self.at);
         if let Some(entry) = self.state.groups.get_mut(group)
-            && changed(&mut entry.target, revision, at, |value| *value = target)
+            && update_item(&mut entry.target, revision, at, |value| *value = target)
         {
-            self.touched(Key::Target(group.clone()));
+            self.touch(Key::Target(group.clone()));
         }
     }
 
     pub(super) fn change_failures(&mut self, group: &GroupName, change: impl FnOnce(&mut Failures)) {
         let (revision, at) = (self.state.revision.next(), self.at);
         if let Some(entry) = self.state.groups.get_mut(group)
-            && changed(&mut entry.failures, revision, at, change)
+            && update_item(&mut entry.failures, revision, at, change)
         {
-            self.touched(Key::Failures(group.clone()));
+            self.touch(Key::Failures(group.clone()));
         }
     }
 }
 
 /// Changes an object; its revision moves only when its value did.
-pub(super) fn changed<T: Clone + PartialEq>(
+pub(super) fn update_item<T: Clone + PartialEq>(
     item: &mut Item<T>,
     revision: Revision,
     at: WallTime,

@@ -31,42 +31,46 @@ pub enum CheckResult {
 
 /// Checks immediately, then one interval after the end of each check. Never returns, even if there is no
 /// check.
-pub async fn run(context: &Context, order: &ResourceRequest, say: impl Fn(CheckResult)) -> Infallible {
-    let programs = order.kind.programs(&order.resource, Call::Check);
+pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(CheckResult)) -> Infallible {
+    let programs = request.kind.programs(&request.resource, Call::Check);
     let Some(exec) = programs else { return std::future::pending().await };
     let Some(check) = &exec.check else { return std::future::pending().await };
-    let look = look(&exec, check, &order.environment);
-    let changes_role =
-        || order.kind.is_promotable() && context.state().changes_role(order.resource.as_str(), context.me());
+    let probe = probe_request(&exec, check, &request.environment);
+    let changes_role = || {
+        request.kind.is_promotable() && context.state().changes_role(request.resource.as_str(), context.me())
+    };
     let (mut well, mut late, mut recovered) = (false, false, None);
     loop {
         // No checks run while the cluster is suspended.
-        let looks = context.state().cluster_mode() != ClusterMode::Suspended && !changes_role();
-        let answer = if looks { Some(context.ports.prober.look(&look).await) } else { None };
+        let should_probe = context.state().cluster_mode() != ClusterMode::Suspended && !changes_role();
+        let answer = if should_probe { Some(context.ports.prober.look(&probe).await) } else { None };
         let speaks = |answer: &Result<ProbeOutput, ProbeError>| match answer {
             Err(ProbeError::NotRun(_) | ProbeError::Late(_)) => true,
-            Err(ProbeError::Failed(_)) => !order.kind.is_silent_about(None),
-            Ok(answer) => !order.kind.is_silent_about(Some(answer.code)),
+            Err(ProbeError::Failed(_)) => !request.kind.is_silent_about(None),
+            Ok(answer) => !request.kind.is_silent_about(Some(answer.code)),
         };
         if let Some(answer) = answer.filter(speaks).filter(|_| !changes_role()) {
             let before = std::mem::replace(&mut late, matches!(answer, Err(ProbeError::Late(_))));
             // A check that could not be run in time says nothing about the resource: report it only if it
             // repeats.
             if before || !late {
-                let mendable = matches!(&answer, Ok(answer) if order.kind.may_be_mended(answer.code));
-                let mut checked = read(answer.map(|answer| as_of_exec(&order.kind, answer)));
+                let mendable = matches!(&answer, Ok(answer) if request.kind.may_be_mended(answer.code));
+                let mut checked = interpret(answer.map(|answer| to_exec_convention(&request.kind, answer)));
                 if let CheckResult::Is(CheckedState::Failed(why), _) = &checked
                     && mendable
                 {
                     // The instance keeps its role during recovery; another server would otherwise take it at
                     // once.
-                    say(CheckResult::Is(CheckedState::Online, format!("its agent is recovering it: {why}")));
-                    if recovers_in_place(context, order, &mut recovered).await {
+                    report(CheckResult::Is(
+                        CheckedState::Online,
+                        format!("its agent is recovering it: {why}"),
+                    ));
+                    if try_recover_in_place(context, request, &mut recovered).await {
                         checked = CheckResult::Is(CheckedState::Online, String::new());
                     }
                 }
                 well |= matches!(checked, CheckResult::Is(CheckedState::Online, _));
-                say(checked);
+                report(checked);
             }
         }
         let soon = late || !well;
@@ -76,17 +80,25 @@ pub async fn run(context: &Context, order: &ResourceRequest, say: impl Fn(CheckR
 
 /// Lets the agent recover a failed instance in place. Returns whether the failure can be ignored: not if the
 /// instance fails repeatedly or has lost its role meanwhile.
-async fn recovers_in_place(context: &Context, order: &ResourceRequest, last: &mut Option<Timestamp>) -> bool {
-    let has_role = || context.state().has_role(order.resource.as_str(), context.me());
+async fn try_recover_in_place(
+    context: &Context,
+    request: &ResourceRequest,
+    last: &mut Option<Timestamp>,
+) -> bool {
+    let has_role = || context.state().has_role(request.resource.as_str(), context.me());
     let had_role = has_role();
-    let runs = notify::recover(context, order, had_role).await;
+    let runs = notify::recover(context, request, had_role).await;
     let now = context.ports.clock.now();
     let before = last.replace(now);
     runs && in_place(before, now) && has_role() == had_role
 }
 
-fn look(exec: &ExecConfig, check: &CheckConfig, told: &BTreeMap<String, String>) -> ProbeRequest {
-    let mut environment = told.clone();
+fn probe_request(
+    exec: &ExecConfig,
+    check: &CheckConfig,
+    base_environment: &BTreeMap<String, String>,
+) -> ProbeRequest {
+    let mut environment = base_environment.clone();
     exec.tell(&mut environment);
     let program = Program {
         command: check.command.clone(),
@@ -99,7 +111,7 @@ fn look(exec: &ExecConfig, check: &CheckConfig, told: &BTreeMap<String, String>)
 }
 
 /// Maps a result to the conventions of an `exec` resource's check.
-fn as_of_exec(kind: &ResourceKind, ProbeOutput { code, first_line }: ProbeOutput) -> ProbeOutput {
+fn to_exec_convention(kind: &ResourceKind, ProbeOutput { code, first_line }: ProbeOutput) -> ProbeOutput {
     // A healthy agent's output is a timestamped log line, which would change the registry at every check.
     let code = kind.check_code(code);
     let only_logs = code == 0 && kind.has_agent();
@@ -114,7 +126,7 @@ fn as_of_exec(kind: &ResourceKind, ProbeOutput { code, first_line }: ProbeOutput
 /// | 3, or the check could not be run | unknown |
 /// | 4 | intermediate |
 /// | others, or the check took too long | failed |
-fn read(answer: Result<ProbeOutput, ProbeError>) -> CheckResult {
+fn interpret(answer: Result<ProbeOutput, ProbeError>) -> CheckResult {
     let ProbeOutput { code, first_line } = match answer {
         Ok(answer) => answer,
         Err(ProbeError::NotRun(why) | ProbeError::Late(why)) => {
@@ -156,7 +168,8 @@ mod tests {
         };
         let answer = |name: &str, code| {
             let answer = ProbeOutput { code, first_line: "18:27:22 INFO: a line".into() };
-            let ProbeOutput { code, first_line } = as_of_exec(&ResourceKind::Typed(typed(name)), answer);
+            let ProbeOutput { code, first_line } =
+                to_exec_convention(&ResourceKind::Typed(typed(name)), answer);
             (code, !first_line.is_empty())
         };
         assert_eq!(answer("ocf:heartbeat:nginx", 0), (0, false));
@@ -176,21 +189,21 @@ mod tests {
         ];
         for (code, state) in table {
             let answer = ProbeOutput { code, first_line: "line".into() };
-            assert_eq!(read(Ok(answer)), CheckResult::Is(state, "line".into()), "{code}");
+            assert_eq!(interpret(Ok(answer)), CheckResult::Is(state, "line".into()), "{code}");
         }
         let answer = ProbeOutput { code: 2, first_line: String::new() };
         let why = "its check reports an intentional stop";
-        assert_eq!(read(Ok(answer)), CheckResult::StoppedOnPurpose(why.into()));
+        assert_eq!(interpret(Ok(answer)), CheckResult::StoppedOnPurpose(why.into()));
     }
 
     #[test]
     fn an_unrunnable_check_gives_no_result_and_a_hung_one_fails() {
         let missing = || "there is no such script".to_owned();
         assert_eq!(
-            read(Err(ProbeError::NotRun(missing()))),
+            interpret(Err(ProbeError::NotRun(missing()))),
             CheckResult::Is(CheckedState::Unknown, missing())
         );
         let failed = CheckResult::Is(CheckedState::Failed(missing()), missing());
-        assert_eq!(read(Err(ProbeError::Failed(missing()))), failed);
+        assert_eq!(interpret(Err(ProbeError::Failed(missing()))), failed);
     }
 }

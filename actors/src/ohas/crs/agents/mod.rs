@@ -58,7 +58,7 @@ pub type ResourceKey = (GroupName, ResourceName);
 /// Handle to a node's resource actors.
 #[derive(Default)]
 pub struct Agents {
-    pace: Arc<StartLimiter>,
+    start_limiter: Arc<StartLimiter>,
     supervisor: Slot<SupervisorMsg>,
     roles: Mutex<BTreeMap<Role, Slot<SupervisorMsg>>>,
     resources: Mutex<BTreeMap<ResourceKey, Resource>>,
@@ -68,22 +68,22 @@ pub struct Agents {
 struct Resource {
     role: Role,
     slot: Slot<ResourceMsg>,
-    tell: NoticeSink,
+    sink: NoticeSink,
 }
 
 impl Agents {
     /// Ensures that the resource has an actor. The actor reports each of its starts and the result of each
-    /// operation through `tell`.
+    /// operation through `sink`.
     pub fn ensure(
         self: &Arc<Self>,
         context: &Arc<Context>,
         key: &ResourceKey,
         role: Role,
-        tell: &NoticeSink,
+        sink: &NoticeSink,
     ) -> Slot<ResourceMsg> {
         let resource = {
             let mut resources = self.resources.lock().unwrap_or_else(PoisonError::into_inner);
-            let resource = Resource { role: role.clone(), slot: Slot::default(), tell: tell.clone() };
+            let resource = Resource { role: role.clone(), slot: Slot::default(), sink: sink.clone() };
             resources.entry(key.clone()).or_insert(resource).clone()
         };
         let supervisor = {
@@ -114,12 +114,12 @@ impl Agents {
 
     fn role_child(self: &Arc<Self>, context: &Arc<Context>, role: Role) -> Child {
         let (agents, context) = (self.clone(), context.clone());
-        Child::supervisor(role.to_string(), move || role_table(&context, &agents, &role))
+        Child::supervisor(role.to_string(), move || role_spec(&context, &agents, &role))
     }
 
     fn child(&self, context: &Arc<Context>, key: &ResourceKey, resource: &Resource) -> Child {
-        let (context, pace) = (context.clone(), self.pace.clone());
-        let (key, Resource { slot, tell, .. }) = (key.clone(), resource.clone());
+        let (context, pace) = (context.clone(), self.start_limiter.clone());
+        let (key, Resource { slot, sink: tell, .. }) = (key.clone(), resource.clone());
         Child::worker(name_of(&key), move || {
             (ResourceActor, (context.clone(), pace.clone(), key.clone(), slot.clone(), tell.clone()))
         })
@@ -144,7 +144,7 @@ pub fn children(context: &Arc<Context>, agents: &Arc<Agents>) -> SupervisorSpec 
     }
 }
 
-fn role_table(context: &Arc<Context>, agents: &Arc<Agents>, role: &Role) -> SupervisorSpec {
+fn role_spec(context: &Arc<Context>, agents: &Arc<Agents>, role: &Role) -> SupervisorSpec {
     let resources = agents.resources.lock().unwrap_or_else(PoisonError::into_inner);
     let mine = resources.iter().filter(|(_, resource)| resource.role == *role);
     let slot =

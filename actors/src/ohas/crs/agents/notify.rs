@@ -20,11 +20,11 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Never returns. Does nothing for a resource that is not promotable.
-pub async fn run(context: &Arc<Context>, order: &ResourceRequest) -> Infallible {
-    if !order.kind.is_promotable() {
+pub async fn run(context: &Arc<Context>, request: &ResourceRequest) -> Infallible {
+    if !request.kind.is_promotable() {
         return std::future::pending().await;
     }
-    let resource = order.resource.as_str();
+    let resource = request.resource.as_str();
     let mut registry = context.registry.subscribe();
     let mut heard = NotificationState::default();
     loop {
@@ -38,14 +38,14 @@ pub async fn run(context: &Arc<Context>, order: &ResourceRequest) -> Infallible 
         let taken = match &notice {
             Notice::Over(_) => Ok(()),
             Notice::Before(change) => {
-                notify(context, order, &state, change, false, heard.hands_over(&change.server)).await
+                notify(context, request, &state, change, false, heard.hands_over(&change.server)).await
             }
             Notice::After(change) if change.operation == Operation::Promote => tokio::select! {
-                taken = notify(context, order, &state, change, true, None) => taken,
+                taken = notify(context, request, &state, change, true, None) => taken,
                 // This instance may be promoted next, and must then not be made to follow the old primary.
-                () = until_over(&mut registry, resource, &change.server) => continue,
+                () = until_demoted(&mut registry, resource, &change.server) => continue,
             },
-            Notice::After(change) => notify(context, order, &state, change, true, None).await,
+            Notice::After(change) => notify(context, request, &state, change, true, None).await,
         };
         if let Err(why) = taken {
             let (Notice::Before(change) | Notice::After(change) | Notice::Over(change)) = &notice;
@@ -59,20 +59,20 @@ pub async fn run(context: &Arc<Context>, order: &ResourceRequest) -> Infallible 
                     )
                 }
             };
-            context.tell("resource-warning", format!("group/{}", order.group), text);
+            context.tell("resource-warning", format!("group/{}", request.group), text);
             if follows {
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
         }
         if heard.heard(&notice) {
-            note(context, resource, &heard).await;
+            record_delivered(context, resource, &heard).await;
         }
     }
 }
 
 /// Waits until `server` is no longer the promoted one.
-async fn until_over(registry: &mut watch::Receiver<Arc<State>>, resource: &str, server: &ServerName) {
+async fn until_demoted(registry: &mut watch::Receiver<Arc<State>>, resource: &str, server: &ServerName) {
     let other = |state: &Arc<State>| !state.roles(resource).1.contains(server);
     if registry.wait_for(other).await.is_err() {
         std::future::pending::<()>().await;
@@ -80,7 +80,7 @@ async fn until_over(registry: &mut watch::Receiver<Arc<State>>, resource: &str, 
 }
 
 /// Records the delivered notifications in the registry, for the servers that wait for them.
-async fn note(context: &Arc<Context>, resource: &str, heard: &NotificationState) {
+async fn record_delivered(context: &Arc<Context>, resource: &str, heard: &NotificationState) {
     let (name, server) = (heard_name(resource), Some(context.me().clone()));
     let command = Command::Note { name, server, value: heard.noted(), until_reboot: true };
     let author = Author::Server(context.me().clone());
@@ -90,62 +90,62 @@ async fn note(context: &Arc<Context>, resource: &str, heard: &NotificationState)
 }
 
 /// Before a local operation, waits until the agents of all instances have been notified.
-pub async fn before(context: &Context, order: &ResourceRequest, starts: bool) {
-    let (resource, operation) = match order.kind.promotes() {
+pub async fn before(context: &Context, request: &ResourceRequest, starts: bool) {
+    let (resource, operation) = match request.kind.promotes() {
         Some(of) => (of, if starts { Operation::Promote } else { Operation::Demote }),
-        None if order.kind.is_promotable() => {
-            (order.resource.as_str(), if starts { Operation::Start } else { Operation::Stop })
+        None if request.kind.is_promotable() => {
+            (request.resource.as_str(), if starts { Operation::Start } else { Operation::Stop })
         }
         None => return,
     };
-    let change = RoleChange { operation, server: context.me().clone(), epoch: order.epoch };
+    let change = RoleChange { operation, server: context.me().clone(), epoch: request.epoch };
     if operation == Operation::Stop {
         // The notification loop has ended with the checks, so notify the local agent here.
         let state = context.state();
-        let told = timeout(NOTIFY_TIMEOUT, notify(context, order, &state, &change, false, None)).await;
-        tracing::debug!(resource, ?told, "notified the agent of its own stop");
+        let result = timeout(NOTIFY_TIMEOUT, notify(context, request, &state, &change, false, None)).await;
+        tracing::debug!(resource, ?result, "notified the agent of its own stop");
     }
     let mut registry = context.registry.subscribe();
     let all = registry.wait_for(|state| state.all_have_heard(resource, &change));
     if timeout(NOTIFY_TIMEOUT, all).await.is_err() {
         let text =
             format!("{resource}: timed out notifying all agents that it is about to {}", operation.word());
-        context.tell("resource-warning", format!("group/{}", order.group), text);
+        context.tell("resource-warning", format!("group/{}", request.group), text);
     }
 }
 
 /// Notifies the agent of a failed local instance of its planned recovery, including promotion if it
 /// `has_role`. Returns whether that alone recovered it: some agents repair at this point what they would
 /// refuse to stop.
-pub async fn recover(context: &Context, order: &ResourceRequest, has_role: bool) -> bool {
-    let resource = order.resource.as_str();
-    let mut order = order.clone();
-    order.environment.extend(context.state().told_of_recovery(resource, context.me(), has_role));
-    let recovered = context.ports.agent.recover(&order).await.unwrap_or_else(|error| {
+pub async fn recover(context: &Context, request: &ResourceRequest, has_role: bool) -> bool {
+    let resource = request.resource.as_str();
+    let mut request = request.clone();
+    request.environment.extend(context.state().told_of_recovery(resource, context.me(), has_role));
+    let recovered = context.ports.agent.recover(&request).await.unwrap_or_else(|error| {
         tracing::warn!(resource, %error, "cannot notify the agent of its recovery");
         false
     });
     if recovered {
         let text = format!("{resource}: failed, and its agent recovered it in place");
-        context.tell("resource-warning", format!("group/{}", order.group), text);
+        context.tell("resource-warning", format!("group/{}", request.group), text);
     }
     recovered
 }
 
 async fn notify(
     context: &Context,
-    order: &ResourceRequest,
+    request: &ResourceRequest,
     state: &State,
     change: &RoleChange,
     is_over: bool,
     from: Option<&ServerName>,
 ) -> Result<(), String> {
-    let Some(exec) = order.kind.programs(&order.resource, Call::Notify) else { return Ok(()) };
+    let Some(exec) = request.kind.programs(&request.resource, Call::Notify) else { return Ok(()) };
     let Some(check) = &exec.check else { return Ok(()) };
-    let mut environment = order.environment.clone();
+    let mut environment = request.environment.clone();
     environment.extend(exec.environment.clone());
-    environment.extend(state.told_of_roles(&order.kind, &order.resource, context.me()));
-    environment.extend(state.told_of_change(order.resource.as_str(), change, is_over, from));
+    environment.extend(state.told_of_roles(&request.kind, &request.resource, context.me()));
+    environment.extend(state.told_of_change(request.resource.as_str(), change, is_over, from));
     let program =
         Program { command: check.command.clone(), user: None, directory: None, nice: 0, environment };
     match context.ports.prober.look(&ProbeRequest::exec(program, check.timeout)).await {

@@ -83,10 +83,10 @@ pub struct ResourceActor;
 
 pub struct State {
     context: Arc<Context>,
-    pace: Arc<StartLimiter>,
+    start_limiter: Arc<StartLimiter>,
     key: ResourceKey,
-    tell: NoticeSink,
-    under_way: Option<JoinHandle<()>>,
+    sink: NoticeSink,
+    operation: Option<JoinHandle<()>>,
     /// The check reported a failure. Parts of the resource may still run, so it is stopped before the next
     /// start.
     failed: Arc<AtomicBool>,
@@ -94,7 +94,7 @@ pub struct State {
 
 impl Drop for State {
     fn drop(&mut self) {
-        if let Some(task) = &self.under_way {
+        if let Some(task) = &self.operation {
             task.abort();
         }
     }
@@ -108,11 +108,11 @@ impl Actor for ResourceActor {
     async fn pre_start(
         &self,
         me: ActorRef<ResourceMsg>,
-        (context, pace, key, slot, tell): Self::Arguments,
+        (context, pace, key, slot, sink): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         slot.set(me);
-        tell(ResourceNotice::Ready(key.1.clone()));
-        Ok(State { context, pace, key, tell, under_way: None, failed: Arc::default() })
+        sink(ResourceNotice::Ready(key.1.clone()));
+        Ok(State { context, start_limiter: pace, key, sink, operation: None, failed: Arc::default() })
     }
 
     async fn handle(
@@ -121,79 +121,79 @@ impl Actor for ResourceActor {
         message: ResourceMsg,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        if let Some(before) = state.under_way.take() {
+        if let Some(before) = state.operation.take() {
             before.abort();
             let _ = before.await; // operations must not overlap
         }
-        let (context, pace, tell) = (state.context.clone(), state.pace.clone(), state.tell.clone());
+        let (context, pace, sink) = (state.context.clone(), state.start_limiter.clone(), state.sink.clone());
         let (resource, epoch) = (state.key.1.clone(), epoch_of(&message));
         let failed = state.failed.clone();
         let was_failed = failed.swap(false, Ordering::Relaxed);
-        let say = move |outcome| {
+        let report = move |outcome| {
             if let Outcome::Checked(CheckResult::Is(CheckedState::Failed(_), _)) = &outcome {
                 failed.store(true, Ordering::Relaxed);
             }
-            tell(ResourceNotice::Outcome(resource.clone(), epoch, outcome));
+            sink(ResourceNotice::Outcome(resource.clone(), epoch, outcome));
         };
-        state.under_way = Some(tokio::spawn(async move {
+        state.operation = Some(tokio::spawn(async move {
             let agent = &context.ports.agent;
             let missing = match &message {
-                ResourceMsg::Probe(order) | ResourceMsg::Start(order) => agent.missing(order),
+                ResourceMsg::Probe(request) | ResourceMsg::Start(request) => agent.missing(request),
                 ResourceMsg::Reload(_) | ResourceMsg::Stop(_) => None,
             };
             let work = async {
                 match message {
-                    ResourceMsg::Probe(order) => match agent.probe(&order).await {
+                    ResourceMsg::Probe(request) => match agent.probe(&request).await {
                         Ok(RunStatus::Running(ended)) => {
-                            say(Outcome::Probed(Ok(true)));
-                            while_up(&context, &order, ended, &say).await;
+                            report(Outcome::Probed(Ok(true)));
+                            watch_running(&context, &request, ended, &report).await;
                         }
-                        Ok(RunStatus::Stopped) => say(Outcome::Probed(Ok(false))),
-                        Err(error) => say(Outcome::Probed(Err(error.to_string()))),
+                        Ok(RunStatus::Stopped) => report(Outcome::Probed(Ok(false))),
+                        Err(error) => report(Outcome::Probed(Err(error.to_string()))),
                     },
                     // The agent adopts a running resource, so a repeated start is harmless.
-                    ResourceMsg::Start(order) => {
-                        notify::before(&context, &order, true).await;
+                    ResourceMsg::Start(request) => {
+                        notify::before(&context, &request, true).await;
                         // The current holder of the role is not known for certain, so the instance recovers
                         // unpromoted.
                         let recovers =
-                            order.kind.is_promotable() && notify::recover(&context, &order, false).await;
+                            request.kind.is_promotable() && notify::recover(&context, &request, false).await;
                         let stops = was_failed && !recovers;
-                        let stopped = if stops { agent.stop(&order).await } else { Ok(()) };
+                        let stopped = if stops { agent.stop(&request).await } else { Ok(()) };
                         let started = match stopped {
-                            Ok(()) => pace.start(agent.start(&order)).await,
+                            Ok(()) => pace.start(agent.start(&request)).await,
                             Err(error) => Err(error),
                         };
-                        tell_remarks(&context, &order);
+                        emit_warnings(&context, &request);
                         match started {
                             Ok(ended) => {
-                                say(Outcome::Started(Ok(())));
-                                while_up(&context, &order, ended, &say).await;
+                                report(Outcome::Started(Ok(())));
+                                watch_running(&context, &request, ended, &report).await;
                             }
-                            Err(AgentError::Unfit(why)) => say(Outcome::Unfit(why)),
-                            Err(AgentError::Misconfigured(why)) => say(Outcome::Misconfigured(why)),
-                            Err(error) => say(Outcome::Started(Err(text(&error)))),
+                            Err(AgentError::Unfit(why)) => report(Outcome::Unfit(why)),
+                            Err(AgentError::Misconfigured(why)) => report(Outcome::Misconfigured(why)),
+                            Err(error) => report(Outcome::Started(Err(error_text(&error)))),
                         }
                     }
-                    ResourceMsg::Reload(order) => {
-                        let taken = agent.reload(&order).await.unwrap_or_else(|error| {
-                            let text = format!("{}: cannot be reloaded: {error}", order.resource);
-                            context.tell("resource-warning", format!("group/{}", order.group), text);
+                    ResourceMsg::Reload(request) => {
+                        let taken = agent.reload(&request).await.unwrap_or_else(|error| {
+                            let text = format!("{}: cannot be reloaded: {error}", request.resource);
+                            context.tell("resource-warning", format!("group/{}", request.group), text);
                             Reload::NotTaken
                         });
-                        say(Outcome::Reloaded(taken, Box::new(order.kind)));
+                        report(Outcome::Reloaded(taken, Box::new(request.kind)));
                     }
-                    ResourceMsg::Stop(order) => {
-                        notify::before(&context, &order, false).await;
-                        let stopped = agent.stop(&order).await;
-                        tell_remarks(&context, &order);
-                        say(Outcome::Stopped(stopped.map_err(|error| text(&error))));
+                    ResourceMsg::Stop(request) => {
+                        notify::before(&context, &request, false).await;
+                        let stopped = agent.stop(&request).await;
+                        emit_warnings(&context, &request);
+                        report(Outcome::Stopped(stopped.map_err(|error| error_text(&error))));
                     }
                 }
             };
             tokio::select! {
                 () = work => {}
-                never = follow_missing(missing, &say) => match never {},
+                never = watch_prerequisites(missing, &report) => match never {},
             }
         }));
         Ok(())
@@ -202,40 +202,40 @@ impl Actor for ResourceActor {
 
 fn epoch_of(message: &ResourceMsg) -> Epoch {
     match message {
-        ResourceMsg::Probe(order)
-        | ResourceMsg::Start(order)
-        | ResourceMsg::Reload(order)
-        | ResourceMsg::Stop(order) => order.epoch,
+        ResourceMsg::Probe(request)
+        | ResourceMsg::Start(request)
+        | ResourceMsg::Reload(request)
+        | ResourceMsg::Stop(request) => request.epoch,
     }
 }
 
-fn text(error: &AgentError) -> String {
+fn error_text(error: &AgentError) -> String {
     error.to_string()
 }
 
 /// Publishes the agent's warnings about a start or stop as events.
-fn tell_remarks(context: &Context, order: &ResourceRequest) {
-    for remark in context.ports.agent.remarks(&order.group, &order.resource) {
+fn emit_warnings(context: &Context, request: &ResourceRequest) {
+    for remark in context.ports.agent.remarks(&request.group, &request.resource) {
         context.tell(
             "resource-warning",
-            format!("group/{}", order.group),
-            format!("{}: {remark}", order.resource),
+            format!("group/{}", request.group),
+            format!("{}: {remark}", request.resource),
         );
     }
 }
 
 /// Reports each change in the missing prerequisites.
-async fn follow_missing(
+async fn watch_prerequisites(
     missing: Option<watch::Receiver<Option<String>>>,
-    say: impl Fn(Outcome),
+    report: impl Fn(Outcome),
 ) -> Infallible {
     let Some(mut missing) = missing else { return std::future::pending().await };
-    let mut told = None;
+    let mut reported = None;
     loop {
         let now = missing.borrow_and_update().clone();
-        if now != told {
-            told.clone_from(&now);
-            say(Outcome::Missing(now));
+        if now != reported {
+            reported.clone_from(&now);
+            report(Outcome::Missing(now));
         }
         if missing.changed().await.is_err() {
             return std::future::pending().await;
@@ -244,24 +244,24 @@ async fn follow_missing(
 }
 
 /// Watches for the resource's exit and runs its checks, until the next operation.
-async fn while_up(
+async fn watch_running(
     context: &Arc<Context>,
-    order: &ResourceRequest,
+    request: &ResourceRequest,
     ended: Option<oneshot::Receiver<String>>,
-    say: impl Fn(Outcome),
+    report: impl Fn(Outcome),
 ) {
     let end = async {
         if let Some(ended) = ended
             && let Ok(how) = ended.await
         {
-            say(Outcome::Ended(how));
+            report(Outcome::Ended(how));
         }
         std::future::pending().await
     };
     tokio::select! {
         () = end => {}
-        never = check::run(context, order, |checked| say(Outcome::Checked(checked))) => match never {},
-        never = notify::run(context, order) => match never {},
+        never = check::run(context, request, |checked| report(Outcome::Checked(checked))) => match never {},
+        never = notify::run(context, request) => match never {},
     }
 }
 
@@ -283,14 +283,14 @@ mod tests {
         machine: &Arc<Machine>,
     ) -> (ActorRef<ResourceMsg>, mpsc::UnboundedReceiver<ResourceNotice>) {
         let context = mock::node(mock::with_a_group(), machine);
-        let (tell, told) = mpsc::unbounded_channel();
-        let tell: NoticeSink = Arc::new(move |what| drop(tell.send(what)));
+        let (sink, notices) = mpsc::unbounded_channel();
+        let sink: NoticeSink = Arc::new(move |what| drop(sink.send(what)));
         let key = ("web".into(), "service".into());
-        let arguments = (context, Arc::default(), key, Slot::default(), tell);
-        (mock::start(ResourceActor, arguments).await, told)
+        let arguments = (context, Arc::default(), key, Slot::default(), sink);
+        (mock::start(ResourceActor, arguments).await, notices)
     }
 
-    fn order(epoch: u64) -> ResourceRequest {
+    fn resource_request(epoch: u64) -> ResourceRequest {
         let (interval, timeout) = (Duration::from_secs(10), Duration::from_secs(1));
         let check = CheckConfig { command: vec!["check".into()], interval, timeout };
         ResourceRequest {
@@ -305,10 +305,10 @@ mod tests {
     }
 
     /// All outcomes so far, with their epochs.
-    async fn outcomes(told: &mut mpsc::UnboundedReceiver<ResourceNotice>) -> Vec<(u64, Outcome)> {
+    async fn outcomes(notices: &mut mpsc::UnboundedReceiver<ResourceNotice>) -> Vec<(u64, Outcome)> {
         mock::settle().await;
-        let all = std::iter::from_fn(|| told.try_recv().ok());
-        all.filter_map(|told| match told {
+        let all = std::iter::from_fn(|| notices.try_recv().ok());
+        all.filter_map(|notices| match notices {
             ResourceNotice::Ready(_) => None,
             ResourceNotice::Outcome(_, epoch, outcome) => Some((epoch.0, outcome)),
         })
@@ -322,41 +322,41 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_start_that_hangs_is_given_up_for_a_stop() {
         let machine = Machine::new();
-        let (actor, mut told) = begin(&machine).await;
+        let (actor, mut notices) = begin(&machine).await;
         machine.inner().starts_hang = true;
-        actor.cast(ResourceMsg::Start(order(1))).expect("it runs");
-        assert_eq!(outcomes(&mut told).await, []);
-        actor.cast(ResourceMsg::Stop(order(1))).expect("it runs");
-        assert_eq!(outcomes(&mut told).await, [(1, Outcome::Stopped(Ok(())))]);
+        actor.cast(ResourceMsg::Start(resource_request(1))).expect("it runs");
+        assert_eq!(outcomes(&mut notices).await, []);
+        actor.cast(ResourceMsg::Stop(resource_request(1))).expect("it runs");
+        assert_eq!(outcomes(&mut notices).await, [(1, Outcome::Stopped(Ok(())))]);
         assert_eq!(machine.done(), ["start service", "stop service"]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_exit_of_a_running_resource_is_reported_even_if_adopted() {
         let machine = Machine::new();
-        let (actor, mut told) = begin(&machine).await;
-        actor.cast(ResourceMsg::Start(order(1))).expect("it runs");
-        assert_eq!(outcomes(&mut told).await, [(1, Outcome::Started(Ok(()))), (1, online())]);
-        actor.cast(ResourceMsg::Probe(order(2))).expect("it runs");
-        assert_eq!(outcomes(&mut told).await, [(2, Outcome::Probed(Ok(true))), (2, online())]);
+        let (actor, mut notices) = begin(&machine).await;
+        actor.cast(ResourceMsg::Start(resource_request(1))).expect("it runs");
+        assert_eq!(outcomes(&mut notices).await, [(1, Outcome::Started(Ok(()))), (1, online())]);
+        actor.cast(ResourceMsg::Probe(resource_request(2))).expect("it runs");
+        assert_eq!(outcomes(&mut notices).await, [(2, Outcome::Probed(Ok(true))), (2, online())]);
         machine.kill("web", "service");
-        assert_eq!(outcomes(&mut told).await, [(2, Outcome::Ended("killed".into()))]);
+        assert_eq!(outcomes(&mut notices).await, [(2, Outcome::Ended("killed".into()))]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_resource_with_a_failed_check_is_stopped_before_the_next_start() {
         let machine = Machine::new();
-        let (actor, mut told) = begin(&machine).await;
+        let (actor, mut notices) = begin(&machine).await;
         machine.inner().exit_codes.extend([0, 5]);
-        actor.cast(ResourceMsg::Start(order(1))).expect("it runs");
+        actor.cast(ResourceMsg::Start(resource_request(1))).expect("it runs");
         tokio::time::sleep(Duration::from_secs(11)).await;
-        let last = outcomes(&mut told).await.pop();
+        let last = outcomes(&mut notices).await.pop();
         assert!(
             matches!(last, Some((1, Outcome::Checked(CheckResult::Is(CheckedState::Failed(_), _))))),
             "{last:?}"
         );
-        actor.cast(ResourceMsg::Start(order(1))).expect("it runs");
-        assert_eq!(outcomes(&mut told).await, [(1, Outcome::Started(Ok(()))), (1, online())]);
+        actor.cast(ResourceMsg::Start(resource_request(1))).expect("it runs");
+        assert_eq!(outcomes(&mut notices).await, [(1, Outcome::Started(Ok(()))), (1, online())]);
         assert_eq!(machine.done(), ["start service", "stop service", "start service"]);
     }
 }

@@ -21,12 +21,12 @@ impl Default for StartLimiter {
 impl StartLimiter {
     /// Runs `start` once a slot is free.
     pub async fn start<T>(&self, start: impl Future<Output = T>) -> T {
-        let place = self.0.acquire().await; // never closed
+        let permit = self.0.acquire().await; // never closed
         let mut start = pin!(start);
         if let Ok(started) = timeout(SHORT, &mut start).await {
             return started;
         }
-        drop(place);
+        drop(permit);
         start.await
     }
 }

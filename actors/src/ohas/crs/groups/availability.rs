@@ -34,36 +34,36 @@ impl Drop for AvailabilityChecks {
 impl AvailabilityChecks {
     /// Runs one check for each group that lacks a prerequisite elsewhere and could run here, and cancels the
     /// rest.
-    pub(super) fn follow(&mut self, context: &Arc<Context>, registry: &State) {
-        let told = registry.lacking.iter().filter_map(|(group, lack)| {
+    pub(super) fn reconcile(&mut self, context: &Arc<Context>, registry: &State) {
+        let outage = registry.lacking.iter().filter_map(|(group, report)| {
             let entry = registry.groups.get(group)?;
             let (config, owner) = (&entry.config.as_ref()?.value, entry.ownership.value.owner.as_ref()?);
             let asked = owner != context.me() && config.servers.contains(context.me());
             asked.then(|| {
-                ((group.clone(), lack.value.epoch, lack.value.resource.clone(), lack.created), config)
+                ((group.clone(), report.value.epoch, report.value.resource.clone(), report.created), config)
             })
         });
-        let told: BTreeMap<OutageKey, &GroupConfig> = told.collect();
+        let outage: BTreeMap<OutageKey, &GroupConfig> = outage.collect();
         self.0.retain(|known, task| {
-            let stays = told.contains_key(known) && !task.is_finished();
+            let stays = outage.contains_key(known) && !task.is_finished();
             if !stays {
                 task.abort();
             }
             stays
         });
-        for (told, config) in told {
-            self.0.entry(told.clone()).or_insert_with(|| {
-                let orders = orders(context, config, &told);
+        for (outage, config) in outage {
+            self.0.entry(outage.clone()).or_insert_with(|| {
+                let requests = resource_requests(context, config, &outage);
                 let missing: Vec<Missing> =
-                    orders.filter_map(|order| context.ports.agent.missing(&order)).collect();
-                tokio::spawn(look(context.clone(), told, missing))
+                    requests.filter_map(|request| context.ports.agent.missing(&request)).collect();
+                tokio::spawn(check_availability(context.clone(), outage, missing))
             });
         }
     }
 }
 
 /// The requests that the group's floating IP addresses would make on this server.
-fn orders<'a>(
+fn resource_requests<'a>(
     context: &'a Context,
     config: &'a GroupConfig,
     (group, epoch, ..): &'a OutageKey,
@@ -80,33 +80,37 @@ fn orders<'a>(
     })
 }
 
-async fn look(context: Arc<Context>, (group, epoch, resource, _): OutageKey, mut missing: Vec<Missing>) {
-    let news = Arc::new(Notify::new());
+async fn check_availability(
+    context: Arc<Context>,
+    (group, epoch, resource, _): OutageKey,
+    mut missing: Vec<Missing>,
+) {
+    let changed = Arc::new(Notify::new());
     let mut watchers = JoinSet::new();
     for one in &missing {
-        let (mut one, news) = (one.clone(), news.clone());
+        let (mut one, changed) = (one.clone(), changed.clone());
         watchers.spawn(async move {
             while one.changed().await.is_ok() {
-                news.notify_one();
+                changed.notify_one();
             }
         });
     }
-    let mut said = None;
+    let mut reported = None;
     loop {
         // The local observation must be newer than the owner's: the servers on a switch lose and regain their
         // links at slightly different times.
         tokio::time::sleep(context.timing().path_lost).await;
         let what = missing.iter_mut().find_map(|one| one.borrow_and_update().clone());
-        if said.as_ref() != Some(&what) {
+        if reported.as_ref() != Some(&what) {
             let (server, group, resource) = (context.me().clone(), group.clone(), resource.clone());
             let author = Author::Server(server.clone());
             let command = Command::Lacks { group, epoch, resource, server, what: what.clone() };
             match propose(&context, author, command, None, Vec::new()).await {
-                Ok(_) => said = Some(what),
+                Ok(_) => reported = Some(what),
                 Err(RegistryError::Refused(_)) => return, // the outage is over
                 Err(_) => continue,                       // there is no leader now
             }
         }
-        news.notified().await;
+        changed.notified().await;
     }
 }

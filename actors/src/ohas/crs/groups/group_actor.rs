@@ -94,31 +94,31 @@ pub struct State {
     shared: Shared,
     me: ActorRef<GroupMsg>,
     /// The resource actors' callback, which stays valid across restarts of this actor.
-    tell: NoticeSink,
+    sink: NoticeSink,
     group: GroupName,
     epoch: Epoch,
-    life: Lifecycle,
+    lifecycle: Lifecycle,
     event: StartEvent,
     /// The unanswered request of each resource.
-    asked: BTreeMap<ResourceName, PendingRequest>,
+    pending: BTreeMap<ResourceName, PendingRequest>,
     /// The addresses last passed to each resource.
     addresses: BTreeMap<ResourceName, String>,
     /// Results of the initial probes. The group begins once all are in.
-    found: BTreeMap<ResourceName, bool>,
+    probe_results: BTreeMap<ResourceName, bool>,
     begun: bool,
     releasing: Option<Reason>,
     reporting: Reporting,
-    lacking: PrerequisiteReporting,
+    prerequisite_reporting: PrerequisiteReporting,
     release: Release,
     /// Exits observed while the cluster was suspended.
-    unwatched: Vec<(ResourceName, String)>,
+    suspended_exits: Vec<(ResourceName, String)>,
     /// The failure counters as last seen.
     counters: Item<Failures>,
     /// Revision of the group configuration in use.
-    configured: Revision,
+    config_revision: Revision,
     _follow: [TaskGuard; 2],
     /// Dropped last, which lets the actor of the next epoch start.
-    place: GroupSlot,
+    group_slot: GroupSlot,
 }
 
 impl Actor for GroupActor {
@@ -135,7 +135,7 @@ impl Actor for GroupActor {
         let entry = registry.groups.get(&group).ok_or("the group is gone")?;
         // A group removed from the configuration is stopped using the configuration in memory. An actor that
         // starts after the removal knows only what is running, and cleans that up before the release.
-        let config = entry.config.as_ref().map_or_else(nothing, |config| config.value.clone());
+        let config = entry.config.as_ref().map_or_else(empty_config, |config| config.value.clone());
         let ownership = &entry.ownership.value;
         let event = ownership.assigned.as_ref().map_or(StartEvent::Start, |assigned| assigned.event);
         let now = context.ports.clock.now();
@@ -154,8 +154,8 @@ impl Actor for GroupActor {
         let replaces = registry.revision_of(&Key::Report(group.clone()));
         let reporting = Reporting { confirmed: last.clone(), last, replaces, ..Reporting::default() };
         // A missing prerequisite reported by an earlier incarnation may be back by now.
-        let told = registry.lacking.get(&group).is_some_and(|lack| lack.value.epoch == epoch);
-        let said = (!told).then_some(None);
+        let has_report = registry.lacking.get(&group).is_some_and(|lack| lack.value.epoch == epoch);
+        let reported = (!has_report).then_some(None);
         shared.live.set(&group, std::iter::empty());
         slot.set(me.clone());
         let follow = [
@@ -166,36 +166,40 @@ impl Actor for GroupActor {
             }),
         ];
         let resources = life.resources().map(|(name, ..)| name);
-        let place = GroupSlot::take((&shared.places, &shared.agents), &group, epoch, resources);
-        let tell: NoticeSink = Arc::new(move |told| {
-            slot.cast(GroupMsg::Agent(told)); // if lost, the request is repeated
+        let group_slot = GroupSlot::take((&shared.places, &shared.agents), &group, epoch, resources);
+        let sink: NoticeSink = Arc::new(move |has_report| {
+            slot.cast(GroupMsg::Agent(has_report)); // if lost, the request is repeated
         });
         let mut state = State {
             context,
             shared,
             me,
-            tell,
+            sink,
             group,
             epoch,
-            life,
+            lifecycle: life,
             event,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             addresses: BTreeMap::new(),
-            found: BTreeMap::new(),
+            probe_results: BTreeMap::new(),
             begun: false,
             releasing: None,
             reporting,
-            lacking: PrerequisiteReporting { said, ..PrerequisiteReporting::default() },
+            prerequisite_reporting: PrerequisiteReporting {
+                said: reported,
+                ..PrerequisiteReporting::default()
+            },
             release: Release::NotYet,
-            unwatched: Vec::new(),
+            suspended_exits: Vec::new(),
             counters,
-            configured,
+            config_revision: configured,
             _follow: follow,
-            place,
+            group_slot,
         };
-        let resources: Vec<ResourceName> = state.life.resources().map(|(name, ..)| name.clone()).collect();
+        let resources: Vec<ResourceName> =
+            state.lifecycle.resources().map(|(name, ..)| name.clone()).collect();
         for resource in resources {
-            state.ask(&resource, RequestKind::Probe);
+            state.send_request(&resource, RequestKind::Probe);
         }
         Ok(state)
     }
@@ -211,18 +215,18 @@ impl Actor for GroupActor {
             GroupMsg::Agent(ResourceNotice::Ready(resource)) => {
                 // The new actor reports missing prerequisites again.
                 state.on_event(Event::Missing(resource.clone(), None));
-                if let Some(asked) = state.asked.get(&resource).copied() {
-                    state.ask(&resource, asked.ask);
+                if let Some(asked) = state.pending.get(&resource).copied() {
+                    state.send_request(&resource, asked.ask);
                 } else if state.begun {
-                    state.ask(&resource, RequestKind::Probe); // restores the exit watch
+                    state.send_request(&resource, RequestKind::Probe); // restores the exit watch
                 }
             }
             GroupMsg::Agent(ResourceNotice::Outcome(resource, epoch, outcome)) if epoch == state.epoch => {
-                state.outcome(resource, outcome);
+                state.on_outcome(resource, outcome);
             }
             GroupMsg::Agent(ResourceNotice::Outcome(..)) => {}
-            GroupMsg::Reported(outcome) => state.reported(outcome),
-            GroupMsg::LackTold(said) => state.on_prerequisite_reported(said),
+            GroupMsg::Reported(outcome) => state.on_reported(outcome),
+            GroupMsg::LackTold(reported) => state.on_prerequisite_reported(reported),
             GroupMsg::ReleaseDone(outcome) => {
                 // If the outcome is unknown, the registry will show whether this server still owns the group.
                 state.release = match outcome {
@@ -244,10 +248,10 @@ impl Actor for GroupActor {
                 if !state.is_suspended() {
                     state.on_event(Event::Tick);
                 }
-                state.ask_again();
+                state.resend_requests();
                 state.report_missing_prerequisite();
                 state.reconcile();
-                state.follow_addresses();
+                state.update_addresses();
                 state.report_if_due();
                 state.release_if_due();
             }
@@ -268,14 +272,14 @@ impl State {
         }
         // A group removed from the configuration is released, and stopped with its last configuration.
         if let Some(config) = &entry.config
-            && config.modified != self.configured
+            && config.modified != self.config_revision
             && self.begun
             && self.releasing.is_none()
             && !self.is_suspended()
             && !registry.is_elsewhere(&self.group, &config.value, self.context.me())
         {
-            self.configured = config.modified;
-            self.place.holds(config.value.resources.keys());
+            self.config_revision = config.modified;
+            self.group_slot.add_resources(config.value.resources.keys());
             self.on_event(Event::Configured(Box::new(config.value.clone())));
         }
         if let Some(release) = &ownership.release
@@ -297,15 +301,15 @@ impl State {
         }
         self.begin();
         if !self.is_suspended() {
-            for (resource, how) in std::mem::take(&mut self.unwatched) {
-                self.ended(resource, how);
+            for (resource, how) in std::mem::take(&mut self.suspended_exits) {
+                self.on_exit(resource, how);
             }
         }
     }
 
     /// R6: running resources are adopted, and nothing starts until this node holds a lease.
     fn begin(&mut self) {
-        let complete = self.life.resources().all(|(name, ..)| self.found.contains_key(name));
+        let complete = self.lifecycle.resources().all(|(name, ..)| self.probe_results.contains_key(name));
         if self.begun
             || !complete
             || !(self.context.holds_lease() || planted::is(Planted::NoLease))
@@ -318,13 +322,13 @@ impl State {
         // the start is repeated and finds it running.
         let settles = |name: &ResourceName| {
             let before = self.reporting.last.as_ref().and_then(|last| last.resources.get(name));
-            let checked = match self.life.config().resources.get(name).map(|config| &config.kind) {
+            let checked = match self.lifecycle.config().resources.get(name).map(|config| &config.kind) {
                 Some(ResourceKind::Exec(exec)) => !exec.wait && exec.check.is_some(),
                 _ => false,
             };
             checked && before.is_some_and(|before| before.state == ResourceState::OnlinePending)
         };
-        let running = self.found.iter().filter(|(name, runs)| **runs && !settles(name));
+        let running = self.probe_results.iter().filter(|(name, runs)| **runs && !settles(name));
         let running: BTreeSet<ResourceName> = running.map(|(name, _)| name.clone()).collect();
         if !running.is_empty() {
             let names: Vec<String> = running.iter().map(ToString::to_string).collect();
@@ -339,7 +343,7 @@ impl State {
 
     fn on_event(&mut self, event: Event) {
         let now = self.context.ports.clock.now();
-        for action in self.life.on(event, now) {
+        for action in self.lifecycle.on(event, now) {
             self.perform(action);
         }
         let up = |state| match state {
@@ -348,7 +352,7 @@ impl State {
             ResourceState::Unknown => self.begun,
             _ => false,
         };
-        let resources = self.life.resources().filter(|(_, state, _)| up(*state));
+        let resources = self.lifecycle.resources().filter(|(_, state, _)| up(*state));
         self.shared.live.set(&self.group, resources.map(|(name, ..)| name));
     }
 
@@ -373,24 +377,24 @@ impl State {
         match action {
             Action::Start(resource) => {
                 self.emit_event("resource-starting", format!("{resource} is starting"));
-                self.ask(&resource, RequestKind::Start);
+                self.send_request(&resource, RequestKind::Start);
             }
-            Action::Reload(resource) => self.ask(&resource, RequestKind::Reload),
+            Action::Reload(resource) => self.send_request(&resource, RequestKind::Reload),
             Action::Stop(resource) => {
                 self.emit_event("resource-stopping", format!("{resource} is stopping"));
-                self.ask(&resource, RequestKind::Stop);
+                self.send_request(&resource, RequestKind::Stop);
             }
             Action::Report => {
                 self.reporting.due = true;
                 self.report_if_due();
             }
             Action::CountRetry(resource, kind) => {
-                let (server, why) = (self.context.me().clone(), self.in_their_words([&resource]));
+                let (server, why) = (self.context.me().clone(), self.failure_reason([&resource]));
                 let (group, epoch) = (self.group.clone(), self.epoch);
                 self.propose_in_background(Command::CountRetry { group, epoch, resource, server, kind }, why);
             }
             Action::CountRestart { monitor, resource } => {
-                let (server, why) = (self.context.me().clone(), self.in_their_words([&resource]));
+                let (server, why) = (self.context.me().clone(), self.failure_reason([&resource]));
                 let (group, epoch) = (self.group.clone(), self.epoch);
                 self.propose_in_background(
                     Command::CountRestart { group, epoch, monitor, resource, server },
@@ -415,6 +419,6 @@ impl State {
     }
 }
 
-fn nothing() -> GroupConfig {
+fn empty_config() -> GroupConfig {
     GroupConfig { startup: Startup::Never, failover: Automatic::Manual, ..GroupConfig::default() }
 }

@@ -15,13 +15,13 @@ use crate::ohas::crs::agents::Agents;
 /// The epoch of each group's live actor.
 #[derive(Default)]
 pub struct GroupSlots {
-    held: Mutex<BTreeMap<GroupName, Epoch>>,
-    left: watch::Sender<()>,
+    epochs: Mutex<BTreeMap<GroupName, Epoch>>,
+    released: watch::Sender<()>,
 }
 
 impl GroupSlots {
     fn lock_epochs(&self) -> MutexGuard<'_, BTreeMap<GroupName, Epoch>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.epochs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether an actor of this group is still alive in another epoch.
@@ -30,14 +30,14 @@ impl GroupSlots {
     }
 
     /// Changes whenever an actor ends.
-    pub(super) fn left(&self) -> watch::Receiver<()> {
-        self.left.subscribe()
+    pub(super) fn subscribe_released(&self) -> watch::Receiver<()> {
+        self.released.subscribe()
     }
 }
 
 /// Held by a group actor for its lifetime. Dropping it removes the group's resource actors.
 pub(super) struct GroupSlot {
-    places: Arc<GroupSlots>,
+    slots: Arc<GroupSlots>,
     agents: Arc<Agents>,
     group: GroupName,
     epoch: Epoch,
@@ -46,14 +46,14 @@ pub(super) struct GroupSlot {
 
 impl GroupSlot {
     pub(super) fn take<'a>(
-        (places, agents): (&Arc<GroupSlots>, &Arc<Agents>),
+        (slots, agents): (&Arc<GroupSlots>, &Arc<Agents>),
         group: &GroupName,
         epoch: Epoch,
         resources: impl Iterator<Item = &'a ResourceName>,
     ) -> Self {
-        places.lock_epochs().insert(group.clone(), epoch);
+        slots.lock_epochs().insert(group.clone(), epoch);
         Self {
-            places: places.clone(),
+            slots: slots.clone(),
             agents: agents.clone(),
             group: group.clone(),
             epoch,
@@ -62,7 +62,7 @@ impl GroupSlot {
     }
 
     /// Adds resources to those removed on drop.
-    pub(super) fn holds<'a>(&mut self, resources: impl Iterator<Item = &'a ResourceName>) {
+    pub(super) fn add_resources<'a>(&mut self, resources: impl Iterator<Item = &'a ResourceName>) {
         for resource in resources.filter(|resource| !self.resources.contains(*resource)).collect::<Vec<_>>() {
             self.resources.insert(resource.clone());
         }
@@ -74,12 +74,12 @@ impl Drop for GroupSlot {
         for resource in std::mem::take(&mut self.resources) {
             self.agents.forget(&(self.group.clone(), resource));
         }
-        let mut held = self.places.lock_epochs();
+        let mut held = self.slots.lock_epochs();
         if held.get(&self.group) == Some(&self.epoch) {
             held.remove(&self.group);
         }
         drop(held);
-        self.places.left.send_replace(());
+        self.slots.released.send_replace(());
     }
 }
 
@@ -91,23 +91,23 @@ mod tests {
 
     #[test]
     fn a_later_ownership_waits_until_the_earlier_one_has_ended() {
-        let (places, agents) = (Arc::new(GroupSlots::default()), Arc::new(Agents::default()));
+        let (slots, agents) = (Arc::new(GroupSlots::default()), Arc::new(Agents::default()));
         let group = GroupName::from("web");
-        let take = |epoch| GroupSlot::take((&places, &agents), &group, Epoch(epoch), std::iter::empty());
-        let mut left = places.left();
+        let take = |epoch| GroupSlot::take((&slots, &agents), &group, Epoch(epoch), std::iter::empty());
+        let mut left = slots.subscribe_released();
         let first = take(1);
-        assert!(!places.has_other(&group, Epoch(1)) && places.has_other(&group, Epoch(2)));
+        assert!(!slots.has_other(&group, Epoch(1)) && slots.has_other(&group, Epoch(2)));
         assert!(!left.has_changed().unwrap());
         drop(first);
-        assert!(!places.has_other(&group, Epoch(2)));
+        assert!(!slots.has_other(&group, Epoch(2)));
         assert!(left.has_changed().unwrap());
         left.mark_unchanged();
 
         // Dropping does not release a slot that a later epoch has taken.
         let (before, after) = (take(2), take(3));
         drop(before);
-        assert!(places.has_other(&group, Epoch(2)), "the place is the later one's");
+        assert!(slots.has_other(&group, Epoch(2)), "the place is the later one's");
         drop(after);
-        assert!(!places.has_other(&group, Epoch(2)));
+        assert!(!slots.has_other(&group, Epoch(2)));
     }
 }

@@ -26,7 +26,7 @@ pub type LiveMap = BTreeMap<ResourceKey, Live>;
 pub struct LiveResources {
     all: watch::Sender<LiveMap>,
     /// The last run number issued.
-    runs: AtomicU64,
+    last_run: AtomicU64,
 }
 
 impl LiveResources {
@@ -40,7 +40,7 @@ impl LiveResources {
         let up: Vec<&ResourceName> = up.collect();
         self.all.send_if_modified(|all| {
             let gone: Vec<ResourceKey> =
-                of(all, group).filter(|(_, resource)| !up.contains(&resource)).cloned().collect();
+                keys_of(all, group).filter(|(_, resource)| !up.contains(&resource)).cloned().collect();
             for key in &gone {
                 all.remove(key);
             }
@@ -48,7 +48,7 @@ impl LiveResources {
             for resource in up {
                 all.entry((group.clone(), resource.clone())).or_insert_with(|| {
                     changed = true;
-                    Live { run: self.runs.fetch_add(1, Ordering::Relaxed) + 1, ended: None }
+                    Live { run: self.last_run.fetch_add(1, Ordering::Relaxed) + 1, ended: None }
                 });
             }
             changed
@@ -56,7 +56,7 @@ impl LiveResources {
     }
 
     /// Records the exit of a running resource's process.
-    pub(super) fn ended(&self, key: &ResourceKey, how: String) {
+    pub(super) fn record_exit(&self, key: &ResourceKey, how: String) {
         self.all.send_if_modified(|all| {
             let live = all.get_mut(key).filter(|live| live.ended.is_none());
             live.map(|live| live.ended = Some(how)).is_some()
@@ -70,7 +70,7 @@ impl LiveResources {
 }
 
 /// The resources of one group.
-fn of<'a>(all: &'a LiveMap, group: &'a GroupName) -> impl Iterator<Item = &'a ResourceKey> {
+fn keys_of<'a>(all: &'a LiveMap, group: &'a GroupName) -> impl Iterator<Item = &'a ResourceKey> {
     let from = (group.clone(), ResourceName::from(""));
     all.range(from..).map(|(key, _)| key).take_while(move |(other, _)| other == group)
 }
@@ -95,7 +95,7 @@ mod tests {
         seen.mark_unchanged();
         live.set(&group, [&a, &b].into_iter());
         assert!(!seen.has_changed().unwrap(), "nothing new is not told");
-        live.ended(&(group.clone(), a.clone()), "killed".into());
+        live.record_exit(&(group.clone(), a.clone()), "killed".into());
         assert_eq!(seen.borrow()[&(group.clone(), a.clone())].ended.as_deref(), Some("killed"));
         live.set(&group, [&b].into_iter());
         assert_eq!(run(&a), None);

@@ -41,7 +41,7 @@ pub struct Groups {
     supervisor: Slot<SupervisorMsg>,
     owned: Mutex<BTreeMap<(GroupName, Epoch), Slot<GroupMsg>>>,
     shared: Shared,
-    returned: RecoverCommands,
+    recover_commands: RecoverCommands,
 }
 
 impl Groups {
@@ -53,7 +53,7 @@ impl Groups {
             supervisor: Slot::default(),
             owned: Mutex::default(),
             shared,
-            returned: RecoverCommands::default(),
+            recover_commands: RecoverCommands::default(),
         }
     }
 
@@ -113,10 +113,10 @@ pub struct State {
     context: Arc<Context>,
     groups: Arc<Groups>,
     /// Resources left at lease expiry and not yet handled.
-    left: Vec<(ResourceKey, Epoch)>,
-    lookout: AvailabilityChecks,
+    survivors: Vec<(ResourceKey, Epoch)>,
+    availability: AvailabilityChecks,
     /// The registry and lease state at the last pass, and until when that pass is valid.
-    seen: Option<(Arc<Registry>, bool, Timestamp)>,
+    last_pass: Option<(Arc<Registry>, bool, Timestamp)>,
     _follow: [TaskGuard; 4],
 }
 
@@ -134,17 +134,17 @@ impl Actor for GroupsActor {
         let follow = [
             TaskGuard::changes(context.registry.subscribe(), me.clone(), || GroupsMsg::Registry),
             TaskGuard::changes(context.lease_turns.subscribe(), me.clone(), || GroupsMsg::Registry),
-            TaskGuard::changes(groups.shared.places.left(), me.clone(), || GroupsMsg::Free),
+            TaskGuard::changes(groups.shared.places.subscribe_released(), me.clone(), || GroupsMsg::Free),
             // Retries any group actor that failed to start.
             TaskGuard::beats(context.born, RECONCILE_INTERVAL, me.clone(), || GroupsMsg::Registry),
         ];
-        look_for_what_was_left(&context, me);
+        find_survivors(&context, me);
         let mut state = State {
             context,
             groups,
-            left: Vec::new(),
-            lookout: AvailabilityChecks::default(),
-            seen: None,
+            survivors: Vec::new(),
+            availability: AvailabilityChecks::default(),
+            last_pass: None,
             _follow: follow,
         };
         state.reconcile();
@@ -158,10 +158,10 @@ impl Actor for GroupsActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            GroupsMsg::Registry if state.has_seen_all() => {}
+            GroupsMsg::Registry if state.is_up_to_date() => {}
             GroupsMsg::Registry | GroupsMsg::Free => state.reconcile(),
             GroupsMsg::Left(left) => {
-                state.left = left;
+                state.survivors = left;
                 state.reconcile();
             }
             GroupsMsg::Ping(answer) => answer(),
@@ -172,15 +172,15 @@ impl Actor for GroupsActor {
 
 impl State {
     /// Coalesces bursts of changes, and ignores lease renewals.
-    fn has_seen_all(&mut self) -> bool {
+    fn is_up_to_date(&mut self) -> bool {
         let (registry, now) = (self.context.state(), self.context.ports.clock.now());
         let holds = self.context.holds_lease();
         let same = |(seen, held, until): &(Arc<Registry>, bool, Timestamp)| {
             Arc::ptr_eq(seen, &registry) && *held == holds && now < *until
         };
-        let has = self.seen.as_ref().is_some_and(same);
+        let has = self.last_pass.as_ref().is_some_and(same);
         if !has {
-            self.seen = Some((registry, holds, now + RECONCILE_INTERVAL / 2));
+            self.last_pass = Some((registry, holds, now + RECONCILE_INTERVAL / 2));
         }
         has
     }
@@ -222,16 +222,16 @@ impl State {
             }
         }
         drop(owned);
-        self.lookout.follow(&self.context, &registry);
-        self.groups.returned.follow(&self.context, &registry);
-        self.clean_up_what_was_left();
+        self.availability.reconcile(&self.context, &registry);
+        self.groups.recover_commands.run_due(&self.context, &registry);
+        self.clean_up_survivors();
     }
 
     /// Lease expiry spares frozen and read-only resources. They continue if this server still owns their
     /// group, and are stopped here if their epoch is over. Holding a lease proves that the local registry has
     /// caught up with the leader's (R4).
-    fn clean_up_what_was_left(&mut self) {
-        if self.left.is_empty() || !self.context.holds_lease() {
+    fn clean_up_survivors(&mut self) {
+        if self.survivors.is_empty() || !self.context.holds_lease() {
             return;
         }
         let registry = self.context.state();
@@ -240,7 +240,7 @@ impl State {
                 .owned_by(self.context.me())
                 .any(|(name, entry)| name == group && entry.ownership.value.epoch == epoch)
         };
-        for ((group, resource), epoch) in std::mem::take(&mut self.left) {
+        for ((group, resource), epoch) in std::mem::take(&mut self.survivors) {
             if mine(&group, epoch) {
                 continue;
             }
@@ -260,7 +260,7 @@ impl State {
     }
 }
 
-fn look_for_what_was_left(context: &Arc<Context>, me: ActorRef<GroupsMsg>) {
+fn find_survivors(context: &Arc<Context>, me: ActorRef<GroupsMsg>) {
     let context = context.clone();
     tokio::spawn(async move {
         match context.ports.agent.left_at_lease_end().await {

@@ -30,7 +30,7 @@ pub(super) struct RecoverCommands(Mutex<BTreeSet<GroupName>>);
 
 impl RecoverCommands {
     /// Runs the commands that are due.
-    pub(super) fn follow(&self, context: &Arc<Context>, registry: &State) {
+    pub(super) fn run_due(&self, context: &Arc<Context>, registry: &State) {
         let mine = *context.incarnation.borrow();
         let back = registry.presence(context.me()).filter(|presence| presence.incarnation == mine);
         if !back.is_some_and(|presence| presence.up && presence.after_loss) {
@@ -42,8 +42,8 @@ impl RecoverCommands {
             if turn == RecoverStatus::Open || !had.insert(group.clone()) || turn == RecoverStatus::None {
                 continue;
             }
-            for order in orders(context, registry, group) {
-                tokio::spawn(recover(context.clone(), order));
+            for command in recover_commands(context, registry, group) {
+                tokio::spawn(recover(context.clone(), command));
             }
         }
     }
@@ -52,11 +52,11 @@ impl RecoverCommands {
 /// A command with its display name.
 type NamedCommand = (String, ProbeRequest);
 
-fn orders(context: &Context, registry: &State, group: &GroupName) -> Vec<NamedCommand> {
+fn recover_commands(context: &Context, registry: &State, group: &GroupName) -> Vec<NamedCommand> {
     let Some(entry) = registry.groups.get(group) else { return Vec::new() };
     let Some(config) = entry.config.as_ref().map(|config| &config.value) else { return Vec::new() };
     let ownership = &entry.ownership.value;
-    let order = |(resource, exec, command): (_, &ExecConfig, &Vec<String>)| {
+    let to_request = |(resource, exec, command): (_, &ExecConfig, &Vec<String>)| {
         let mut environment = variables(&CallContext {
             group,
             config,
@@ -82,12 +82,12 @@ fn orders(context: &Context, registry: &State, group: &GroupName) -> Vec<NamedCo
         };
         (format!("{group}/{resource}"), ProbeRequest::exec(program, exec.start_timeout))
     };
-    recovering(registry, group).map(order).collect()
+    recovering(registry, group).map(to_request).collect()
 }
 
-async fn recover(context: Arc<Context>, (whose, order): NamedCommand) {
+async fn recover(context: Arc<Context>, (whose, request): NamedCommand) {
     let object = format!("resource/{whose}");
-    let failed = match context.ports.prober.look(&order).await {
+    let failed = match context.ports.prober.look(&request).await {
         Ok(answer) if answer.code == 0 => {
             let text = format!("{whose} runs elsewhere; its recover command succeeded here");
             context.tell("recovered", object, text);

@@ -32,19 +32,19 @@ pub fn facts_of(registry: &State, config: &MonitorConfig) -> Option<Revision> {
 
 /// Probes the local replica.
 pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) -> ProbeOutcome {
-    let Some(name) = volume(config) else { return well() };
+    let Some(name) = volume(config) else { return healthy() };
     let registry = context.state();
     let facts = registry.volumes.get(&name).map(|item| &item.value);
-    judge_copy(facts, view(mirrors, &name).as_ref(), context.me())
+    check_replica(facts, view(mirrors, &name).as_ref(), context.me())
 }
 
 /// Probes the replication link from this side.
 pub fn link(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) -> ProbeOutcome {
-    let Some(name) = volume(config) else { return well() };
+    let Some(name) = volume(config) else { return healthy() };
     let registry = context.state();
     let facts = registry.volumes.get(&name).map(|item| &item.value);
     let owner = facts.filter(|facts| registry.is_open(facts)).and_then(|facts| facts.owner.as_ref());
-    judge_link(owner, view(mirrors, &name).as_ref(), context.me())
+    check_link(owner, view(mirrors, &name).as_ref(), context.me())
 }
 
 fn view(mirrors: &MirrorsHandle, name: &VolumeName) -> Option<VolumeView> {
@@ -55,42 +55,46 @@ fn volume(config: &MonitorConfig) -> Option<VolumeName> {
     config.target.as_ref().map(|resource| VolumeName::new(resource.as_str()))
 }
 
-fn well() -> ProbeOutcome {
+fn healthy() -> ProbeOutcome {
     ProbeOutcome::Judged(Ok(()))
 }
 
-fn bad(why: impl Into<String>) -> ProbeOutcome {
+fn unhealthy(why: impl Into<String>) -> ProbeOutcome {
     ProbeOutcome::Judged(Err(why.into()))
 }
 
-fn judge_copy(facts: Option<&Volume>, view: Option<&VolumeView>, me: &ServerName) -> ProbeOutcome {
+fn check_replica(facts: Option<&Volume>, view: Option<&VolumeView>, me: &ServerName) -> ProbeOutcome {
     let Some(facts) = facts else {
         return ProbeOutcome::Doubtful("never opened yet: it has no data".to_owned());
     };
-    let Some(view) = view else { return bad("the local replica could not be opened") };
+    let Some(view) = view else { return unhealthy("the local replica could not be opened") };
     let target = |one: &&PeerView| matches!(one.link, LinkState::SyncTarget | LinkState::Paused);
     if let Some(source) = view.peers.iter().find(target).filter(|_| view.role == Role::Secondary) {
         let paused = if source.link == LinkState::Paused { ", paused" } else { "" };
         return ProbeOutcome::Doubtful(format!("resyncing from {}{paused}", source.server));
     }
     match DiskState::of(view.disk, Some(facts.good.contains(me))) {
-        DiskState::UpToDate => well(),
-        other => bad(format!("the local replica is {other}")),
+        DiskState::UpToDate => healthy(),
+        other => unhealthy(format!("the local replica is {other}")),
     }
 }
 
-fn judge_link(owner: Option<&ServerName>, view: Option<&VolumeView>, me: &ServerName) -> ProbeOutcome {
+fn check_link(owner: Option<&ServerName>, view: Option<&VolumeView>, me: &ServerName) -> ProbeOutcome {
     // Only the primary connects to its peers, so without one there is no link to lose.
-    let Some(owner) = owner else { return well() };
-    let Some(view) = view else { return bad("the local replica could not be opened") };
+    let Some(owner) = owner else { return healthy() };
+    let Some(view) = view else { return unhealthy("the local replica could not be opened") };
     if view.peers.is_empty() && owner != me {
-        return bad(format!("the primary, {owner}, is not connected"));
+        return unhealthy(format!("the primary, {owner}, is not connected"));
     }
     let lost = |link| matches!(link, LinkState::Disconnected | LinkState::Handshaking | LinkState::Diverged);
     let mut gone: Vec<&str> =
         view.peers.iter().filter(|one| lost(one.link)).map(|one| one.server.as_str()).collect();
     gone.sort_unstable();
-    if gone.is_empty() { well() } else { bad(format!("no mirror connection with {}", gone.join(", "))) }
+    if gone.is_empty() {
+        healthy()
+    } else {
+        unhealthy(format!("no mirror connection with {}", gone.join(", ")))
+    }
 }
 
 #[cfg(test)]
@@ -143,14 +147,14 @@ mod tests {
         let both = facts(Some("kiki"), &["kiki", "lala"]);
         let one = facts(Some("kiki"), &["kiki"]);
         let fine = seen(Role::Secondary, DiskState::Consistent, Some(LinkState::Connected));
-        assert_eq!(judge_copy(Some(&both), Some(&fine), &lala), well());
+        assert_eq!(check_replica(Some(&both), Some(&fine), &lala), healthy());
         let copied = seen(Role::Secondary, DiskState::Inconsistent, Some(LinkState::SyncTarget));
-        assert!(matches!(judge_copy(Some(&one), Some(&copied), &lala), ProbeOutcome::Doubtful(_)));
+        assert!(matches!(check_replica(Some(&one), Some(&copied), &lala), ProbeOutcome::Doubtful(_)));
         let old = seen(Role::Secondary, DiskState::Consistent, None);
-        assert_eq!(judge_copy(Some(&one), Some(&old), &lala), bad("the local replica is Outdated"));
+        assert_eq!(check_replica(Some(&one), Some(&old), &lala), unhealthy("the local replica is Outdated"));
         let failed = seen(Role::Secondary, DiskState::Failed, None);
-        assert_eq!(judge_copy(Some(&one), Some(&failed), &lala), bad("the local replica is Failed"));
-        assert!(matches!(judge_copy(None, Some(&old), &lala), ProbeOutcome::Doubtful(_)));
+        assert_eq!(check_replica(Some(&one), Some(&failed), &lala), unhealthy("the local replica is Failed"));
+        assert!(matches!(check_replica(None, Some(&old), &lala), ProbeOutcome::Doubtful(_)));
     }
 
     #[test]
@@ -158,11 +162,11 @@ mod tests {
         let lala = ServerName::new("lala");
         let kiki = ServerName::new("kiki");
         let alone = seen(Role::Secondary, DiskState::Consistent, None);
-        assert!(matches!(judge_link(Some(&kiki), Some(&alone), &lala), ProbeOutcome::Judged(Err(_))));
-        assert_eq!(judge_link(None, Some(&alone), &lala), well());
+        assert!(matches!(check_link(Some(&kiki), Some(&alone), &lala), ProbeOutcome::Judged(Err(_))));
+        assert_eq!(check_link(None, Some(&alone), &lala), healthy());
         let linked = seen(Role::Secondary, DiskState::Consistent, Some(LinkState::Connected));
-        assert_eq!(judge_link(Some(&kiki), Some(&linked), &lala), well());
+        assert_eq!(check_link(Some(&kiki), Some(&linked), &lala), healthy());
         let cut = seen(Role::Primary, DiskState::UpToDate, Some(LinkState::Disconnected));
-        assert_eq!(judge_link(Some(&kiki), Some(&cut), &kiki), bad("no mirror connection with kiki"));
+        assert_eq!(check_link(Some(&kiki), Some(&cut), &kiki), unhealthy("no mirror connection with kiki"));
     }
 }

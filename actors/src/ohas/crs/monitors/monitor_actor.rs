@@ -69,53 +69,53 @@ pub struct State {
     modified: Revision,
     watch: Watch,
     /// The target's local runs by number, and whether each one's exit was reported.
-    target: BTreeMap<u64, bool>,
+    target_runs: BTreeMap<u64, bool>,
     suspended: bool,
     /// An operator has suspended this monitor.
-    set_aside: bool,
+    operator_suspended: bool,
     /// Revision of the last failure injected by an operator.
-    said: Option<Revision>,
+    injected_failure: Option<Revision>,
     /// Revision of the registry data that the monitor probes.
-    facts: Option<Revision>,
+    input_revision: Option<Revision>,
     /// The servers on which the monitor has failed, and which wait for this server's result.
-    asked: BTreeSet<ServerName>,
+    waiting_servers: BTreeSet<ServerName>,
     /// When the monitor failed here, and which groups had a better server when the last probe began: a fault
     /// that has cleared since must not move them.
-    bad_since: Option<Timestamp>,
-    better: BTreeSet<GroupName>,
+    failed_since: Option<Timestamp>,
+    movable_groups: BTreeSet<GroupName>,
     /// The number of the last probe.
-    looks: u64,
-    looker: Option<ProbeRunner>,
+    probe_number: u64,
+    runner: Option<ProbeRunner>,
     /// The last probe is still running.
-    is_looking: bool,
+    is_probing: bool,
     /// When the timer fires.
-    wake: Option<Timestamp>,
+    wake_at: Option<Timestamp>,
     alarm: Alarm,
     reporting: Reporting,
     _live: TaskGuard,
     /// Forwards the operating system's change notifications.
-    told: Option<TaskGuard>,
+    os_notifications: Option<TaskGuard>,
 }
 
 /// Revision of the last change to the registry data that the monitor probes: a mirrored disk, or other
 /// monitors.
-fn facts_of(registry: &Registry, config: &MonitorConfig) -> Option<Revision> {
+fn input_revision_of(registry: &Registry, config: &MonitorConfig) -> Option<Revision> {
     mirror::facts_of(registry, config).or_else(|| last_member_report(registry, config))
 }
 
 #[derive(Default)]
 struct Reporting {
     due: Option<MonitorReport>,
-    under_way: Option<MonitorReport>,
+    in_flight: Option<MonitorReport>,
     /// The last report sent. Once set, it supersedes the local registry, which may be behind.
-    said: Option<MonitorReport>,
+    last_sent: Option<MonitorReport>,
 }
 
 impl Drop for State {
     fn drop(&mut self) {
         self.stop_probing();
         if !self.context.state().monitors.contains_key(&self.name) {
-            self.take_back();
+            self.withdraw_failure();
         }
     }
 }
@@ -145,24 +145,24 @@ impl Actor for MonitorActor {
             name,
             config,
             modified,
-            target: BTreeMap::new(),
+            target_runs: BTreeMap::new(),
             suspended: false,
-            set_aside: false,
-            said: None,
-            facts: None,
-            asked: BTreeSet::new(),
-            bad_since: None,
-            better: BTreeSet::new(),
-            looks: 0,
-            looker: None,
-            is_looking: false,
-            wake: None,
+            operator_suspended: false,
+            injected_failure: None,
+            input_revision: None,
+            waiting_servers: BTreeSet::new(),
+            failed_since: None,
+            movable_groups: BTreeSet::new(),
+            probe_number: 0,
+            runner: None,
+            is_probing: false,
+            wake_at: None,
             alarm,
             reporting: Reporting::default(),
             _live: live,
-            told: None,
+            os_notifications: None,
         };
-        state.begin(&registry);
+        state.restart(&registry);
         Ok(state)
     }
 
@@ -173,15 +173,15 @@ impl Actor for MonitorActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            WatchMsg::Registry => state.registry(),
-            WatchMsg::Live => state.live(),
+            WatchMsg::Registry => state.on_registry_change(),
+            WatchMsg::Live => state.track_runs(),
             WatchMsg::Told => state.on_event(Event::Changed),
             WatchMsg::Tick => {
-                state.wake = None;
+                state.wake_at = None;
                 state.on_event(Event::Tick);
             }
-            WatchMsg::Answer(number, seen) if number == state.looks => {
-                state.is_looking = false;
+            WatchMsg::Answer(number, seen) if number == state.probe_number => {
+                state.is_probing = false;
                 state.on_event(match seen {
                     ProbeOutcome::Judged(answer) => Event::Answer(answer),
                     ProbeOutcome::Doubtful(detail) => Event::Doubtful(detail),
@@ -189,7 +189,7 @@ impl Actor for MonitorActor {
                 });
             }
             WatchMsg::Answer(..) => {} // from a cancelled probe
-            WatchMsg::Reported(outcome) => state.reported(outcome),
+            WatchMsg::Reported(outcome) => state.on_reported(outcome),
             WatchMsg::Again => state.report_if_due(),
         }
         Ok(())
@@ -198,66 +198,67 @@ impl Actor for MonitorActor {
 
 impl State {
     /// Starts afresh with the current configuration.
-    fn begin(&mut self, registry: &Registry) {
+    fn restart(&mut self, registry: &Registry) {
         self.suspended = registry.cluster_mode() == ClusterMode::Suspended;
         let entry = registry.monitors.get(&self.name);
-        self.set_aside = entry.is_some_and(|entry| entry.suspended.is_some());
-        self.said = entry.and_then(|entry| Some(entry.failed.as_ref()?.modified));
-        self.target.clear();
-        self.facts = facts_of(registry, &self.config);
-        let order = order(registry, &self.name, &self.config, self.context.me());
-        let told = order.and_then(|order| self.context.ports.prober.told(&order));
-        self.told = told.map(|told| TaskGuard::changes(told, self.me.clone(), || WatchMsg::Told));
+        self.operator_suspended = entry.is_some_and(|entry| entry.suspended.is_some());
+        self.injected_failure = entry.and_then(|entry| Some(entry.failed.as_ref()?.modified));
+        self.target_runs.clear();
+        self.input_revision = input_revision_of(registry, &self.config);
+        let request = order(registry, &self.name, &self.config, self.context.me());
+        let notifications = request.and_then(|request| self.context.ports.prober.told(&request));
+        self.os_notifications = notifications
+            .map(|notifications| TaskGuard::changes(notifications, self.me.clone(), || WatchMsg::Told));
         self.on_event(Event::Suspended(self.suspended));
-        if self.set_aside {
+        if self.operator_suspended {
             self.on_event(Event::SetAside(true));
         }
-        self.live();
+        self.track_runs();
     }
 
-    fn registry(&mut self) {
+    fn on_registry_change(&mut self) {
         let registry = self.context.state();
         let Some(entry) = registry.monitors.get(&self.name) else { return }; // the reconciler stops this actor
         if entry.config.modified != self.modified {
             self.stop_probing();
-            self.take_back();
+            self.withdraw_failure();
             (self.config, self.modified) = (Arc::new(entry.config.value.clone()), entry.config.modified);
             let (me, now) = (self.context.me(), self.context.ports.clock.now());
             self.watch = Watch::new(&self.config, me, now).apart(&self.name, me);
-            (self.asked, self.bad_since) = (BTreeSet::new(), None);
-            self.begin(&registry);
+            (self.waiting_servers, self.failed_since) = (BTreeSet::new(), None);
+            self.restart(&registry);
         }
         let suspended = registry.cluster_mode() == ClusterMode::Suspended;
         if suspended != self.suspended {
             self.suspended = suspended;
             self.on_event(Event::Suspended(suspended));
         }
-        self.operator(&registry);
-        let facts = facts_of(&registry, &self.config);
-        if std::mem::replace(&mut self.facts, facts) != facts {
+        self.apply_operator_requests(&registry);
+        let facts = input_revision_of(&registry, &self.config);
+        if std::mem::replace(&mut self.input_revision, facts) != facts {
             self.on_event(Event::Changed);
         }
-        self.others(&registry);
+        self.exchange_results(&registry);
         self.report_if_missing();
     }
 
     /// Withdraws a reported failure from the current recovery targets.
-    fn take_back(&mut self) {
+    fn withdraw_failure(&mut self) {
         if self.watch.state() == MonitorState::Error {
             self.perform(Action::Mended);
         }
     }
 
     /// Applies an operator's suspension or injected failure.
-    fn operator(&mut self, registry: &Registry) {
+    fn apply_operator_requests(&mut self, registry: &Registry) {
         let Some(entry) = registry.monitors.get(&self.name) else { return };
-        let set_aside = entry.suspended.is_some();
-        if std::mem::replace(&mut self.set_aside, set_aside) != set_aside {
-            self.on_event(Event::SetAside(set_aside));
+        let operator_suspended = entry.suspended.is_some();
+        if std::mem::replace(&mut self.operator_suspended, operator_suspended) != operator_suspended {
+            self.on_event(Event::SetAside(operator_suspended));
         }
         let failed = entry.failed.as_ref();
-        let said = failed.map(|failed| failed.modified);
-        if std::mem::replace(&mut self.said, said) != said
+        let injected = failed.map(|failed| failed.modified);
+        if std::mem::replace(&mut self.injected_failure, injected) != injected
             && failed.is_some_and(|failed| failed.value == *self.context.me())
         {
             self.on_event(Event::Said("failure injected by an operator to test recovery".to_owned()));
@@ -265,25 +266,27 @@ impl State {
     }
 
     /// For an external target, exchanges results with the other servers.
-    fn others(&mut self, registry: &Registry) {
+    fn exchange_results(&mut self, registry: &Registry) {
         if !self.config.kind.is_outside() {
             return;
         }
         let asked = asks(registry, &self.name, self.context.me());
-        if asked != self.asked {
-            self.asked = asked.clone();
+        if asked != self.waiting_servers {
+            self.waiting_servers = asked.clone();
             self.on_event(Event::Asked(asked));
         }
-        if self.watch.state() == MonitorState::Error && !self.better_off(registry).is_subset(&self.better) {
+        if self.watch.state() == MonitorState::Error
+            && !self.groups_with_better_server(registry).is_subset(&self.movable_groups)
+        {
             self.on_event(Event::Changed);
         }
     }
 
     /// The affected local groups that have a better server.
-    fn better_off(&self, registry: &Registry) -> BTreeSet<GroupName> {
+    fn groups_with_better_server(&self, registry: &Registry) -> BTreeSet<GroupName> {
         let (me, now) = (self.context.me(), self.context.ports.clock.now());
         let limit = (self.config.timeout + PROBE_GRACE) * (self.config.retries + 1);
-        let over = self.bad_since.is_some_and(|since| now.since(since) > limit);
+        let over = self.failed_since.is_some_and(|since| now.since(since) > limit);
         let concerned = concerns(registry, &self.config, me).into_iter().map(|(group, _)| group);
         concerned
             .filter(|group| elsewhere(registry, &self.name, group, me, over) == CrossCheck::Better)
@@ -291,23 +294,23 @@ impl State {
     }
 
     /// Tracks the target's runs, treating each new run as a new target.
-    fn live(&mut self) {
+    fn track_runs(&mut self) {
         let Some(target) = self.config.target.clone() else { return };
         let live = self.groups.live().borrow().clone();
         let runs: Vec<&Live> =
             live.iter().filter(|((_, resource), _)| *resource == target).map(|(_, live)| live).collect();
-        let new = runs.iter().any(|live| !self.target.contains_key(&live.run));
-        if !self.target.is_empty() && (new || runs.is_empty()) {
+        let new = runs.iter().any(|live| !self.target_runs.contains_key(&live.run));
+        if !self.target_runs.is_empty() && (new || runs.is_empty()) {
             self.on_event(Event::TargetOnline(false));
         }
         if new {
             self.on_event(Event::TargetOnline(true));
         }
-        self.target.retain(|run, _| runs.iter().any(|live| live.run == *run));
+        self.target_runs.retain(|run, _| runs.iter().any(|live| live.run == *run));
         for live in runs {
-            let told = self.target.entry(live.run).or_default();
+            let exit_reported = self.target_runs.entry(live.run).or_default();
             if let Some(how) = &live.ended
-                && !std::mem::replace(told, true)
+                && !std::mem::replace(exit_reported, true)
             {
                 self.on_event(Event::Ended(how.clone()));
             }
@@ -320,8 +323,8 @@ impl State {
             self.perform(action);
         }
         let wakes = self.watch.wakes();
-        if self.wake != wakes {
-            self.wake = wakes;
+        if self.wake_at != wakes {
+            self.wake_at = wakes;
             self.alarm.set(wakes.map(|at| at.since(now)));
         }
     }
@@ -331,15 +334,15 @@ impl State {
     fn perform(&mut self, action: Action) {
         match action {
             Action::Look => {
-                self.looks += 1;
+                self.probe_number += 1;
                 if self.config.kind.is_outside() {
-                    self.better = self.better_off(&self.context.state());
+                    self.movable_groups = self.groups_with_better_server(&self.context.state());
                 }
-                let is_free = !std::mem::replace(&mut self.is_looking, true);
+                let is_free = !std::mem::replace(&mut self.is_probing, true);
                 // A probe that is still running is cancelled.
-                let looker = self.looker.take().filter(|_| is_free).unwrap_or_else(|| self.new_looker());
-                looker.look(self.looks);
-                self.looker = Some(looker);
+                let looker = self.runner.take().filter(|_| is_free).unwrap_or_else(|| self.new_runner());
+                looker.request_probe(self.probe_number);
+                self.runner = Some(looker);
             }
             Action::Report(report) => {
                 self.emit_report(&report);
@@ -347,14 +350,14 @@ impl State {
                 self.report_if_due();
             }
             Action::Found { detail } => {
-                self.bad_since.get_or_insert(self.context.ports.clock.now());
+                self.failed_since.get_or_insert(self.context.ports.clock.now());
                 let outside = self.config.kind.is_outside();
                 if outside && self.watch.repeats() {
-                    self.better = self.better_off(&self.context.state()); // no probe updated it
+                    self.movable_groups = self.groups_with_better_server(&self.context.state()); // no probe updated it
                 }
-                let stands = self.told.is_some();
+                let stands = self.os_notifications.is_some();
                 self.notify_groups(
-                    |group| !outside || self.better.contains(group),
+                    |group| !outside || self.movable_groups.contains(group),
                     |resources, config, monitor| GroupMsg::Found {
                         monitor,
                         resources,
@@ -365,7 +368,7 @@ impl State {
                 );
             }
             Action::Mended => {
-                self.bad_since = None;
+                self.failed_since = None;
                 self.notify_groups(|_| true, |_, _, monitor| GroupMsg::Mended { monitor });
             }
         }
@@ -399,11 +402,11 @@ impl State {
     }
 
     fn report_if_due(&mut self) {
-        if self.reporting.under_way.is_some() {
+        if self.reporting.in_flight.is_some() {
             return;
         }
         let Some(report) = self.reporting.due.take() else { return };
-        if self.reporting.said.replace(report.clone()).is_none() {
+        if self.reporting.last_sent.replace(report.clone()).is_none() {
             let registry = self.context.state();
             let known = registry.monitors.get(&self.name);
             let known = known.and_then(|entry| entry.reports.get(self.context.me()));
@@ -411,7 +414,7 @@ impl State {
                 return; // as before a restart
             }
         }
-        self.reporting.under_way = Some(report.clone());
+        self.reporting.in_flight = Some(report.clone());
         let (context, me, monitor) = (self.context.clone(), self.me.clone(), self.name.clone());
         tokio::spawn(async move {
             let server = context.me().clone();
@@ -425,7 +428,7 @@ impl State {
     /// The registry refuses a server's reports until it is up and drops them when it goes down, so they are
     /// resent once it is up.
     fn report_if_missing(&mut self) {
-        if self.reporting.under_way.is_some() || self.reporting.due.is_some() {
+        if self.reporting.in_flight.is_some() || self.reporting.due.is_some() {
             return;
         }
         let (registry, me) = (self.context.state(), self.context.me());
@@ -433,13 +436,13 @@ impl State {
         let up = up.is_some_and(|presence| presence.value.up);
         let known = registry.monitors.get(&self.name).is_some_and(|entry| entry.reports.contains_key(me));
         if up && !known {
-            self.reporting.due = self.reporting.said.clone();
+            self.reporting.due = self.reporting.last_sent.clone();
             self.report_if_due();
         }
     }
 
-    fn reported(&mut self, outcome: Result<(), RegistryError>) {
-        let report = self.reporting.under_way.take();
+    fn on_reported(&mut self, outcome: Result<(), RegistryError>) {
+        let report = self.reporting.in_flight.take();
         match outcome {
             Ok(()) => self.report_if_due(),
             Err(RegistryError::Refused(refusal)) => {
@@ -456,11 +459,11 @@ impl State {
     }
 
     fn stop_probing(&mut self) {
-        self.looks += 1; // invalidates a pending result
-        (self.looker, self.is_looking) = (None, false);
+        self.probe_number += 1; // invalidates a pending result
+        (self.runner, self.is_probing) = (None, false);
     }
 
-    fn new_looker(&self) -> ProbeRunner {
+    fn new_runner(&self) -> ProbeRunner {
         let (context, mirrors, me) = (self.context.clone(), self.mirrors.clone(), self.me.clone());
         ProbeRunner::start(context, mirrors, self.name.clone(), self.config.clone(), move |number, seen| {
             let _ = me.cast(WatchMsg::Answer(number, seen)); // it may have ended meanwhile

@@ -30,8 +30,8 @@ pub enum ProbeOutcome {
 /// Runs a monitor's probes on request in one long-lived task, because spawning a task costs as much as a
 /// probe. Dropping it cancels the probe in progress.
 pub(super) struct ProbeRunner {
-    tell: mpsc::UnboundedSender<u64>,
-    _looks: TaskGuard,
+    requests: mpsc::UnboundedSender<u64>,
+    _task: TaskGuard,
 }
 
 impl ProbeRunner {
@@ -43,38 +43,38 @@ impl ProbeRunner {
         config: Arc<MonitorConfig>,
         seen: impl Fn(u64, ProbeOutcome) + Send + Sync + 'static,
     ) -> Self {
-        let (tell, mut told) = mpsc::unbounded_channel();
-        let looks = TaskGuard::task(async move {
-            while let Some(number) = told.recv().await {
-                seen(number, look(&context, &mirrors, &name, &config).await);
+        let (tx, mut rx) = mpsc::unbounded_channel();
+        let task = TaskGuard::task(async move {
+            while let Some(number) = rx.recv().await {
+                seen(number, run_probe(&context, &mirrors, &name, &config).await);
             }
         });
-        Self { tell, _looks: looks }
+        Self { requests: tx, _task: task }
     }
 
     /// Requests one probe.
-    pub(super) fn look(&self, number: u64) {
-        let _it_looks_for_as_long_as_this_is_there = self.tell.send(number);
+    pub(super) fn request_probe(&self, number: u64) {
+        let _it_looks_for_as_long_as_this_is_there = self.requests.send(number);
     }
 }
 
-async fn look(
+async fn run_probe(
     context: &Context,
     mirrors: &MirrorsHandle,
     name: &MonitorName,
     config: &MonitorConfig,
 ) -> ProbeOutcome {
-    let order = {
+    let request = {
         let registry = context.state();
         if let Some(found) = together(&registry, config, context.me()) {
-            return read(found);
+            return interpret(found);
         }
         order(&registry, name, config, context.me())
     };
-    if let Some(order) = order {
-        let limit = order.limit + PROBE_GRACE;
+    if let Some(request) = request {
+        let limit = request.limit + PROBE_GRACE;
         let late = |_| Err(ProbeError::Late(format!("the probe did not finish within {limit:?}")));
-        return read(timeout(limit, context.ports.prober.look(&order)).await.unwrap_or_else(late));
+        return interpret(timeout(limit, context.ports.prober.look(&request)).await.unwrap_or_else(late));
     }
     if config.kind.is_of_mirror()
         && let Err(not_yet) = mirror::settled(mirrors, config).await
@@ -88,7 +88,7 @@ async fn look(
     }
 }
 
-fn read(answer: Result<ProbeOutput, ProbeError>) -> ProbeOutcome {
+fn interpret(answer: Result<ProbeOutput, ProbeError>) -> ProbeOutcome {
     match answer {
         Ok(ProbeOutput { code: 0, .. }) => ProbeOutcome::Judged(Ok(())),
         Ok(ProbeOutput { code, first_line }) if first_line.is_empty() => {
@@ -108,12 +108,12 @@ mod tests {
 
     #[test]
     fn a_probe_that_could_not_run_is_no_failure() {
-        let answer = |code, line: &str| read(Ok(ProbeOutput { code, first_line: line.into() }));
+        let answer = |code, line: &str| interpret(Ok(ProbeOutput { code, first_line: line.into() }));
         let bad = |why: &str| ProbeOutcome::Judged(Err(why.into()));
         assert_eq!(answer(0, "fine"), ProbeOutcome::Judged(Ok(())));
         assert_eq!(answer(3, ""), bad("exit code 3"));
         assert_eq!(answer(3, "no answer"), bad("exit code 3: no answer"));
-        assert_eq!(read(Err(ProbeError::NotRun("no such program".into()))), bad("no such program"));
-        assert_eq!(read(Err(ProbeError::Late("busy".into()))), ProbeOutcome::Late("busy".into()));
+        assert_eq!(interpret(Err(ProbeError::NotRun("no such program".into()))), bad("no such program"));
+        assert_eq!(interpret(Err(ProbeError::Late("busy".into()))), ProbeOutcome::Late("busy".into()));
     }
 }

@@ -10,26 +10,26 @@ use super::{
 impl State {
     /// Records the failure only once the registry no longer counts this replica as good, so that the next
     /// node retries the last good replica.
-    pub(super) fn remember_failure(&mut self) {
-        if self.remembers || self.machine.is_none() {
+    pub(super) fn record_failure(&mut self) {
+        if self.failure_recorded || self.machine.is_none() {
             return;
         }
         let out = |registry: &Registry| {
             let facts = registry.volumes.get(&self.volume);
             facts.is_some_and(|item| !item.value.good.contains(self.context.me()))
         };
-        let failed = self.desk.path().is_some_and(|path| path.view().disk == DiskState::Failed);
+        let failed = self.volume_slot.path().is_some_and(|path| path.view().disk == DiskState::Failed);
         if failed && out(&self.context.state()) {
-            self.remembers = true;
+            self.failure_recorded = true;
             self.send_request(PathRequest::RememberFailure);
         }
     }
 
     /// Reopens the replica on a repaired disk with its content distrusted, then answers the waiting callers.
     pub(super) fn repair_replica(&mut self) {
-        let failed = self.desk.path().is_some_and(|path| path.view().disk == DiskState::Failed);
+        let failed = self.volume_slot.path().is_some_and(|path| path.view().disk == DiskState::Failed);
         let open = {
-            let mut inner = self.desk.inner();
+            let mut inner = self.volume_slot.inner();
             if inner.mending.is_empty() {
                 return;
             }
@@ -46,7 +46,7 @@ impl State {
             }
             inner.open.take()
         };
-        (self.machine, self.orders) = (None, None);
+        (self.machine, self.path_queue) = (None, None);
         self.close_and_open(open.map(|(path, _)| path));
     }
 }

@@ -33,12 +33,12 @@ const TRIES: u32 = 3;
 impl State {
     /// Adopts the data path that an earlier instance of this actor opened, if there is one.
     pub(super) fn adopt_or_open(&mut self) {
-        let open = self.desk.inner().open.clone();
+        let open = self.volume_slot.inner().open.clone();
         match open {
             Some((path, events)) => {
                 let was_primary = path.view().role == Role::Primary;
-                self.begin(events);
-                if was_primary && self.desk.inner().wanted.is_none() {
+                self.start_machine(events);
+                if was_primary && self.volume_slot.inner().wanted.is_none() {
                     self.phase = Phase::Closing; // it was being closed
                     self.perform(Action::Demoted);
                 }
@@ -58,14 +58,14 @@ impl State {
         }
         let (context, me, volume) = (self.context.clone(), self.me.clone(), self.volume.clone());
         let (disk, peers) = (config.disk.clone(), config.rules.peers.clone());
-        self.mends = {
-            let mut inner = self.desk.inner();
+        self.repairing = {
+            let mut inner = self.volume_slot.inner();
             inner.opened_as = Some(config.clone());
             !inner.mending.is_empty()
         };
-        let mends = self.mends;
+        let repairing = self.repairing;
         let at = listen_addresses(&self.context.config(), &disk, self.context.me());
-        self.opened_at.clone_from(&at);
+        self.listen_addresses.clone_from(&at);
         self.opening = Some(tokio::spawn(async move {
             let registry = loop {
                 match read(&context).await {
@@ -75,7 +75,7 @@ impl State {
             };
             let facts = registry.volumes.get(&volume);
             let may_be_new = facts.is_none_or(|item| !item.value.good.contains(context.me()));
-            let order = VolumeSpec {
+            let spec = VolumeSpec {
                 volume,
                 config: disk,
                 server: context.me().clone(),
@@ -83,30 +83,30 @@ impl State {
                 at,
                 lineage: registry.lineage.clone().unwrap_or_else(|| Lineage::new("")),
                 may_be_new,
-                start_over: mends && may_be_new,
+                start_over: repairing && may_be_new,
             };
-            let opened = context.ports.volumes.open(order).await;
+            let opened = context.ports.volumes.open(spec).await;
             let _gone = me.cast(MirrorMsg::Opened(opened));
         }));
     }
 
-    pub(super) fn opened(&mut self, opened: Result<OpenedVolume, VolumeError>) {
+    pub(super) fn on_opened(&mut self, on_opened: Result<OpenedVolume, VolumeError>) {
         self.opening = None;
-        match opened {
-            Ok(opened) => {
-                if !self.desk.keep(opened) {
+        match on_opened {
+            Ok(on_opened) => {
+                if !self.volume_slot.keep(on_opened) {
                     return;
                 }
-                self.tries = 0;
-                let open = self.desk.inner().open.clone();
+                self.open_failures = 0;
+                let open = self.volume_slot.inner().open.clone();
                 if let Some((path, events)) = open {
                     let mended = path.view().failed.is_none();
-                    if mended || self.mends {
-                        self.desk.inner().answer_mending(|| {
+                    if mended || self.repairing {
+                        self.volume_slot.inner().answer_mending(|| {
                             if mended { Ok(()) } else { Err(MirrorError::CountedOn(self.volume.clone())) }
                         });
                     }
-                    self.begin(events);
+                    self.start_machine(events);
                     self.repair_replica(); // asked for while it was being opened
                 }
                 self.reopen_if_changed(); // the settings may have changed meanwhile
@@ -114,14 +114,14 @@ impl State {
             Err(error) => {
                 let why = error.to_string();
                 // The previous data path may need a moment to release its areas.
-                self.tries += 1;
-                if self.tries >= TRIES {
+                self.open_failures += 1;
+                if self.open_failures >= TRIES {
                     let volume = &self.volume;
-                    self.desk.inner().answer_mending(|| {
+                    self.volume_slot.inner().answer_mending(|| {
                         Err(MirrorError::NotOpen { volume: volume.clone(), why: why.clone() })
                     });
                 }
-                if self.desk.refuse(&why) {
+                if self.volume_slot.refuse(&why) {
                     self.emit_event(
                         "mirror-not-open",
                         format!("TSK-1808: the local replica is not open: {why}"),
@@ -138,19 +138,19 @@ impl State {
     }
 
     /// Creates the state machine for the open replica and subscribes to its data path.
-    pub(super) fn begin(&mut self, events: Events) {
-        let (Some(path), Some(config)) = (self.desk.path(), &self.config) else { return };
+    pub(super) fn start_machine(&mut self, events: Events) {
+        let (Some(path), Some(config)) = (self.volume_slot.path(), &self.config) else { return };
         self.machine = Some(Mirror::new(config.rules.clone(), Some(path.copy())));
-        if let Some(before) = self.watching.replace(watch::watch(path.clone(), self.me.clone())) {
+        if let Some(before) = self.liveness_task.replace(watch::watch(path.clone(), self.me.clone())) {
             before.abort();
         }
-        self.orders = Some(PathQueue::to(path, self.me.clone()));
-        self.remembers = false;
+        self.path_queue = Some(PathQueue::to(path, self.me.clone()));
+        self.failure_recorded = false;
         let me = self.me.clone();
-        if let Some(before) = self.listening.take() {
+        if let Some(before) = self.event_task.take() {
             before.abort();
         }
-        self.listening = Some(tokio::spawn(async move {
+        self.event_task = Some(tokio::spawn(async move {
             let mut events = events.lock().await;
             while let Some(event) = events.recv().await {
                 if me.cast(MirrorMsg::Path(event)).is_err() {
@@ -158,7 +158,7 @@ impl State {
                 }
             }
         }));
-        self.registry();
+        self.on_registry_change();
     }
 
     /// Applies new settings to the state machine at once. Changed areas are opened once this server is not
@@ -175,21 +175,21 @@ impl State {
     pub(super) fn reopen_if_changed(&mut self) {
         let Some(config) = self.config.clone().filter(|_| self.phase == Phase::Closed) else { return };
         let open = {
-            let mut inner = self.desk.inner();
+            let mut inner = self.volume_slot.inner();
             let at = listen_addresses(&self.context.config(), &config.disk, self.context.me());
-            let as_before = inner.opened_as.as_ref() == Some(&config) && at == self.opened_at;
+            let as_before = inner.opened_as.as_ref() == Some(&config) && at == self.listen_addresses;
             if inner.open.is_none() || as_before {
                 return;
             }
             inner.open.take()
         };
-        (self.machine, self.orders) = (None, None);
+        (self.machine, self.path_queue) = (None, None);
         self.close_and_open(open.map(|(path, _)| path));
     }
 
     pub(super) fn close_and_open(&mut self, open: Option<Arc<dyn VolumePath>>) {
         let Some(path) = open else { return };
-        if let Some(watching) = self.watching.take() {
+        if let Some(watching) = self.liveness_task.take() {
             watching.abort(); // it holds the path too
         }
         let me = self.me.clone();
@@ -202,13 +202,14 @@ impl State {
 
     /// Reconnects to peers whose address has changed. The local replica is reopened unless this server is the
     /// primary.
-    pub(super) fn follow_addresses(&mut self) {
-        let (Some(path), Some(disk)) = (self.desk.path(), self.config.as_ref().map(|it| it.disk.clone()))
+    pub(super) fn update_addresses(&mut self) {
+        let (Some(path), Some(disk)) =
+            (self.volume_slot.path(), self.config.as_ref().map(|it| it.disk.clone()))
         else {
             return;
         };
         let config = self.context.config();
-        for (peer, (at, epoch)) in &mut self.called {
+        for (peer, (at, epoch)) in &mut self.dialled {
             let now = listen_addresses(&config, &disk, peer);
             if now != *at {
                 tracing::info!(volume = %self.volume, %peer, at = ?now, "the peer's address has changed");

@@ -17,7 +17,7 @@ impl State {
             VolumeEvent::PeerRefused { peer, why } => self.on_event(Event::PeerRefused { peer, why }),
             VolumeEvent::PeerLost { peer, why } => self.on_event(Event::PeerLost { peer, why }),
             VolumeEvent::PeerSlow { peer } => self.on_event(Event::PeerSlow { peer }),
-            VolumeEvent::PeerAwaited { peer, over } => self.awaited(&peer, over),
+            VolumeEvent::PeerAwaited { peer, over } => self.on_peer_awaited(&peer, over),
             VolumeEvent::Synced { peer } => self.on_event(Event::Synced { peer }),
             VolumeEvent::DiskFailed { why } => self.on_event(Event::DiskFailed { why }),
             VolumeEvent::PeerDiskFailed { peer, why } => self.on_event(Event::PeerDiskFailed { peer, why }),
@@ -27,7 +27,7 @@ impl State {
                 }
                 None => {
                     tracing::info!(volume = %self.volume, %epoch, "the primary is gone");
-                    self.remember_failure();
+                    self.record_failure();
                 }
             },
             VolumeEvent::Verified(report) => {
@@ -38,9 +38,10 @@ impl State {
                 };
                 self.emit_event("mirror-verified", text);
                 // A replica known to differ is not good: it is excluded until the differences are resynced.
-                let mend = report.peer.clone().filter(|_| report.repaired && !report.different.is_empty());
-                self.desk.inner().verified = Some(report);
-                if let Some(peer) = mend {
+                let rebuild_peer =
+                    report.peer.clone().filter(|_| report.repaired && !report.different.is_empty());
+                self.volume_slot.inner().verified = Some(report);
+                if let Some(peer) = rebuild_peer {
                     self.on_event(Event::Wish(ResyncRequest::Rebuild { peer, full: true, discard: false }));
                 }
             }
@@ -56,15 +57,15 @@ impl State {
             }
             VolumeEvent::DeviceLost(why) => {
                 self.emit_event("mirror-device-lost", format!("the device was lost: {why}"));
-                self.desk.inner().end_use(&why);
+                self.volume_slot.inner().end_use(&why);
             }
-            VolumeEvent::Ended { why } => self.ended(&why),
+            VolumeEvent::Ended { why } => self.on_path_crashed(&why),
         }
     }
 
     /// The data path has crashed: notifies the volume's users and reopens the replica, as after a process
     /// restart.
-    pub(super) fn ended(&mut self, why: &str) {
+    pub(super) fn on_path_crashed(&mut self, why: &str) {
         if self.machine.is_none() {
             return; // it is being opened again
         }
@@ -72,12 +73,12 @@ impl State {
             "mirror-ended",
             format!("TSK-1870: the data path has failed and is being reopened: {why}"),
         );
-        let tasks = self.listening.take().into_iter().chain(self.watching.take());
-        tasks.chain(std::mem::take(&mut self.wakes).into_values()).for_each(|task| task.abort());
-        self.called.clear();
-        (self.machine, self.orders, self.device) = (None, None, None);
+        let tasks = self.event_task.take().into_iter().chain(self.liveness_task.take());
+        tasks.chain(std::mem::take(&mut self.timers).into_values()).for_each(|task| task.abort());
+        self.dialled.clear();
+        (self.machine, self.path_queue, self.device) = (None, None, None);
         let open = {
-            let mut inner = self.desk.inner();
+            let mut inner = self.volume_slot.inner();
             inner.wanted = None;
             inner.end_use("the volume's data path has failed");
             inner.answer_promoting(|| Err(VolumeError::Ended.into()));
@@ -89,21 +90,21 @@ impl State {
     }
 
     /// Reports that `peer_timeout` makes writes wait for an unresponsive peer.
-    pub(super) fn awaited(&mut self, peer: &ServerName, over: bool) {
+    pub(super) fn on_peer_awaited(&mut self, peer: &ServerName, over: bool) {
         let waits = format!(
             "TSK-1862: writes are blocked, as `peer_timeout` requires: the replica on {peer} is not responding"
         );
-        self.desk.inner().problem = (!over).then(|| waits.clone());
+        self.volume_slot.inner().problem = (!over).then(|| waits.clone());
         let text = if over { format!("writes no longer wait for the replica on {peer}") } else { waits };
         self.emit_event("mirror-waits", text);
     }
 
-    pub(super) fn answers(&mut self, answers: bool) {
+    pub(super) fn set_responsive(&mut self, set_responsive: bool) {
         let silent = "TSK-1871: the data path is not responding";
-        let mut inner = self.desk.inner();
-        inner.problem = (!answers).then(|| silent.to_owned());
+        let mut inner = self.volume_slot.inner();
+        inner.problem = (!set_responsive).then(|| silent.to_owned());
         drop(inner);
-        let text = if answers { "the data path is responding again" } else { silent };
+        let text = if set_responsive { "the data path is responding again" } else { silent };
         self.emit_event("mirror-silent", text.to_owned());
     }
 }

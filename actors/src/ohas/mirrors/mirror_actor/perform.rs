@@ -26,15 +26,15 @@ impl State {
                 self.send_request(PathRequest::StoreStep { generation, by })
             }
             Action::Connect { peer, epoch } => {
-                if let (Some(path), Some(config)) = (self.desk.path(), &self.config) {
+                if let (Some(path), Some(config)) = (self.volume_slot.path(), &self.config) {
                     let at = listen_addresses(&self.context.config(), &config.disk, &peer);
                     path.connect(&peer, &at, epoch);
-                    self.called.insert(peer, (at, epoch));
+                    self.dialled.insert(peer, (at, epoch));
                 }
             }
             Action::Disconnect { peer } => {
-                self.called.remove(&peer);
-                if let Some(path) = self.desk.path() {
+                self.dialled.remove(&peer);
+                if let Some(path) = self.volume_slot.path() {
                     path.disconnect(&peer);
                 }
             }
@@ -49,40 +49,40 @@ impl State {
             Action::Detach => self.send_request(PathRequest::Detach),
             Action::GoDiskless { through } => self.send_request(PathRequest::GoDiskless { through }),
             Action::FailIo => {
-                if let Some(path) = self.desk.path() {
+                if let Some(path) = self.volume_slot.path() {
                     path.fail_io();
                 }
                 // Notify the users and demote: nothing else would close the volume once the ownership is
                 // over.
-                let mut inner = self.desk.inner();
+                let mut inner = self.volume_slot.inner();
                 inner.wanted = None;
                 inner.end_use("the volume may no longer be used here");
                 drop(inner);
-                self.me_again();
+                self.schedule_reconcile();
             }
-            Action::Promoted(promoted) => self.promoted(promoted),
+            Action::Promoted(promoted) => self.on_promoted(promoted),
             Action::Demoted => self.send_request(PathRequest::LetGo),
-            Action::Wake(wake) => self.wake(wake),
+            Action::Wake(wake) => self.set_timer(wake),
             Action::Tell(note) => {
-                let (kind, text) = event_text::words(&note);
+                let (kind, text) = event_text::kind_and_message(&note);
                 self.emit_event(kind, text);
             }
         }
     }
 
     /// Schedules reconciliation after the desired state changed while an event was handled.
-    pub(super) fn me_again(&self) {
+    pub(super) fn schedule_reconcile(&self) {
         let _gone = self.me.cast(MirrorMsg::Wanted);
     }
 
-    pub(super) fn send_request(&self, order: PathRequest) {
-        if let Some(orders) = &self.orders {
-            orders.give(order);
+    pub(super) fn send_request(&self, request: PathRequest) {
+        if let Some(queue) = &self.path_queue {
+            queue.give(request);
         }
     }
 
-    pub(super) fn promoted(&mut self, promoted: Result<(), PromoteError>) {
-        match promoted {
+    pub(super) fn on_promoted(&mut self, on_promoted: Result<(), PromoteError>) {
+        match on_promoted {
             Ok(()) => {
                 if let Phase::Opening(epoch) = self.phase {
                     self.set_phase(Phase::Open(epoch));
@@ -90,7 +90,7 @@ impl State {
                 self.reconcile();
             }
             Err(why) => {
-                let mut inner = self.desk.inner();
+                let mut inner = self.volume_slot.inner();
                 inner.answer_promoting(|| Err(why.clone().into()));
                 if self.phase == Phase::Closing {
                     return; // `Demoted` follows
@@ -125,9 +125,9 @@ impl State {
         });
     }
 
-    pub(super) fn wake(&mut self, wake: Wake) {
+    pub(super) fn set_timer(&mut self, set_timer: Wake) {
         let timing = self.context.timing();
-        let after = match wake {
+        let after = match set_timer {
             // Only peers that are up in the registry are awaited. One that does not answer within the failure
             // detection timeout is excluded.
             Wake::Meet => timing.detect.max(Duration::from_millis(500)),
@@ -137,9 +137,9 @@ impl State {
         let me = self.me.clone();
         let task = tokio::spawn(async move {
             tokio::time::sleep(after).await;
-            let _gone = me.cast(MirrorMsg::Event(Event::Woken(wake)));
+            let _gone = me.cast(MirrorMsg::Event(Event::Woken(set_timer)));
         });
-        if let Some(before) = self.wakes.insert(wake, task) {
+        if let Some(before) = self.timers.insert(set_timer, task) {
             before.abort();
         }
     }

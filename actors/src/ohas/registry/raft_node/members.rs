@@ -7,7 +7,7 @@ use tasuki_core::ids::{RaftId, Term};
 use tasuki_storage::raft_types::Member;
 
 use super::{
-    super::{network::address_of, raft_gate::number_of},
+    super::{network::address_of, raft_gate::membership_number},
     RaftNode,
 };
 use crate::ports::PeerAddress;
@@ -44,9 +44,9 @@ impl RaftNode {
     /// # Errors
     /// When this server does not lead, or another change is in progress.
     pub async fn add_learner(&self, id: RaftId, member: Member) -> Result<(), String> {
-        let generation = self.door.voters().map_or(0, |voters| voters.number);
+        let generation = self.gate.voters().map_or(0, |voters| voters.number);
         let member = Member { generation, ..member };
-        self.be_answered().await;
+        self.refresh_quorum_ack().await;
         self.raft.add_learner(id.0, member, false).await.map(|_| ()).map_err(|error| error.to_string())
     }
 
@@ -59,7 +59,7 @@ impl RaftNode {
     pub async fn set_voters(&self, voters: BTreeSet<RaftId>, number: u64, since: u64) -> Result<(), String> {
         let last = self.raft.with_raft_state(|state| state.membership_state.effective().clone()).await;
         let last = last.map_err(|error| error.to_string())?;
-        if number_of(&last) != since {
+        if membership_number(&last) != since {
             return Err("the voters have changed meanwhile".into());
         }
         let stamped = last.membership().nodes();
@@ -69,7 +69,7 @@ impl RaftNode {
             ChangeMembers::ReplaceAllVoters(voters.into_iter().map(|id| id.0).collect()),
         ]);
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *last.log_id() };
-        self.be_answered().await;
+        self.refresh_quorum_ack().await;
         let changed = self.raft.change_membership_if(change, true, [unchanged]).await;
         changed.map(|_| ()).map_err(|error| error.to_string())
     }
@@ -80,7 +80,7 @@ impl RaftNode {
     /// When this server does not lead, or another change is under way.
     pub async fn remove_learner(&self, id: RaftId) -> Result<(), String> {
         let gone = ChangeMembers::RemoveNodes(BTreeSet::from([id.0]));
-        self.be_answered().await;
+        self.refresh_quorum_ack().await;
         self.raft.change_membership(gone, true).await.map(|_| ()).map_err(|error| error.to_string())
     }
 
@@ -91,7 +91,7 @@ impl RaftNode {
     pub async fn transfer_leadership(&self, to: RaftId) -> Result<(), String> {
         // Raft sends no more rounds, so an election follows in any case. Quorum checks must stop counting
         // too.
-        self.door.hears_of(Term(self.raft.metrics().borrow_watched().current_term + 1));
+        self.gate.observe_term(Term(self.raft.metrics().borrow_watched().current_term + 1));
         self.raft.trigger().transfer_leader(to.0).await.map_err(|error| error.to_string())
     }
 }

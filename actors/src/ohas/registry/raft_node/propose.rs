@@ -90,7 +90,7 @@ pub(super) type RecentProposals = HashMap<u128, Answer>;
 const REMEMBERED: Duration = Duration::from_secs(30);
 
 /// Classifies a write that Raft did not complete.
-fn not_written(error: &ClientWriteError<Registry>) -> FromLeader {
+fn classify_write_error(error: &ClientWriteError<Registry>) -> FromLeader {
     match error {
         ClientWriteError::LogEntryDiscarded(to) => FromLeader::Discarded(to.leader_id.map(RaftId)),
         never_in_the_log => FromLeader::Failed(never_in_the_log.to_string()),
@@ -129,7 +129,7 @@ impl RaftNode {
             match proposals.get(&id) {
                 Some(answer) => answer.clone(),
                 None => {
-                    let (tell, answer) = watch::channel(None);
+                    let (reply_tx, answer) = watch::channel(None);
                     proposals.insert(id, answer.clone());
                     let raft = self.clone();
                     tokio::spawn(async move {
@@ -142,7 +142,7 @@ impl RaftNode {
                         );
                         let proposals = raft.proposals.clone();
                         drop(raft); // a cached result must not keep the store open
-                        tell.send_replace(Some(result));
+                        reply_tx.send_replace(Some(result));
                         if !repeatable {
                             tokio::time::sleep(REMEMBERED).await;
                         }
@@ -159,10 +159,12 @@ impl RaftNode {
     }
 
     async fn propose(&self, proposal: Proposal, limit: Duration) -> FromLeader {
-        if let Some(refused) = self.not_yet(&proposal) {
+        if let Some(refused) = self.refuse_above_level(&proposal) {
             return refused;
         }
-        let Some((parts, last)) = self.in_parts(&proposal) else { return self.write(proposal, limit).await };
+        let Some((parts, last)) = self.split_proposal(&proposal) else {
+            return self.write(proposal, limit).await;
+        };
         for part in parts {
             match self.write(part, limit).await {
                 FromLeader::Reply(reply) if matches!(*reply, Reply::Applied { .. }) => {}
@@ -176,7 +178,7 @@ impl RaftNode {
     }
 
     /// Splits a command that is too large for one log entry.
-    fn in_parts(&self, proposal: &Proposal) -> Option<(Vec<Proposal>, Proposal)> {
+    fn split_proposal(&self, proposal: &Proposal) -> Option<(Vec<Proposal>, Proposal)> {
         config_of(&proposal.command)?;
         if self.registry.borrow().level() < Level::ACCESS {
             return None;
@@ -186,14 +188,14 @@ impl RaftNode {
     }
 
     async fn write(&self, proposal: Proposal, limit: Duration) -> FromLeader {
-        self.be_answered().await;
+        self.refresh_quorum_ack().await;
         // `client_write` waits for ever when there is no quorum.
         match tokio::time::timeout(limit, self.raft.client_write(proposal)).await {
             Ok(Ok(written)) => FromLeader::Reply(Box::new(written.data)),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
                 FromLeader::NotLeader(to.leader_id.map(RaftId))
             }
-            Ok(Err(RaftError::APIError(error))) => not_written(&error),
+            Ok(Err(RaftError::APIError(error))) => classify_write_error(&error),
             Ok(Err(RaftError::Fatal(error))) => FromLeader::Unclear(error.to_string()),
             Err(_) => FromLeader::Unclear(format!("not committed within {limit:?}")),
         }
@@ -201,7 +203,7 @@ impl RaftNode {
 
     /// Refuses a command above the cluster's feature level, which some member could not read. The level only
     /// rises, so checking the locally applied one is safe.
-    fn not_yet(&self, proposal: &Proposal) -> Option<FromLeader> {
+    fn refuse_above_level(&self, proposal: &Proposal) -> Option<FromLeader> {
         let needs = level::needs(&proposal.command, proposal.reason.as_ref());
         let state = self.registry.borrow().clone();
         let refused = || FromLeader::Reply(Box::new(Reply::Refused(state.not_yet(needs))));
@@ -211,19 +213,19 @@ impl RaftNode {
     /// Commits a leader's decision only locally and only in the term in which it was made. A deposed leader's
     /// verdict must not reach its successor, which grants its own leases (R3, R4).
     pub async fn propose_in_term(&self, term: Term, proposal: Proposal, limit: Duration) -> FromLeader {
-        if let Some(refused) = self.not_yet(&proposal) {
+        if let Some(refused) = self.refuse_above_level(&proposal) {
             return refused;
         }
         let (responder, answer) = ProgressResponder::complete_only();
         let written = async {
-            self.be_answered().await;
+            self.refresh_quorum_ack().await;
             let write = self.raft.write(proposal).with_leader(term.0).responder(responder);
             write.await.map_err(|error| error.to_string())?;
             answer.await.map_err(|_| "Raft has stopped".to_owned())
         };
         match tokio::time::timeout(limit, written).await {
             Ok(Ok(Ok(written))) => FromLeader::Reply(Box::new(written.data)),
-            Ok(Ok(Err(error))) => match not_written(&error) {
+            Ok(Ok(Err(error))) => match classify_write_error(&error) {
                 // The decision must not be forwarded to the next leader.
                 FromLeader::Discarded(_) => FromLeader::Unclear(error.to_string()),
                 other => other,
@@ -244,9 +246,9 @@ mod tests {
     #[test]
     fn an_entry_truncated_by_another_leader_is_never_reported_as_not_applied() {
         let to = || ForwardToLeader { leader_id: Some(2), ..ForwardToLeader::empty() };
-        let discarded = not_written(&ClientWriteError::LogEntryDiscarded(to()));
+        let discarded = classify_write_error(&ClientWriteError::LogEntryDiscarded(to()));
         assert!(matches!(discarded, FromLeader::Discarded(Some(RaftId(2)))), "{discarded:?}");
-        let never = not_written(&ClientWriteError::ForwardToLeader(to()));
+        let never = classify_write_error(&ClientWriteError::ForwardToLeader(to()));
         assert!(matches!(never, FromLeader::Failed(_)), "{never:?}");
     }
 

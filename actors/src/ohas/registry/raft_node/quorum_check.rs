@@ -33,14 +33,15 @@ impl RaftNode {
     /// The Raft id with which to acknowledge a peer's quorum check, or `None` to ignore it.
     #[must_use]
     pub fn answers(&self, call: QuorumCheck, from: MembershipPosition) -> Option<RaftId> {
-        let admitted = self.is_told && self.door.admit(raft_admission::RaftCallKind::Append, from).is_ok();
-        (admitted && (self.door.follows(call, from.me) || planted::is(Planted::AckAnyTerm)))
+        let admitted =
+            self.manual_elections && self.gate.admit(raft_admission::RaftCallKind::Append, from).is_ok();
+        (admitted && (self.gate.should_ack_quorum_check(call, from.me) || planted::is(Planted::AckAnyTerm)))
             .then_some(self.id)
     }
 
     /// Whether this server acknowledges its own quorum check.
     #[must_use]
     pub fn answers_itself(&self, call: QuorumCheck) -> bool {
-        self.seems_leader() && !self.on_hold() && self.door.follows(call, self.id)
+        self.seems_leader() && !self.on_hold() && self.gate.should_ack_quorum_check(call, self.id)
     }
 }

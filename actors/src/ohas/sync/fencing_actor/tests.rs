@@ -39,12 +39,12 @@ async fn the_leader_fences_the_named_server_once_and_reports_it_off() {
     let because = "it is silent".to_owned();
     let request = Command::RequestFence { server: server.clone(), incarnation, because };
     mock::tell(&context, request).await.expect("it is asked for");
-    let patience = context.timing().lease + context.timing().detect * 5;
-    tokio::time::sleep(patience).await;
+    let timeout = context.timing().lease + context.timing().detect * 5;
+    tokio::time::sleep(timeout).await;
     assert_eq!(machine.done(), [""; 0], "this server does not lead");
 
     mock::lead(&context, &["kiki"]);
-    tokio::time::sleep(patience).await;
+    tokio::time::sleep(timeout).await;
     assert_eq!(machine.done(), ["Off lala by power"]);
     assert!(matches!(state(&context), Some(FencingState::Confirmed { .. })), "{:?}", state(&context));
     assert!(context.state().presence(&server).is_some_and(|presence| !presence.up));

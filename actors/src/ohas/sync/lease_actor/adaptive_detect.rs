@@ -13,14 +13,15 @@ impl State {
     pub(super) fn adjust_detect(&mut self) {
         let now = self.context.ports.clock.now();
         if let Some(late) = self.grantor.latest() {
-            self.knob.late(late, now);
+            self.detect_controller.late(late, now);
         }
         let registry = self.context.state();
         let configured = registry.settings.as_ref().filter(|settings| settings.value.timing.automatic);
         let Some(configured) = configured.filter(|_| registry.level() >= Level::KNOB) else { return };
         let first = || DetectSetting::first(configured.value.timing.detect);
-        let present = registry.knob.as_ref().map_or_else(first, |knob| knob.value.clone());
-        let Some(setting) = self.knob.decide(&present, adaptive_detect::least(&registry), now) else {
+        let present = registry.knob.as_ref().map_or_else(first, |stored| stored.value.clone());
+        let Some(setting) = self.detect_controller.decide(&present, adaptive_detect::least(&registry), now)
+        else {
             return;
         };
         let context = self.context.clone();

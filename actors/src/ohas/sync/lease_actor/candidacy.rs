@@ -14,7 +14,7 @@ use crate::{context::Context, ohas::registry::raft_node::RaftNode};
 impl State {
     /// Stands for election if it is this server's turn, or sets a timer if the turn comes before the next
     /// tick.
-    pub(super) fn may_stand(&self, raft: &RaftNode, me: &ActorRef<LeaseMsg>) {
+    pub(super) fn campaign_if_due(&self, raft: &RaftNode, me: &ActorRef<LeaseMsg>) {
         if raft.is_led() || raft.seems_leader() {
             return;
         }

@@ -35,7 +35,7 @@ impl State {
         let text = format!("{server} sent no lease request for {} ms: fencing it", silent.as_millis());
         self.context.tell("fence-requested", format!("server/{server}"), text);
         let command = Command::RequestFence { server: server.clone(), incarnation, because };
-        self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
+        self.propose_expiry(me, server, command, Reason::LeaseRanOut { silent });
     }
 
     pub(super) fn declare_dead(
@@ -53,7 +53,7 @@ impl State {
         } else {
             Command::ServerGone { server: server.clone(), incarnation }
         };
-        self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
+        self.propose_expiry(me, server, command, Reason::LeaseRanOut { silent });
     }
 
     /// R5: the server has rebooted, and the lease of its `old` incarnation has expired.
@@ -85,7 +85,7 @@ impl State {
         });
     }
 
-    fn propose_end(&self, me: &ActorRef<LeaseMsg>, server: ServerName, command: Command, reason: Reason) {
+    fn propose_expiry(&self, me: &ActorRef<LeaseMsg>, server: ServerName, command: Command, reason: Reason) {
         let (context, me) = (self.context.clone(), me.clone());
         let key = Key::Presence(server.clone());
         let read = vec![(key.clone(), context.state().revision_of(&key))];

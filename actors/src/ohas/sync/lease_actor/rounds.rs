@@ -27,20 +27,20 @@ use crate::ohas::{
 
 impl State {
     /// R1: asks the voters whether they still follow. The confirmation counts from the time of sending.
-    pub(super) fn round(&mut self, me: &ActorRef<LeaseMsg>) {
+    pub(super) fn start_round(&mut self, me: &ActorRef<LeaseMsg>) {
         let raft = self.context.raft.borrow().clone();
         if let Some(raft) = &raft {
-            self.may_stand(raft, me);
+            self.campaign_if_due(raft, me);
         }
         let Some(raft) = raft.filter(|raft| raft.seems_leader()) else {
             if self.grantor.term().is_some() {
-                self.lead(me, GrantorEvent::Deposed);
+                self.drive_grantor(me, GrantorEvent::Deposed);
                 self.context.tell("deposed", "cluster", "no longer leads the cluster");
             }
             return;
         };
-        self.beats += 1;
-        if self.grantor.term().is_some() && !self.beats.is_multiple_of(BEATS_A_ROUND.into()) {
+        self.ticks += 1;
+        if self.grantor.term().is_some() && !self.ticks.is_multiple_of(BEATS_A_ROUND.into()) {
             return;
         }
         // A round suppresses elections, as a Raft heartbeat does. A leader that hears too few voters leaves
@@ -49,15 +49,15 @@ impl State {
         let pause =
             if still { self.timing.silence() + self.timing.election_step() * 2 } else { Duration::ZERO };
         if self.context.ports.clock.now() >= self.last_round + pause {
-            let roll_call = self.roll_call(&raft).filter(|_| !still);
-            self.roll(me, roll_call.unwrap_or(QuorumCheckEvent::DueForRaft));
+            let quorum_check = self.quorum_check_event(&raft).filter(|_| !still);
+            self.drive_quorum_checker(me, quorum_check.unwrap_or(QuorumCheckEvent::DueForRaft));
         }
     }
 
     /// The due round as a quorum check, if possible. Not with a voting witness, which uses Raft's timers and
     /// so needs Raft traffic.
-    fn roll_call(&self, raft: &RaftNode) -> Option<QuorumCheckEvent> {
-        let term = self.grantor.term().filter(|_| self.sparing)?;
+    fn quorum_check_event(&self, raft: &RaftNode) -> Option<QuorumCheckEvent> {
+        let term = self.grantor.term().filter(|_| self.grants_as_heartbeats)?;
         let (log, others) = raft.stands_still()?;
         let registry = self.context.registry.borrow();
         let is_server =
@@ -65,14 +65,14 @@ impl State {
         others.values().all(is_server).then_some(QuorumCheckEvent::Due { term, log, others })
     }
 
-    pub(super) fn roll(&mut self, me: &ActorRef<LeaseMsg>, event: QuorumCheckEvent) {
+    pub(super) fn drive_quorum_checker(&mut self, me: &ActorRef<LeaseMsg>, event: QuorumCheckEvent) {
         let Some(raft) = self.context.raft.borrow().clone() else { return };
-        for action in self.rolls.on(event, self.context.ports.clock.now()) {
+        for action in self.quorum_checker.on(event, self.context.ports.clock.now()) {
             match action {
-                QuorumCheckAction::Raft => self.by_raft(me, raft.clone()),
+                QuorumCheckAction::Raft => self.start_raft_round(me, raft.clone()),
                 QuorumCheckAction::Ask(call, voters) => {
                     self.last_round = call.sent;
-                    self.roll_late.set(Some(self.timing.beat / 4));
+                    self.quorum_check_timeout.set(Some(self.timing.beat / 4));
                     let message = LinkMessage::Roll { call, standing: raft.standing() };
                     for voter in &voters {
                         if let Some(path) = heard_on(&self.context, voter) {
@@ -86,16 +86,16 @@ impl State {
                 }
                 QuorumCheckAction::Quorum(call) => {
                     if self.grantor.term() == Some(call.term) && raft.answers_itself(call) {
-                        self.confirmed(me, call.sent, call.term);
+                        self.on_round_confirmed(me, call.sent, call.term);
                     }
                 }
-                QuorumCheckAction::Complete => self.roll_late.set(None),
+                QuorumCheckAction::Complete => self.quorum_check_timeout.set(None),
             }
         }
     }
 
-    fn by_raft(&mut self, me: &ActorRef<LeaseMsg>, raft: RaftNode) {
-        let Ok(permit) = self.rounds.clone().try_acquire_owned() else { return };
+    fn start_raft_round(&mut self, me: &ActorRef<LeaseMsg>, raft: RaftNode) {
+        let Ok(permit) = self.round_permits.clone().try_acquire_owned() else { return };
         self.last_round = self.context.ports.clock.now();
         let (me, sent, limit, known) = (me.clone(), self.last_round, self.timing.lease, self.grantor.term());
         tokio::spawn(async move {
@@ -108,21 +108,21 @@ impl State {
     }
 
     /// A quorum has acknowledged the round sent at `sent`.
-    pub(super) fn confirmed(&mut self, me: &ActorRef<LeaseMsg>, sent: Timestamp, term: Term) {
+    pub(super) fn on_round_confirmed(&mut self, me: &ActorRef<LeaseMsg>, sent: Timestamp, term: Term) {
         // R3: the first answered round of a term proves that an entry of it is applied.
         if self.grantor.term() != Some(term) {
-            self.registry_changed(me); // R2: the table begins with the bounds that earlier leaders left
-            self.lead(me, GrantorEvent::Elected(term));
-            self.knob = DetectController::new(self.context.ports.clock.now());
-            self.ask_for_the_youngest(me, term);
+            self.on_registry_changed(me); // R2: the table begins with the bounds that earlier leaders left
+            self.drive_grantor(me, GrantorEvent::Elected(term));
+            self.detect_controller = DetectController::new(self.context.ports.clock.now());
+            self.query_previous_leases(me, term);
             self.context.tell("leading", "cluster", format!("leads the cluster in term {term}"));
             // Start the next round at once: nothing is granted before it, and all leases are running out.
-            self.beats = u64::from(BEATS_A_ROUND) - 1;
-            self.round(me);
+            self.ticks = u64::from(BEATS_A_ROUND) - 1;
+            self.start_round(me);
         } else {
-            self.lead(me, GrantorEvent::Confirmed { sent });
-            if self.sparing {
-                self.ask(me);
+            self.drive_grantor(me, GrantorEvent::Confirmed { sent });
+            if self.grants_as_heartbeats {
+                self.request_lease(me);
             }
         }
         if let Some(raft) = &*self.context.raft.borrow() {
@@ -131,7 +131,7 @@ impl State {
     }
 
     /// R2a: asks the voters how long the leases of earlier leaders can last.
-    fn ask_for_the_youngest(&self, me: &ActorRef<LeaseMsg>, term: Term) {
+    fn query_previous_leases(&self, me: &ActorRef<LeaseMsg>, term: Term) {
         let (context, me, limit) = (self.context.clone(), me.clone(), self.timing.lease);
         tokio::spawn(async move {
             if let Some(sent) = lease_call::youngest(context, term, limit).await {

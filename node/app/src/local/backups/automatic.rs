@@ -32,33 +32,33 @@ pub async fn run_backup_schedule(
     data: PathBuf,
     server: ServerName,
     mut registry: watch::Receiver<Arc<State>>,
-    tell: impl Fn(&str, &str),
+    emit: impl Fn(&str, &str),
 ) {
-    let mut told = None;
+    let mut last_error_code = None;
     loop {
         let Ok(state) = registry.wait_for(|state| state.settings.is_some()).await.map(|state| state.clone())
         else {
             return;
         };
-        let (folder, server) = (data.clone(), server.clone());
-        let looked = tokio::task::spawn_blocking(move || {
-            make_due(&folder, &server, &state, wall_now(), RESERVED_SPACE)
+        let (dir, server) = (data.clone(), server.clone());
+        let task = tokio::task::spawn_blocking(move || {
+            backup_if_due(&dir, &server, &state, wall_now(), RESERVED_SPACE)
         });
-        let pause = match looked.await {
+        let pause = match task.await {
             Ok(Ok(next)) => {
-                if told.take().is_some() {
-                    tell("backup-made", "registry backups work again on this server");
+                if last_error_code.take().is_some() {
+                    emit("backup-made", "registry backups work again on this server");
                 }
                 Duration::from_millis(next.0.saturating_sub(wall_now().0)).min(AT_LEAST_EVERY)
             }
             Ok(Err(error)) => {
-                if told.as_ref() != Some(&error.code()) {
+                if last_error_code.as_ref() != Some(&error.code()) {
                     let (code, remedy) = (error.code(), error.remedy());
-                    tell(
+                    emit(
                         "backup-failed",
                         &format!("{code}: the registry backup failed on this server: {error}; {remedy}"),
                     );
-                    told = Some(code);
+                    last_error_code = Some(code);
                 }
                 AT_LEAST_EVERY
             }
@@ -69,7 +69,7 @@ pub async fn run_backup_schedule(
 }
 
 /// Makes a backup if one is due, prunes old ones, and returns when the next is due.
-pub(super) fn make_due(
+pub(super) fn backup_if_due(
     data: &Path,
     server: &ServerName,
     state: &State,
@@ -82,7 +82,7 @@ pub(super) fn make_due(
     let due = next(&times(&made), now);
     let Some(backup) = Backup::of(state, server, now).filter(|_| due <= now) else { return Ok(due) };
     let written = backup.written().map_err(|error| BackupError::file(data, error.into()))?;
-    has_room(data, written.len() as u64 + room)?;
+    check_free_space(data, written.len() as u64 + room)?;
     made.insert(now, keep(data, Kind::Auto, &backup, &written)?.path);
     for at in superfluous(&times(&made), now) {
         if let Some(path) = made.remove(&at) {
@@ -92,12 +92,12 @@ pub(super) fn make_due(
     Ok(next(&times(&made), now))
 }
 
-fn has_room(folder: &Path, needs: u64) -> Result<(), BackupError> {
-    let disk = rustix::fs::statvfs(folder).map_err(|error| BackupError::file(folder, error.into()))?;
+fn check_free_space(dir: &Path, needs: u64) -> Result<(), BackupError> {
+    let disk = rustix::fs::statvfs(dir).map_err(|error| BackupError::file(dir, error.into()))?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     if free < needs {
         let (free, needs) = (free >> 20, needs.div_ceil(1 << 20));
-        return Err(BackupError::NoRoom { folder: folder.to_owned(), free, needs });
+        return Err(BackupError::NoRoom { folder: dir.to_owned(), free, needs });
     }
     Ok(())
 }

@@ -15,8 +15,8 @@ use std::{
 use serde::Serialize;
 use tasuki_core::time::WallTime;
 
-use super::{Backup, BackupError, Origin, origin_of};
-use crate::local::registry::{digits_of, write_atomically_via};
+use super::{Backup, BackupError, Origin, read_origin};
+use crate::local::registry::{format_timestamp, write_atomically_via};
 
 const ENDING: &str = "registry";
 
@@ -49,7 +49,7 @@ pub struct StoredBackup {
     pub origin: Origin,
 }
 
-fn folder(data: &Path) -> PathBuf {
+fn dir(data: &Path) -> PathBuf {
     data.join("backups")
 }
 
@@ -58,24 +58,24 @@ fn folder(data: &Path) -> PathBuf {
 /// # Errors
 /// When the directory cannot be read.
 pub fn kept(data: &Path) -> Result<Vec<StoredBackup>, BackupError> {
-    let folder = folder(data);
-    let entries = match fs::read_dir(&folder) {
+    let directory = dir(data);
+    let entries = match fs::read_dir(&directory) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(source) => return Err(BackupError::file(&folder, source)),
+        Err(source) => return Err(BackupError::file(&directory, source)),
     };
-    let mut all: Vec<StoredBackup> = entries.filter_map(|entry| one(entry.ok()?.path())).collect();
+    let mut all: Vec<StoredBackup> = entries.filter_map(|entry| read_entry(entry.ok()?.path())).collect();
     all.sort_by(|a, b| (b.origin.at, &b.path).cmp(&(a.origin.at, &a.path)));
     Ok(all)
 }
 
-fn one(path: PathBuf) -> Option<StoredBackup> {
+fn read_entry(path: PathBuf) -> Option<StoredBackup> {
     if path.extension()? != ENDING {
         return None;
     }
     let name = path.file_name()?.to_str()?;
     let kind = [Kind::Auto, Kind::Manual].into_iter().find(|kind| name.starts_with(kind.word()))?;
-    let (origin, size) = (origin_of(&path).ok()?, path.metadata().ok()?.len());
+    let (origin, size) = (read_origin(&path).ok()?, path.metadata().ok()?.len());
     Some(StoredBackup { kind, path, size, origin })
 }
 
@@ -84,14 +84,14 @@ fn one(path: PathBuf) -> Option<StoredBackup> {
 /// # Errors
 /// When it cannot be written.
 pub fn keep(data: &Path, kind: Kind, backup: &Backup, written: &[u8]) -> Result<StoredBackup, BackupError> {
-    let folder = folder(data);
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-    made.map_err(|source| BackupError::file(&folder, source))?;
+    let directory = dir(data);
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+    made.map_err(|source| BackupError::file(&directory, source))?;
     let mut second = backup.origin.at.0 / 1000;
     // A second backup within the same second gets the next free name.
     let path = loop {
-        let digits = digits_of(WallTime(second * 1000));
-        let path = folder.join(format!("{}_{digits}.{ENDING}", kind.word()));
+        let digits = format_timestamp(WallTime(second * 1000));
+        let path = directory.join(format!("{}_{digits}.{ENDING}", kind.word()));
         if !path.exists() {
             break path;
         }
@@ -105,12 +105,12 @@ pub fn keep(data: &Path, kind: Kind, backup: &Backup, written: &[u8]) -> Result<
 ///
 /// # Errors
 /// When another file is there, or it cannot be written.
-pub fn write_to(place: &Path, written: &[u8]) -> Result<(), BackupError> {
-    let failed = |source| BackupError::file(place, source);
-    let path = std::path::absolute(place).map_err(failed)?;
+pub fn write_to(destination: &Path, written: &[u8]) -> Result<(), BackupError> {
+    let failed = |source| BackupError::file(destination, source);
+    let path = std::path::absolute(destination).map_err(failed)?;
     match fs::symlink_metadata(&path) {
-        Ok(there) if !there.is_file() || there.len() > 0 && origin_of(&path).is_err() => {
-            return Err(BackupError::Taken(place.to_owned()));
+        Ok(there) if !there.is_file() || there.len() > 0 && read_origin(&path).is_err() => {
+            return Err(BackupError::Taken(destination.to_owned()));
         }
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
         _ => {}

@@ -98,13 +98,13 @@ impl Backup {
     /// # Errors
     /// A description of the defect.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
-        let (first, body) = cut(bytes).ok_or(NO_BACKUP)?;
-        let sum = sum_in(first).ok_or(NO_BACKUP)?;
+        let (first, body) = split_line(bytes).ok_or(NO_BACKUP)?;
+        let sum = parse_checksum(first).ok_or(NO_BACKUP)?;
         if checksum(body) != sum {
             return Err("it is damaged: its content does not match its checksum".to_owned());
         }
-        let (head, state) = cut(body).ok_or(NO_BACKUP)?;
-        let origin = origin_in(head)?;
+        let (head, state) = split_line(body).ok_or(NO_BACKUP)?;
+        let origin = parse_origin(head)?;
         let state = serde_json::from_slice(state).map_err(|error| format!("it cannot be read: {error}"))?;
         Ok(Self { origin, state })
     }
@@ -136,16 +136,16 @@ impl Backup {
 
 const NO_BACKUP: &str = "it does not begin with a registry backup header";
 
-fn cut(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = bytes.iter().position(|byte| *byte == b'\n')?;
     Some((&bytes[..end], &bytes[end + 1..]))
 }
 
-fn sum_in(first: &[u8]) -> Option<&str> {
+fn parse_checksum(first: &[u8]) -> Option<&str> {
     std::str::from_utf8(first).ok()?.strip_prefix(MAGIC)?.strip_prefix(' ')
 }
 
-fn origin_in(head: &[u8]) -> Result<Origin, String> {
+fn parse_origin(head: &[u8]) -> Result<Origin, String> {
     let unreadable = |error: serde_json::Error| format!("it cannot be read: {error}");
     let _known: Mark = serde_json::from_slice(head).map_err(unreadable)?;
     let origin: Origin = serde_json::from_slice(head).map_err(unreadable)?;
@@ -159,7 +159,7 @@ fn origin_in(head: &[u8]) -> Result<Origin, String> {
 }
 
 /// Reads only a file's header, without verifying the checksum.
-fn origin_of(file: &Path) -> Result<Origin, String> {
+fn read_origin(file: &Path) -> Result<Origin, String> {
     let opened = File::open(file).map_err(|error| error.to_string())?;
     let mut lines = BufReader::new(opened.take(MOST_HEAD));
     let mut line = || {
@@ -167,8 +167,8 @@ fn origin_of(file: &Path) -> Result<Origin, String> {
         lines.read_until(b'\n', &mut line).map(|_| line).map_err(|error| error.to_string())
     };
     let first = line()?;
-    sum_in(first.trim_ascii_end()).ok_or(NO_BACKUP)?;
-    origin_in(&line()?)
+    parse_checksum(first.trim_ascii_end()).ok_or(NO_BACKUP)?;
+    parse_origin(&line()?)
 }
 
 // Former names.

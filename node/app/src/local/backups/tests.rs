@@ -10,7 +10,7 @@ use tasuki_core::{
     registry::{Author, Command, Proposal, Reply, apply},
 };
 
-use super::{automatic::make_due, *};
+use super::{automatic::backup_if_due, *};
 
 const NOON: WallTime = WallTime(1_798_113_600_000);
 const HOUR: u64 = 3_600_000;
@@ -56,10 +56,10 @@ fn the_oldest_backup_format_opens() {
     let first = Backup::open(Path::new(FIRST)).unwrap();
     let Origin { cluster, revision, level, .. } = &first.origin;
     assert_eq!((cluster.as_str(), *revision, *level), ("released", Revision(116), Level(2)));
-    let wishes = first.state.wishes();
-    assert_eq!((wishes.online.len(), wishes.offline.len()), (5, 1));
-    assert!(wishes.offline.contains(&"batch".into()));
-    assert_eq!((wishes.from, wishes.epoch), (*revision, Epoch(4)));
+    let desired_state = first.state.wishes();
+    assert_eq!((desired_state.online.len(), desired_state.offline.len()), (5, 1));
+    assert!(desired_state.offline.contains(&"batch".into()));
+    assert_eq!((desired_state.from, desired_state.epoch), (*revision, Epoch(4)));
     // Its configuration is still valid in this version.
     let text = first.text().unwrap();
     assert_eq!(tasuki_config::parse(&text, "first").unwrap().config, first.config().unwrap());
@@ -89,35 +89,35 @@ fn damaged_truncated_newer_and_foreign_files_are_distinguished() {
 
 #[test]
 fn it_is_for_its_owner_only_and_replaces_nothing_but_a_backup() {
-    let folder = tempfile::tempdir().unwrap();
-    let (place, written) = (folder.path().join("office"), backup().written().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let (path, written) = (dir.path().join("office"), backup().written().unwrap());
     for _ in 0..2 {
-        write_to(&place, &written).unwrap();
-        assert_eq!(Backup::open(&place).unwrap(), backup());
-        assert_eq!(fs::metadata(&place).unwrap().permissions().mode() & 0o777, 0o600);
+        write_to(&path, &written).unwrap();
+        assert_eq!(Backup::open(&path).unwrap(), backup());
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     }
-    let other = folder.path().join("cluster.toml");
+    let other = dir.path().join("cluster.toml");
     fs::write(&other, "name = 1").unwrap();
-    for taken in [&other, &folder.path().to_owned()] {
+    for taken in [&other, &dir.path().to_owned()] {
         assert_eq!(write_to(taken, &written).unwrap_err().code(), "TSK-1786");
     }
     assert_eq!(fs::read(&other).unwrap(), b"name = 1");
-    let nowhere = write_to(&folder.path().join("no/where"), &written).unwrap_err();
+    let nowhere = write_to(&dir.path().join("no/where"), &written).unwrap_err();
     assert!(nowhere.code() == "TSK-1787" && nowhere.to_string().contains("no/where"), "{nowhere}");
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2, "nothing else is left");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing else is left");
 }
 
 #[test]
 fn a_server_keeps_its_own_backups_and_never_deletes_manual_ones() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, state, me) = (folder.path(), state(), ServerName::from("kiki"));
+    let dir = tempfile::tempdir().unwrap();
+    let (data, state, me) = (dir.path(), state(), ServerName::from("kiki"));
     let written = backup().written().unwrap();
     for _ in 0..2 {
         keep(data, Kind::Manual, &backup(), &written).unwrap();
     }
     for hour in 0..=100 {
         let now = WallTime(NOON.0 + hour * HOUR);
-        let next = make_due(data, &me, &state, now, 0).unwrap();
+        let next = backup_if_due(data, &me, &state, now, 0).unwrap();
         assert_eq!(next, WallTime(NOON.0 + (hour / 4 + 1) * 4 * HOUR));
     }
     let all = kept(data).unwrap();
@@ -131,12 +131,12 @@ fn a_server_keeps_its_own_backups_and_never_deletes_manual_ones() {
 
 #[test]
 fn a_full_disk_makes_none_and_deletes_none() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, state, me) = (folder.path(), state(), ServerName::from("kiki"));
-    make_due(data, &me, &state, NOON, 0).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let (data, state, me) = (dir.path(), state(), ServerName::from("kiki"));
+    backup_if_due(data, &me, &state, NOON, 0).unwrap();
     let before = kept(data).unwrap();
     let later = WallTime(NOON.0 + 9 * HOUR);
-    let full = make_due(data, &me, &state, later, 1 << 60).unwrap_err();
+    let full = backup_if_due(data, &me, &state, later, 1 << 60).unwrap_err();
     assert!(full.code() == "TSK-1787" && full.to_string().contains("MiB left"), "{full}");
     assert_eq!(kept(data).unwrap(), before);
 }

@@ -22,12 +22,12 @@ pub async fn adopt(
     config: &mut ClusterConfig,
 ) -> Result<Option<SignedProfile>, ProfileError> {
     let file = SignedProfile::load(identity, data);
-    let place = local.place().display().to_string();
-    let of_local = local.profile().map(|text| SignedProfile::check(identity, &text, &place)).transpose();
+    let source = local.place().display().to_string();
+    let of_local = local.profile().map(|text| SignedProfile::check(identity, &text, &source)).transpose();
     let mut newest: Option<(SignedProfile, String)> = None;
     for (copy, from) in [(file, "the file"), (of_local, "the local registry")] {
         match copy {
-            Ok(Some(copy)) => newer(&mut newest, copy, from),
+            Ok(Some(copy)) => keep_newer(&mut newest, copy, from),
             Ok(None) => {}
             Err(error) => tracing::warn!("{}: {error}; {}", error.code(), error.remedy()),
         }
@@ -36,8 +36,8 @@ pub async fn adopt(
     if let Some((known, _)) = &newest {
         known.profile().apply_to(config);
     }
-    for (copy, from) in peers::ask(identity, config).await? {
-        newer(&mut newest, copy, &from);
+    for (copy, from) in peers::fetch_all(identity, config).await? {
+        keep_newer(&mut newest, copy, &from);
     }
     let Some((signed, from)) = newest else {
         tracing::warn!(
@@ -79,7 +79,7 @@ pub async fn adopt(
 }
 
 /// On a tie, the first copy wins.
-fn newer(newest: &mut Option<(SignedProfile, String)>, copy: SignedProfile, from: &str) {
+fn keep_newer(newest: &mut Option<(SignedProfile, String)>, copy: SignedProfile, from: &str) {
     let known = newest.as_ref().map(|(known, _)| known.profile().sequence);
     if known.is_none_or(|known| copy.profile().sequence > known) {
         *newest = Some((copy, from.to_owned()));

@@ -144,12 +144,12 @@ impl SignedProfile {
         })
     }
 
-    /// Verifies a stored or received profile. `place` names its source in errors.
+    /// Verifies a stored or received profile. `source` names its source in errors.
     ///
     /// # Errors
     /// When it is not a profile of this cluster with a valid signature.
-    pub fn check(identity: &Identity, text: &str, place: &str) -> Result<Self, ProfileError> {
-        let untrusted = |why: String| ProfileError::Untrusted { place: place.to_owned(), why };
+    pub fn check(identity: &Identity, text: &str, source: &str) -> Result<Self, ProfileError> {
+        let untrusted = |why: String| ProfileError::Untrusted { place: source.to_owned(), why };
         let envelope: Envelope = serde_json::from_str(text)
             .map_err(|error| untrusted(format!("it is not a signed profile ({error})")))?;
         identity.verify(envelope.profile.to_string().as_bytes(), &envelope.signature).map_err(untrusted)?;
@@ -187,11 +187,11 @@ impl SignedProfile {
     /// # Errors
     /// When it cannot be read or verified.
     pub fn load(identity: &Identity, data: &Path) -> Result<Option<Self>, ProfileError> {
-        let place = profile_file(data);
-        match fs::read_to_string(&place) {
-            Ok(text) => Self::check(identity, &text, &place.display().to_string()).map(Some),
+        let path = profile_file(data);
+        match fs::read_to_string(&path) {
+            Ok(text) => Self::check(identity, &text, &path.display().to_string()).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(ProfileError::Files { place, source }),
+            Err(source) => Err(ProfileError::Files { place: path, source }),
         }
     }
 
@@ -200,9 +200,9 @@ impl SignedProfile {
     /// # Errors
     /// When it cannot be written.
     pub fn save(&self, data: &Path) -> Result<(), ProfileError> {
-        let place = profile_file(data);
-        write_atomically(&place, self.text().as_bytes())
-            .map_err(|source| ProfileError::Files { place, source })
+        let path = profile_file(data);
+        write_atomically(&path, self.text().as_bytes())
+            .map_err(|source| ProfileError::Files { place: path, source })
     }
 }
 

@@ -23,14 +23,14 @@ pub async fn responding_servers(
     identity: &Identity,
     config: &ClusterConfig,
 ) -> Result<Vec<String>, ProfileError> {
-    Ok(ask(identity, config).await?.into_iter().map(|(_, from)| from).collect())
+    Ok(fetch_all(identity, config).await?.into_iter().map(|(_, from)| from).collect())
 }
 
 /// The valid profiles of the servers that respond, each with its source.
 ///
 /// # Errors
 /// When one of them reports that the cluster was recovered without this server.
-pub(super) async fn ask(
+pub(super) async fn fetch_all(
     identity: &Identity,
     config: &ClusterConfig,
 ) -> Result<Vec<(SignedProfile, String)>, ProfileError> {
@@ -40,7 +40,7 @@ pub(super) async fn ask(
             continue;
         }
         for address in server.addresses.values() {
-            questions.push(ask_one(identity, name, SocketAddr::new(*address, config.settings.port)));
+            questions.push(fetch_one(identity, name, SocketAddr::new(*address, config.settings.port)));
         }
     }
     let mut answers = Vec::new();
@@ -64,7 +64,7 @@ pub(super) async fn ask(
     Ok(answers)
 }
 
-async fn ask_one(
+async fn fetch_one(
     identity: &Identity,
     server: &ServerName,
     address: SocketAddr,

@@ -15,7 +15,7 @@ use crate::local::registry::LocalRegistry;
 
 /// Writes the profile file and the local registry.
 pub struct ProfileFileStore {
-    shelf: Arc<ProfileCopies>,
+    copies: Arc<ProfileCopies>,
 }
 
 struct ProfileCopies {
@@ -36,19 +36,19 @@ impl ProfileFileStore {
         adopted: Option<SignedProfile>,
     ) -> Self {
         let of_start = adopted.as_ref().map(|signed| Arc::new(signed.profile().clone()));
-        let shelf = ProfileCopies {
+        let copies = ProfileCopies {
             data,
             identity,
             local: Mutex::new(local),
             newest: Mutex::new(adopted),
             adopted: of_start,
         };
-        Self { shelf: Arc::new(shelf) }
+        Self { copies: Arc::new(copies) }
     }
 }
 
 impl ProfileCopies {
-    fn keep(&self, profile: Profile) -> Result<(), ProfileError> {
+    fn save(&self, profile: Profile) -> Result<(), ProfileError> {
         let signed = SignedProfile::sign(&self.identity, profile)?;
         signed.save(&self.data)?;
         self.local.lock().unwrap_or_else(PoisonError::into_inner).set_profile(&signed.text())?;
@@ -60,19 +60,19 @@ impl ProfileCopies {
 #[async_trait]
 impl ProfileStore for ProfileFileStore {
     fn adopted(&self) -> Option<Arc<Profile>> {
-        self.shelf.adopted.clone()
+        self.copies.adopted.clone()
     }
 
     async fn keep(&self, profile: Profile) -> Result<(), String> {
-        let shelf = self.shelf.clone();
-        match tokio::task::spawn_blocking(move || shelf.keep(profile)).await {
+        let copies = self.copies.clone();
+        match tokio::task::spawn_blocking(move || copies.save(profile)).await {
             Ok(kept) => kept.map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         }
     }
 
     fn kept(&self) -> Option<String> {
-        let newest = self.shelf.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let newest = self.copies.newest.lock().unwrap_or_else(PoisonError::into_inner);
         newest.as_ref().map(SignedProfile::text)
     }
 }

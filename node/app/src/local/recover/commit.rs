@@ -21,7 +21,7 @@ use crate::{
 /// The staging directory, in the data directory.
 const STAGE: &str = "recovery";
 /// Written last; this is the commit point.
-const ORDER: &str = "order.json";
+const MANIFEST: &str = "order.json";
 /// The files to replace. The identity comes last, because no node starts without one.
 const PARTS: [&str; 5] = ["registry", "registry.made", "profile.json", "bootstrap.json", "identity"];
 
@@ -64,7 +64,7 @@ pub fn stage(data: &Path) -> PathBuf {
 /// Whether a recovery was interrupted after its commit point.
 #[must_use]
 pub fn is_unfinished(data: &Path) -> bool {
-    stage(data).join(ORDER).exists()
+    stage(data).join(MANIFEST).exists()
 }
 
 /// The remaining work of an interrupted recovery.
@@ -72,11 +72,13 @@ pub fn is_unfinished(data: &Path) -> bool {
 /// # Errors
 /// When that cannot be read.
 pub fn unfinished(data: &Path) -> Result<Option<RecoveryManifest>, AppError> {
-    let place = stage(data).join(ORDER);
-    match fs::read(&place) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| file(&place, error.into())),
+    let path = stage(data).join(MANIFEST);
+    match fs::read(&path) {
+        Ok(bytes) => {
+            serde_json::from_slice(&bytes).map(Some).map_err(|error| file_error(&path, error.into()))
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(file(&place, error)),
+        Err(error) => Err(file_error(&path, error)),
     }
 }
 
@@ -84,24 +86,24 @@ pub fn unfinished(data: &Path) -> Result<Option<RecoveryManifest>, AppError> {
 ///
 /// # Errors
 /// When that cannot be written.
-pub fn ready(data: &Path, order: &RecoveryManifest) -> Result<(), AppError> {
-    let place = stage(data).join(ORDER);
-    let json = serde_json::to_vec_pretty(order).map_err(|error| file(&place, error.into()))?;
-    write_atomically(&place, &json).map_err(|error| file(&place, error))
+pub fn ready(data: &Path, manifest: &RecoveryManifest) -> Result<(), AppError> {
+    let path = stage(data).join(MANIFEST);
+    let json = serde_json::to_vec_pretty(manifest).map_err(|error| file_error(&path, error.into()))?;
+    write_atomically(&path, &json).map_err(|error| file_error(&path, error))
 }
 
 /// Moves the staged files into place.
 ///
 /// # Errors
 /// When a file or a disk cannot be written. Calling it again resumes the work.
-pub fn finish(data: &Path, order: &RecoveryManifest) -> Result<RecoveryResult, AppError> {
-    for disk in &order.disks {
-        migrate_replica(disk, &order.server, &order.from, &order.to)
+pub fn finish(data: &Path, manifest: &RecoveryManifest) -> Result<RecoveryResult, AppError> {
+    for disk in &manifest.disks {
+        migrate_replica(disk, &manifest.server, &manifest.from, &manifest.to)
             .map_err(|error| AppError::File(format!("disk {}: {error}", disk.volume)))?;
     }
-    let votes = order.votes.iter().filter_map(|path| vote(path, order).err());
+    let votes = manifest.votes.iter().filter_map(|path| recreate_voting_file(path, manifest).err());
     let votes_missing: Vec<String> = votes.collect();
-    let kept = data.join("before-recovery").join(order.from.as_str());
+    let kept = data.join("before-recovery").join(manifest.from.as_str());
     let moved = || -> io::Result<()> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&kept)?;
         for part in PARTS {
@@ -111,47 +113,47 @@ pub fn finish(data: &Path, order: &RecoveryManifest) -> Result<RecoveryResult, A
             }
             if now.exists() {
                 fs::rename(&now, &old)?;
-                sync(&kept)?;
+                sync_directory(&kept)?;
             }
             fs::rename(&new, &now)?;
-            sync(data)?;
+            sync_directory(data)?;
         }
         Ok(())
     };
-    moved().map_err(|error| file(data, error))?;
-    let profile =
-        fs::read_to_string(crate::local::profile::profile_file(data)).map_err(|error| file(data, error))?;
-    LocalRegistry::open(data, &order.server, wall_now())?.set_profile(&profile)?;
-    let order_file = stage(data).join(ORDER);
-    fs::remove_file(&order_file).map_err(|error| file(&order_file, error))?;
-    fs::remove_dir_all(stage(data)).map_err(|error| file(&stage(data), error))?;
+    moved().map_err(|error| file_error(data, error))?;
+    let profile = fs::read_to_string(crate::local::profile::profile_file(data))
+        .map_err(|error| file_error(data, error))?;
+    LocalRegistry::open(data, &manifest.server, wall_now())?.set_profile(&profile)?;
+    let manifest_path = stage(data).join(MANIFEST);
+    fs::remove_file(&manifest_path).map_err(|error| file_error(&manifest_path, error))?;
+    fs::remove_dir_all(stage(data)).map_err(|error| file_error(&stage(data), error))?;
     Ok(RecoveryResult {
-        cluster: order.cluster.clone(),
-        server: order.server.clone(),
-        lineage: order.to.clone(),
+        cluster: manifest.cluster.clone(),
+        server: manifest.server.clone(),
+        lineage: manifest.to.clone(),
         kept,
         votes_missing,
     })
 }
 
 /// Recreates a voting file. The old one is retired first, so that a server that still has it open notices.
-fn vote(path: &Path, order: &RecoveryManifest) -> Result<(), String> {
-    let said = |error: tasuki_storage::votes::VoteError| error.to_string();
-    match examine(path).map_err(said)? {
-        FileInspection::Voting(header) if header.lineage == order.to => return Ok(()),
-        FileInspection::Voting(header) if header.lineage == order.from && !header.retired => {
-            retire(path, &order.from).map_err(said)?;
+fn recreate_voting_file(path: &Path, manifest: &RecoveryManifest) -> Result<(), String> {
+    let to_message = |error: tasuki_storage::votes::VoteError| error.to_string();
+    match examine(path).map_err(to_message)? {
+        FileInspection::Voting(header) if header.lineage == manifest.to => return Ok(()),
+        FileInspection::Voting(header) if header.lineage == manifest.from && !header.retired => {
+            retire(path, &manifest.from).map_err(to_message)?;
         }
         _ => {}
     }
-    let owner = Owner { lineage: order.to.clone(), cluster: order.cluster.clone() };
-    create(path, &owner, wall_now(), Overwrite::Own).map(drop).map_err(said)
+    let owner = Owner { lineage: manifest.to.clone(), cluster: manifest.cluster.clone() };
+    create(path, &owner, wall_now(), Overwrite::Own).map(drop).map_err(to_message)
 }
 
-fn sync(folder: &Path) -> io::Result<()> {
-    fs::File::open(folder)?.sync_all()
+fn sync_directory(dir: &Path) -> io::Result<()> {
+    fs::File::open(dir)?.sync_all()
 }
 
-pub(super) fn file(place: &Path, error: io::Error) -> AppError {
-    AppError::File(format!("{}: {error}", place.display()))
+pub(super) fn file_error(path: &Path, error: io::Error) -> AppError {
+    AppError::File(format!("{}: {error}", path.display()))
 }

@@ -29,14 +29,14 @@ pub struct Disk {
 pub fn metadata_areas(state: &State, me: &ServerName) -> BTreeMap<VolumeName, PathBuf> {
     let configs = state.groups.values().filter_map(|group| Some(&group.config.as_ref()?.value));
     let groups: Vec<_> = configs.filter(|group| group.servers.contains(me)).collect();
-    let place = |volume: &VolumeName| {
+    let metadata_path = |volume: &VolumeName| {
         let resource = ResourceName::from(volume.as_str());
         groups.iter().find_map(|group| match &group.resources.get(&resource)?.kind {
             ResourceKind::MirrorDisk(disk) => Some(disk.areas(me).metadata),
             _ => None,
         })
     };
-    state.volumes.keys().filter_map(|volume| Some((volume.clone(), place(volume)?))).collect()
+    state.volumes.keys().filter_map(|volume| Some((volume.clone(), metadata_path(volume)?))).collect()
 }
 
 /// Reads a replica's state from its metadata area.

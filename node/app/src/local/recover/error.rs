@@ -24,7 +24,7 @@ pub enum RecoverError {
     )]
     Alone(ServerName),
     /// The operator has not confirmed that the other servers are powered off.
-    #[error("confirm that exactly these servers are powered off: {}", names(lost))]
+    #[error("confirm that exactly these servers are powered off: {}", join_names(lost))]
     NotSaid {
         /// The servers that would be abandoned.
         lost: Vec<ServerName>,
@@ -41,7 +41,7 @@ pub enum RecoverError {
 }
 
 /// A comma-separated list, as on the command line.
-pub(super) fn names(all: &[ServerName]) -> String {
+pub(super) fn join_names(all: &[ServerName]) -> String {
     all.iter().map(ServerName::as_str).collect::<Vec<_>>().join(",")
 }
 
@@ -74,7 +74,7 @@ impl RecoverError {
             }
             Self::NotSaid { lost } => format!(
                 "power them off, make sure that they stay off, then confirm with --lost-are-off {}",
-                names(lost)
+                join_names(lost)
             ),
             Self::Disk { disk, .. } => format!(
                 "make its areas available and repeat; if its data is lost, add --accept-loss {disk} to recreate the disk"

@@ -11,7 +11,7 @@ use tokio::{net::TcpStream, time::timeout};
 
 use super::{
     SurvivingState,
-    commit::{file, stage},
+    commit::{file_error, stage},
 };
 use crate::{
     AppError,
@@ -37,8 +37,8 @@ pub async fn inspect_backup(
     let config = state.config();
     let config = config.ok_or_else(|| AppError::Invalid("the backup has no configuration".to_owned()))?;
     let identity = match Identity::load(data) {
-        Ok(identity) => same(identity, &origin, server)?,
-        Err(IdentityError::Missing { .. }) => founder(data, &config, server)?,
+        Ok(identity) => check_same_cluster(identity, &origin, server)?,
+        Err(IdentityError::Missing { .. }) => create_identity(data, &config, server)?,
         Err(other) => return Err(other.into()),
     };
     if !config.servers.contains_key(identity.server()) {
@@ -47,17 +47,21 @@ pub async fn inspect_backup(
             name: format!("{} in the backup", identity.server()),
         });
     }
-    let answers = who_listens(&config).await;
+    let answers = listening_servers(&config).await;
     let last = state.last_raft_id.max(identity.raft_id());
     let registry = SurvivingRegistry { state: state.long_after(last), last: origin.at };
     Ok(SurvivingState {
-        by_backup: true,
-        ..SurvivingState::with(data, identity, origin.lineage, registry, answers)
+        from_backup: true,
+        ..SurvivingState::new(data, identity, origin.lineage, registry, answers)
     })
 }
 
 /// Requires the same cluster ID: epochs from another history do not bound those that this server has seen.
-fn same(identity: Identity, origin: &Origin, server: Option<ServerName>) -> Result<Identity, AppError> {
+fn check_same_cluster(
+    identity: Identity,
+    origin: &Origin,
+    server: Option<ServerName>,
+) -> Result<Identity, AppError> {
     let me = identity.server();
     if server.is_some_and(|server| server != *me) {
         return Err(AppError::Invalid(format!("this is server {me}: omit --server")));
@@ -72,7 +76,11 @@ fn same(identity: Identity, origin: &Origin, server: Option<ServerName>) -> Resu
 }
 
 /// Creates a new certificate authority in memory. Its files are written later, with the rest of the recovery.
-fn founder(data: &Path, config: &ClusterConfig, server: Option<ServerName>) -> Result<Identity, AppError> {
+fn create_identity(
+    data: &Path,
+    config: &ClusterConfig,
+    server: Option<ServerName>,
+) -> Result<Identity, AppError> {
     let servers = || config.servers.keys().map(ServerName::as_str).collect::<Vec<_>>().join(", ");
     let server = server.ok_or_else(|| {
         AppError::Invalid(format!(
@@ -84,23 +92,23 @@ fn founder(data: &Path, config: &ClusterConfig, server: Option<ServerName>) -> R
         return Err(AppError::NotFound { kind: Kind::Server, name: format!("{server} in the backup") });
     };
     let addresses: Vec<_> = entry.addresses.values().copied().collect();
-    let place = stage(data);
-    let clear = || if place.exists() { fs::remove_dir_all(&place) } else { Ok(()) };
-    clear().map_err(|error| file(&place, error))?;
-    let made = create_cluster(&place, &config.settings.name, &server, &addresses)?;
-    clear().map_err(|error| file(&place, error))?;
+    let stage_dir = stage(data);
+    let clear = || if stage_dir.exists() { fs::remove_dir_all(&stage_dir) } else { Ok(()) };
+    clear().map_err(|error| file_error(&stage_dir, error))?;
+    let made = create_cluster(&stage_dir, &config.settings.name, &server, &addresses)?;
+    clear().map_err(|error| file_error(&stage_dir, error))?;
     Ok(made)
 }
 
 /// Any listener on a server's address and port, this server's included, counts as a running server.
-async fn who_listens(config: &ClusterConfig) -> Vec<String> {
+async fn listening_servers(config: &ClusterConfig) -> Vec<String> {
     let port = config.settings.port;
-    let places = config.runners().into_iter().flat_map(|(name, server)| {
+    let endpoints = config.runners().into_iter().flat_map(|(name, server)| {
         server.addresses.values().map(move |address| (name, SocketAddr::new(*address, port)))
     });
-    let asked = places.map(|(name, place)| async move {
-        let answers = timeout(CONNECT_TIMEOUT, TcpStream::connect(place)).await;
-        matches!(answers, Ok(Ok(_))).then(|| format!("{name} at {place}"))
+    let asked = endpoints.map(|(name, endpoint)| async move {
+        let answers = timeout(CONNECT_TIMEOUT, TcpStream::connect(endpoint)).await;
+        matches!(answers, Ok(Ok(_))).then(|| format!("{name} at {endpoint}"))
     });
     join_all(asked).await.into_iter().flatten().collect()
 }

@@ -41,7 +41,7 @@ use tasuki_storage::{
     registry::{self, ExpectedIdentity, SurvivingRegistry},
 };
 
-use self::{commit::file, disks::Disk};
+use self::{commit::file_error, disks::Disk};
 pub use self::{
     commit::{RecoveryManifest, RecoveryResult, finish, is_unfinished, unfinished},
     error::RecoverError,
@@ -67,9 +67,9 @@ impl Lock {
     /// # Errors
     /// When the guard is running.
     pub fn take(data: &Path) -> Result<Self, AppError> {
-        let place = data.join("guard.lock");
-        let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&place);
-        let lock = opened.map_err(|error| file(&place, error))?;
+        let path = data.join("guard.lock");
+        let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
+        let lock = opened.map_err(|error| file_error(&path, error))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| RecoverError::Runs)?;
         Ok(Self(lock))
     }
@@ -80,15 +80,15 @@ pub struct SurvivingState {
     data: PathBuf,
     identity: Identity,
     /// The old cluster ID.
-    from: Lineage,
+    old_lineage: Lineage,
     /// The registry comes from a backup.
-    by_backup: bool,
+    from_backup: bool,
     registry: SurvivingRegistry,
-    places: BTreeMap<VolumeName, PathBuf>,
+    metadata_paths: BTreeMap<VolumeName, PathBuf>,
     disks: BTreeMap<VolumeName, SurvivingReplica>,
-    answers: Vec<String>,
+    running_servers: Vec<String>,
     /// The operator has named an upper bound of all epochs, so the clock need not be right.
-    has_bound: bool,
+    has_epoch_bound: bool,
 }
 
 /// Reads a server's surviving state, and checks whether any other server responds.
@@ -104,18 +104,19 @@ pub async fn inspect_survivor(data: &Path) -> Result<SurvivingState, AppError> {
         raft_id: Some(identity.raft_id()),
     };
     let options = StoreOptions { expected: Some(expected), must_exist: true, ..StoreOptions::default() };
-    let registry = registry::left_over(&data.join("registry"), &options).map_err(|error| store(&error))?;
+    let registry =
+        registry::left_over(&data.join("registry"), &options).map_err(|error| store_error(&error))?;
     let config = registry.state.config().filter(|config| config.servers.contains_key(me));
     let config = config.ok_or_else(|| {
         AppError::Failed("this server's registry has no configuration that includes it".to_owned())
     })?;
     let answers = responding_servers(&identity, &config).await?;
     let from = lineage.clone();
-    Ok(SurvivingState::with(data, identity, from, registry, answers))
+    Ok(SurvivingState::new(data, identity, from, registry, answers))
 }
 
 impl SurvivingState {
-    fn with(
+    fn new(
         data: &Path,
         identity: Identity,
         from: Lineage,
@@ -123,13 +124,23 @@ impl SurvivingState {
         answers: Vec<String>,
     ) -> Self {
         let me = identity.server();
-        let places = disks::metadata_areas(&registry.state, me);
-        let disks = places
+        let metadata_paths = disks::metadata_areas(&registry.state, me);
+        let disks = metadata_paths
             .iter()
             .map(|(volume, at)| (volume.clone(), disks::read_replica_state(volume, at, &from, me)));
         let disks = disks.collect();
         let (data, by_backup, has_bound) = (data.to_owned(), false, false);
-        Self { data, identity, from, by_backup, registry, places, disks, answers, has_bound }
+        Self {
+            data,
+            identity,
+            old_lineage: from,
+            from_backup: by_backup,
+            registry,
+            metadata_paths,
+            disks,
+            running_servers: answers,
+            has_epoch_bound: has_bound,
+        }
     }
 
     /// Continues above `bound`, which the operator knows to exceed every epoch and fencing token ever issued.
@@ -137,33 +148,34 @@ impl SurvivingState {
     pub fn epochs_above(mut self, bound: Epoch) -> Self {
         let retired = &mut self.registry.state.retired_epoch;
         *retired = bound.max(*retired);
-        Self { has_bound: true, ..self }
+        Self { has_epoch_bound: true, ..self }
     }
 
     fn check_clock(&self, now: WallTime) -> Result<(), RecoverError> {
-        if !self.has_bound {
+        if !self.has_epoch_bound {
             let highest = self.registry.state.last_epoch(&self.disks);
             floor::checked(now, highest, self.registry.last).map_err(RecoverError::Clock)?;
         }
         Ok(())
     }
 
-    /// The outcome of a recovery. `by_word` lists the disks for which the operator accepts data loss.
+    /// The outcome of a recovery. `accepted_loss` lists the disks for which the operator accepts data loss.
     ///
     /// # Errors
     /// When there is no such disk, or the clock is evidently wrong.
-    pub fn plan(&self, by_word: &BTreeSet<VolumeName>) -> Result<Plan, AppError> {
+    pub fn plan(&self, accepted_loss: &BTreeSet<VolumeName>) -> Result<Plan, AppError> {
         self.check_clock(wall_now())?;
         let standings = self.registry.state.standings(self.identity.server(), &self.disks);
-        if let Some(unknown) = by_word.iter().find(|volume| !standings.contains_key(*volume)) {
+        if let Some(unknown) = accepted_loss.iter().find(|volume| !standings.contains_key(*volume)) {
             let known: Vec<&str> = standings.keys().map(VolumeName::as_str).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(AppError::Invalid(format!(
                 "there is no mirrored disk {unknown} in this registry; known disks: {known}"
             )));
         }
-        let plan = plan::of(&self.registry, &self.identity, standings, by_word, self.answers.clone());
-        Ok(Plan { by_backup: self.by_backup, ..plan })
+        let plan =
+            plan::new(&self.registry, &self.identity, standings, accepted_loss, self.running_servers.clone());
+        Ok(Plan { by_backup: self.from_backup, ..plan })
     }
 
     /// Stages the recovery, and returns the remaining work. `off` lists the servers that the operator has
@@ -175,11 +187,11 @@ impl SurvivingState {
     pub fn prepare(
         self,
         off: &BTreeSet<ServerName>,
-        by_word: BTreeSet<VolumeName>,
+        accepted_loss: BTreeSet<VolumeName>,
         author: Author,
     ) -> Result<RecoveryManifest, AppError> {
         let (me, old) = (self.identity.server().clone(), &self.registry.state);
-        self.may_go_on(off, &by_word)?;
+        self.check_preconditions(off, &accepted_loss)?;
         let at = wall_now();
         self.check_clock(at)?;
         let lineage = self.identity.next_lineage()?;
@@ -189,21 +201,21 @@ impl SurvivingState {
             author,
             at,
             disks: self.disks.clone(),
-            by_word,
+            by_word: accepted_loss,
         };
         let RecoveredRegistry { state, raft_id, generations } = force_recovery(old, &survivor)?;
 
         let stage = commit::stage(&self.data);
         if stage.exists() {
             // Left by an attempt that did not finish staging.
-            fs::remove_dir_all(&stage).map_err(|error| file(&stage, error))?;
+            fs::remove_dir_all(&stage).map_err(|error| file_error(&stage, error))?;
         }
-        fs::create_dir(&stage).map_err(|error| file(&stage, error))?;
+        fs::create_dir(&stage).map_err(|error| file_error(&stage, error))?;
         let addresses = addresses_of(&state, &me);
         let last = match next_incarnation(&self.data) {
             // The counter was lost too. Every earlier incarnation has the old cluster ID, so none can be
             // confused with this one.
-            Err(IdentityError::Missing { .. }) if self.by_backup => Incarnation::default(),
+            Err(IdentityError::Missing { .. }) if self.from_backup => Incarnation::default(),
             counted => counted?,
         };
         let identity = self.identity.begin_anew(&stage, lineage.clone(), raft_id, &addresses, last)?;
@@ -213,31 +225,31 @@ impl SurvivingState {
         let whose = registry::Identity { server: me.clone(), lineage: lineage.clone(), raft_id };
         let member = Member { server: me.clone(), addresses, port: config.settings.port, generation: 1 };
         registry::begin_with(&stage.join("registry"), &whose, member, &state)
-            .map_err(|error| store(&error))?;
+            .map_err(|error| store_error(&error))?;
         let made = stage.join("registry.made");
-        fs::write(&made, b"").map_err(|error| file(&made, error))?;
+        fs::write(&made, b"").map_err(|error| file_error(&made, error))?;
         if let Some(profile) = Profile::of(&state) {
             SignedProfile::sign(&identity, profile)?.save(&stage)?;
         }
         let votes = config.settings.votes.files.clone();
         let bootstrap = Bootstrap::Found { config, text: None };
-        bootstrap.save(&stage).map_err(|error| file(&stage, error))?;
+        bootstrap.save(&stage).map_err(|error| file_error(&stage, error))?;
 
-        let copies = self.places.into_iter().filter(|(volume, _)| state.volumes.contains_key(volume));
+        let copies = self.metadata_paths.into_iter().filter(|(volume, _)| state.volumes.contains_key(volume));
         let disks = copies.map(|(volume, metadata)| {
             let generation = generations.get(&volume).copied();
             Disk { volume, metadata, generation }
         });
-        let order = RecoveryManifest {
+        let manifest = RecoveryManifest {
             cluster: identity.cluster().to_owned(),
             server: me,
-            from: self.from,
+            from: self.old_lineage,
             to: lineage,
             disks: disks.collect(),
             votes,
         };
-        commit::ready(&self.data, &order)?;
-        Ok(order)
+        commit::ready(&self.data, &manifest)?;
+        Ok(manifest)
     }
 
     /// The servers that the recovery abandons.
@@ -246,16 +258,20 @@ impl SurvivingState {
         self.registry.state.others(self.identity.server())
     }
 
-    fn may_go_on(&self, off: &BTreeSet<ServerName>, by_word: &BTreeSet<VolumeName>) -> Result<(), AppError> {
+    fn check_preconditions(
+        &self,
+        off: &BTreeSet<ServerName>,
+        accepted_loss: &BTreeSet<VolumeName>,
+    ) -> Result<(), AppError> {
         let (me, lost) = (self.identity.server(), self.lost());
-        if lost.is_empty() && !self.by_backup {
+        if lost.is_empty() && !self.from_backup {
             return Err(RecoverError::Alone(me.clone()).into());
         }
-        if !self.answers.is_empty() {
-            return Err(RecoverError::Answers(self.answers.join(" and ")).into());
+        if !self.running_servers.is_empty() {
+            return Err(RecoverError::Answers(self.running_servers.join(" and ")).into());
         }
-        for (disk, standing) in self.registry.state.standings(me, &self.disks) {
-            if let (ReplicaFitness::Unusable { why }, false) = (standing, by_word.contains(&disk)) {
+        for (disk, fitness) in self.registry.state.standings(me, &self.disks) {
+            if let (ReplicaFitness::Unusable { why }, false) = (fitness, accepted_loss.contains(&disk)) {
                 return Err(RecoverError::Disk { disk, why }.into());
             }
         }
@@ -267,7 +283,7 @@ impl SurvivingState {
 }
 
 /// Converts a store error, whose text begins with its code.
-fn store(error: &StoreError) -> AppError {
+fn store_error(error: &StoreError) -> AppError {
     if matches!(error, StoreError::InUse { .. }) {
         return RecoverError::Runs.into();
     }

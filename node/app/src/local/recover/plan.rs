@@ -75,21 +75,21 @@ pub struct DiskPlan {
     pub accepted: bool,
 }
 
-pub(super) fn of(
+pub(super) fn new(
     found: &SurvivingRegistry,
     identity: &Identity,
     standings: BTreeMap<VolumeName, ReplicaFitness>,
-    by_word: &BTreeSet<VolumeName>,
+    accepted_loss: &BTreeSet<VolumeName>,
     answer: Vec<String>,
 ) -> Plan {
     let (state, me) = (&found.state, identity.server());
     let disks: Vec<DiskPlan> = standings
         .into_iter()
-        .map(|(disk, standing)| {
-            let is_good = standing == ReplicaFitness::Good;
-            let accepted = !is_good && by_word.contains(&disk);
-            let is_here = !matches!(standing, ReplicaFitness::Elsewhere { .. });
-            DiskPlan { disk, standing, goes_on: is_good || accepted && is_here, accepted }
+        .map(|(disk, fitness)| {
+            let is_good = fitness == ReplicaFitness::Good;
+            let accepted = !is_good && accepted_loss.contains(&disk);
+            let is_here = !matches!(fitness, ReplicaFitness::Elsewhere { .. });
+            DiskPlan { disk, standing: fitness, goes_on: is_good || accepted && is_here, accepted }
         })
         .collect();
     let groups = state.groups.iter().filter_map(|(group, entry)| {

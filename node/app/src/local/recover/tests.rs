@@ -66,7 +66,7 @@ size = "1 MiB"
     tasuki_config::parse(&text, "office.toml").unwrap().config
 }
 
-fn say(state: &mut State, command: Command) {
+fn apply_command(state: &mut State, command: Command) {
     let proposal = Proposal {
         id: None,
         author: Author::Operator("test".into()),
@@ -82,17 +82,20 @@ fn say(state: &mut State, command: Command) {
 
 /// The data directory of kiki, the only survivor. `good` determines whether its replica of `disk` is in sync.
 fn left(good: &str) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, me) = (folder.path(), ServerName::from("kiki"));
+    let dir = tempfile::tempdir().unwrap();
+    let (data, me) = (dir.path(), ServerName::from("kiki"));
     let config = config(data);
     let identity = create_cluster(data, "office", &me, &[]).unwrap();
     let lineage = identity.lineage().clone();
     let mut state = State::default();
     let (founder, text) = (me.clone(), Some(TEXT.to_owned()));
-    say(&mut state, Command::Initialise { lineage: lineage.clone(), config: config.clone(), founder, text });
+    apply_command(
+        &mut state,
+        Command::Initialise { lineage: lineage.clone(), config: config.clone(), founder, text },
+    );
     for server in ["lala", "mimi"] {
         let (id, digest) = (server.to_owned(), "secret".to_owned());
-        say(
+        apply_command(
             &mut state,
             Command::IssueToken {
                 id: id.clone(),
@@ -101,9 +104,9 @@ fn left(good: &str) -> TempDir {
                 expires: WallTime(9000),
             },
         );
-        say(&mut state, Command::Join { token: id, digest, server: server.into() });
+        apply_command(&mut state, Command::Join { token: id, digest, server: server.into() });
         let (incarnation, boot) = (Incarnation(1), BootId::new("b"));
-        say(&mut state, Command::ServerStarted { server: server.into(), incarnation, boot });
+        apply_command(&mut state, Command::ServerStarted { server: server.into(), incarnation, boot });
     }
     let volume = Volume {
         group: "database".into(),
@@ -130,7 +133,7 @@ fn left(good: &str) -> TempDir {
     let owner = Owner { lineage, volume: "disk".into(), server: me.clone() };
     let management = Management::create(area, &owner, Geometry::of(1 << 20)).unwrap();
     management.store(|superblock| superblock.history.step(Generation(1), &me)).unwrap();
-    folder
+    dir
 }
 
 fn lost() -> BTreeSet<ServerName> {
@@ -164,18 +167,18 @@ fn disk_of(data: &Path, lineage: &Lineage) -> Result<Management, String> {
 
 #[tokio::test]
 async fn one_server_goes_on_with_configuration_text_and_disk() {
-    let folder = left("kiki");
-    let data = folder.path();
+    let dir = left("kiki");
+    let data = dir.path();
     let before = begun(data);
     let plan = inspect_survivor(data).await.unwrap().plan(&BTreeSet::new()).unwrap();
     assert_eq!(plan.given_up, lost().into_iter().collect::<Vec<_>>());
     assert_eq!(plan.groups[0].outcome, Outcome::Starts);
     assert!(plan.disks[0].goes_on && plan.last_entry == WallTime(1000));
 
-    let order = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
+    let manifest = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
     assert_eq!(begun(data), before, "the old one is in force until it is all there");
     assert!(is_unfinished(data));
-    let recovered = finish(data, &order).unwrap();
+    let recovered = finish(data, &manifest).unwrap();
     assert!(!is_unfinished(data) && recovered.kept.join("identity/identity.json").exists());
     let (lineage, state) = begun(data);
     assert_ne!(lineage, before.0);
@@ -195,21 +198,21 @@ async fn one_server_goes_on_with_configuration_text_and_disk() {
 
 #[tokio::test]
 async fn an_interrupted_recovery_leaves_the_old_directory_or_continues() {
-    let folder = left("kiki");
-    let data = folder.path();
+    let dir = left("kiki");
+    let data = dir.path();
     let before = begun(data);
     // After a partial preparation, the next attempt starts over.
     fs::create_dir_all(data.join("recovery/registry")).unwrap();
     assert!(!is_unfinished(data));
-    let order = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
+    let manifest = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
     // Interrupted between any two steps of the final phase.
-    let kept = data.join("before-recovery").join(order.from.as_str());
+    let kept = data.join("before-recovery").join(manifest.from.as_str());
     fs::create_dir_all(&kept).unwrap();
     fs::rename(data.join("registry"), kept.join("registry")).unwrap();
     fs::rename(data.join("recovery/registry"), data.join("registry")).unwrap();
     fs::rename(data.join("registry.made"), kept.join("registry.made")).unwrap();
-    let order = unfinished(data).unwrap().unwrap();
-    finish(data, &order).unwrap();
+    let manifest = unfinished(data).unwrap().unwrap();
+    finish(data, &manifest).unwrap();
     let (lineage, state) = begun(data);
     assert_ne!(lineage, before.0);
     assert_eq!(state.config(), before.1.config());
@@ -218,8 +221,8 @@ async fn an_interrupted_recovery_leaves_the_old_directory_or_continues() {
 
 #[tokio::test]
 async fn nothing_is_done_before_exactly_the_lost_servers_are_named() {
-    let folder = left("kiki");
-    let data = folder.path();
+    let dir = left("kiki");
+    let data = dir.path();
     let before = begun(data);
     for off in [&[][..], &["lala"], &["lala", "mimi", "momo"], &["kiki"]] {
         let off = off.iter().map(|name| ServerName::from(*name)).collect();
@@ -236,17 +239,17 @@ async fn nothing_is_done_before_exactly_the_lost_servers_are_named() {
 
 #[tokio::test]
 async fn an_old_replica_waits_until_its_disk_is_named() {
-    let folder = left("lala");
-    let data = folder.path();
+    let dir = left("lala");
+    let data = dir.path();
     let found = inspect_survivor(data).await.unwrap();
     let plan = found.plan(&BTreeSet::new()).unwrap();
     assert_eq!(plan.groups[0].outcome, Outcome::WaitsForDisk { disk: "disk".into() });
     let other = BTreeSet::from(["dsik".into()]);
     assert!(found.plan(&other).unwrap_err().to_string().contains("known disks: disk"));
-    let by_word = BTreeSet::from([VolumeName::from("disk")]);
-    assert_eq!(found.plan(&by_word).unwrap().groups[0].outcome, Outcome::Starts);
-    let order = found.prepare(&lost(), by_word, author()).unwrap();
-    finish(data, &order).unwrap();
+    let accepted_loss = BTreeSet::from([VolumeName::from("disk")]);
+    assert_eq!(found.plan(&accepted_loss).unwrap().groups[0].outcome, Outcome::Starts);
+    let manifest = found.prepare(&lost(), accepted_loss, author()).unwrap();
+    finish(data, &manifest).unwrap();
     let volume = &begun(data).1.volumes[&"disk".into()].value;
     assert_eq!(volume.good, BTreeSet::from(["kiki".into()]));
     assert_eq!(volume.forced.as_ref().unwrap().instead_of, BTreeSet::from(["lala".into()]));
@@ -254,25 +257,25 @@ async fn an_old_replica_waits_until_its_disk_is_named() {
 
 #[tokio::test]
 async fn a_disk_that_is_not_there_is_asked_for() {
-    let folder = left("kiki");
-    let data = folder.path();
+    let dir = left("kiki");
+    let data = dir.path();
     fs::rename(data.join("meta"), data.join("elsewhere")).unwrap();
     let refused =
         inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap_err();
     assert_eq!(refused.code(), "TSK-1211");
-    let by_word = BTreeSet::from(["disk".into()]);
-    let order = inspect_survivor(data).await.unwrap().prepare(&lost(), by_word, author()).unwrap();
-    finish(data, &order).unwrap();
+    let accepted_loss = BTreeSet::from(["disk".into()]);
+    let manifest = inspect_survivor(data).await.unwrap().prepare(&lost(), accepted_loss, author()).unwrap();
+    finish(data, &manifest).unwrap();
     assert!(begun(data).1.volumes.is_empty(), "it is formed anew");
 }
 
 #[tokio::test]
 async fn r24_an_abandoned_server_is_notified_and_others_can_be_admitted() {
-    let folder = left("kiki");
-    let data = folder.path();
+    let dir = left("kiki");
+    let data = dir.path();
     let old = Identity::load(data).unwrap();
-    let order = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
-    finish(data, &order).unwrap();
+    let manifest = inspect_survivor(data).await.unwrap().prepare(&lost(), BTreeSet::new(), author()).unwrap();
+    finish(data, &manifest).unwrap();
     let new = Identity::load(data).unwrap();
     assert!(!new.link_keys().have_signed(b"beat", old.link_keys().sign(b"beat").as_ref()));
     assert_ne!(old.raft_id(), new.raft_id());
@@ -296,28 +299,28 @@ fn backup_of(data: &Path) -> Backup {
 
 #[tokio::test]
 async fn a_server_that_has_nothing_left_begins_with_a_backup() {
-    let folder = left("kiki");
-    let (disk, backup) = (folder.path(), backup_of(folder.path()));
+    let dir = left("kiki");
+    let (disk, backup) = (dir.path(), backup_of(dir.path()));
     let old = Identity::load(disk).unwrap();
     let new = tempfile::tempdir().unwrap();
     let data = new.path();
-    let look = |server: Option<&str>| inspect_backup(data, backup.clone(), server.map(ServerName::from));
-    let unnamed = look(None).await.err().unwrap().to_string();
+    let inspect = |server: Option<&str>| inspect_backup(data, backup.clone(), server.map(ServerName::from));
+    let unnamed = inspect(None).await.err().unwrap().to_string();
     assert!(unnamed.contains("--server") && unnamed.contains("kiki, lala, mimi"), "{unnamed}");
-    assert!(matches!(look(Some("nana")).await.err().unwrap(), AppError::NotFound { .. }));
+    assert!(matches!(inspect(Some("nana")).await.err().unwrap(), AppError::NotFound { .. }));
 
     // Its replica still exists, but the others may be newer.
-    let plan = look(Some("kiki")).await.unwrap().plan(&BTreeSet::new()).unwrap();
+    let plan = inspect(Some("kiki")).await.unwrap().plan(&BTreeSet::new()).unwrap();
     assert!(plan.by_backup && plan.last_entry == WallTime(2000));
     assert_eq!(plan.groups[0].outcome, Outcome::WaitsForDisk { disk: "disk".into() });
     assert_eq!(plan.disks[0].standing, ReplicaFitness::Outdated { good: BTreeSet::new() });
-    let refused = look(Some("kiki")).await.unwrap().prepare(&BTreeSet::new(), BTreeSet::new(), author());
+    let refused = inspect(Some("kiki")).await.unwrap().prepare(&BTreeSet::new(), BTreeSet::new(), author());
     assert_eq!(refused.unwrap_err().code(), "TSK-1210");
     assert!(Identity::load(data).is_err(), "nothing is made before that");
 
-    let by_word = BTreeSet::from(["disk".into()]);
-    let order = look(Some("kiki")).await.unwrap().prepare(&lost(), by_word, author()).unwrap();
-    finish(data, &order).unwrap();
+    let accepted_loss = BTreeSet::from(["disk".into()]);
+    let manifest = inspect(Some("kiki")).await.unwrap().prepare(&lost(), accepted_loss, author()).unwrap();
+    finish(data, &manifest).unwrap();
     let (lineage, state) = begun(data);
     assert_eq!((state.config(), state.wishes().online), (backup.config(), backup.state.wishes().online));
     assert!(state.groups.values().all(|group| group.ownership.value.epoch > backup.state.highest_epoch()));
@@ -329,8 +332,8 @@ async fn a_server_that_has_nothing_left_begins_with_a_backup() {
 
 #[tokio::test]
 async fn a_server_whose_registry_is_damaged_goes_on_with_a_backup_of_its_own_history() {
-    let folder = left("kiki");
-    let (data, backup) = (folder.path(), backup_of(folder.path()));
+    let dir = left("kiki");
+    let (data, backup) = (dir.path(), backup_of(dir.path()));
     fs::remove_dir_all(data.join("registry")).unwrap();
     assert!(inspect_survivor(data).await.is_err());
     let mut other = backup.clone();
@@ -341,8 +344,8 @@ async fn a_server_whose_registry_is_damaged_goes_on_with_a_backup_of_its_own_his
 
     let old = Identity::load(data).unwrap();
     let found = inspect_backup(data, backup.clone(), None).await.unwrap();
-    let order = found.prepare(&lost(), BTreeSet::from(["disk".into()]), author()).unwrap();
-    finish(data, &order).unwrap();
+    let manifest = found.prepare(&lost(), BTreeSet::from(["disk".into()]), author()).unwrap();
+    finish(data, &manifest).unwrap();
     let new = Identity::load(data).unwrap();
     assert_eq!(begun(data).1.config(), backup.config());
     assert_eq!(old.ca_fingerprint(), new.ca_fingerprint(), "a lost server hears why it is refused");
@@ -355,14 +358,15 @@ async fn r35_a_backup_from_the_future_needs_the_operators_bound() {
     let ahead = floor::at(WallTime::of_date(2199, 1, 1)).unwrap();
     backup.state.retired_epoch = ahead;
     let new = tempfile::tempdir().unwrap();
-    let look = || inspect_backup(new.path(), backup.clone(), Some("kiki".into()));
-    let by_word = || BTreeSet::from(["disk".into()]);
-    assert_eq!(look().await.unwrap().plan(&by_word()).unwrap_err().code(), "TSK-1215");
-    let refused = look().await.unwrap().prepare(&lost(), by_word(), author()).unwrap_err();
+    let inspect = || inspect_backup(new.path(), backup.clone(), Some("kiki".into()));
+    let accepted_loss = || BTreeSet::from(["disk".into()]);
+    assert_eq!(inspect().await.unwrap().plan(&accepted_loss()).unwrap_err().code(), "TSK-1215");
+    let refused = inspect().await.unwrap().prepare(&lost(), accepted_loss(), author()).unwrap_err();
     assert!(refused.to_string().contains("in use at 2199-01-01"), "{refused}");
 
     let bound = Epoch(ahead.0 + 5_000_000);
-    let order = look().await.unwrap().epochs_above(bound).prepare(&lost(), by_word(), author()).unwrap();
-    finish(new.path(), &order).unwrap();
+    let manifest =
+        inspect().await.unwrap().epochs_above(bound).prepare(&lost(), accepted_loss(), author()).unwrap();
+    finish(new.path(), &manifest).unwrap();
     assert!(begun(new.path()).1.retired_epoch > bound);
 }

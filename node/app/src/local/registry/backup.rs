@@ -9,7 +9,7 @@ use std::{
 use serde::Serialize;
 use tasuki_core::{ids::ServerName, time::WallTime};
 
-use super::{LocalError, default_place, place_of, read, write_atomically};
+use super::{LocalError, configured_path, decode, default_path, write_atomically};
 
 /// One backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -26,47 +26,47 @@ impl std::fmt::Display for Backup {
     }
 }
 
-fn folder(data: &Path, server: &ServerName) -> PathBuf {
+fn dir(data: &Path, server: &ServerName) -> PathBuf {
     data.join("local").join(server.as_str())
 }
 
 /// Writes a backup. If one with the same timestamp exists, uses the next free second.
-pub(super) fn make(
+pub(super) fn create(
     data: &Path,
     server: &ServerName,
     content: &[u8],
     now: WallTime,
 ) -> Result<Backup, LocalError> {
-    let folder = folder(data, server);
-    let io = |source| LocalError::Files { place: folder.clone(), source };
-    fs::create_dir_all(&folder).map_err(io)?;
+    let directory = dir(data, server);
+    let io = |source| LocalError::Files { place: directory.clone(), source };
+    fs::create_dir_all(&directory).map_err(io)?;
     let mut second = now.0 / 1000;
     let path = loop {
-        let path = folder.join(file_name(WallTime(second * 1000)));
+        let path = directory.join(file_name(WallTime(second * 1000)));
         if !path.exists() {
             break path;
         }
         second += 1;
     };
     write_atomically(&path, content).map_err(|source| LocalError::Files { place: path.clone(), source })?;
-    let at = time_of(&path).unwrap_or_default();
+    let at = parse_timestamp(&path).unwrap_or_default();
     Ok(Backup { host: server.clone(), at, path })
 }
 
 /// `backup_20261122_080312.olr`, from `2026-11-22T08:03:12.000Z`.
 fn file_name(at: WallTime) -> String {
-    format!("backup_{}.olr", digits_of(at))
+    format!("backup_{}.olr", format_timestamp(at))
 }
 
 /// `20261122_080312`: a time in a file's name.
-pub(crate) fn digits_of(at: WallTime) -> String {
+pub(crate) fn format_timestamp(at: WallTime) -> String {
     let digits: String = at.to_string().chars().filter(char::is_ascii_digit).take(14).collect();
     let (day, time) = digits.split_at(digits.len().min(8));
     format!("{day}_{time}")
 }
 
 /// The time in a backup's file name; `None` for any other name.
-fn time_of(path: &Path) -> Option<String> {
+fn parse_timestamp(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str()?;
     let (day, time) = name.strip_prefix("backup_")?.strip_suffix(".olr")?.split_once('_')?;
     let digits = |text: &str, count| text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -82,16 +82,16 @@ fn time_of(path: &Path) -> Option<String> {
 /// # Errors
 /// When the directory cannot be read.
 pub fn backups(data: &Path, server: &ServerName) -> Result<Vec<Backup>, LocalError> {
-    let folder = folder(data, server);
-    let entries = match fs::read_dir(&folder) {
+    let directory = dir(data, server);
+    let entries = match fs::read_dir(&directory) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(source) => return Err(LocalError::Files { place: folder, source }),
+        Err(source) => return Err(LocalError::Files { place: directory, source }),
     };
     let mut all: Vec<Backup> = entries
         .filter_map(|entry| {
             let path = entry.ok()?.path();
-            Some(Backup { host: server.clone(), at: time_of(&path)?, path })
+            Some(Backup { host: server.clone(), at: parse_timestamp(&path)?, path })
         })
         .collect();
     all.sort_by(|a, b| b.path.cmp(&a.path));
@@ -112,18 +112,18 @@ pub fn restore(
     }
     let no_backup = |why: String| LocalError::NoBackup { place: from.to_owned(), why };
     let bytes = fs::read(from).map_err(|error| no_backup(error.to_string()))?;
-    read(&bytes, server).map_err(no_backup)?;
-    let place = place_of(data, server).ok().flatten().unwrap_or_else(|| default_place(data, server));
-    let io = |source| LocalError::Files { place: place.clone(), source };
-    let aside = place.with_extension("olr.before");
-    let kept = match fs::rename(&place, &aside) {
-        Ok(()) => Some(aside),
+    decode(&bytes, server).map_err(no_backup)?;
+    let path = configured_path(data, server).ok().flatten().unwrap_or_else(|| default_path(data, server));
+    let io = |source| LocalError::Files { place: path.clone(), source };
+    let previous = path.with_extension("olr.before");
+    let kept = match fs::rename(&path, &previous) {
+        Ok(()) => Some(previous),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(source) => return Err(io(source)),
     };
-    if let Some(folder) = place.parent() {
-        fs::create_dir_all(folder).map_err(io)?;
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir).map_err(io)?;
     }
-    write_atomically(&place, &bytes).map_err(io)?;
-    Ok((place, kept))
+    write_atomically(&path, &bytes).map_err(io)?;
+    Ok((path, kept))
 }

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tasuki_core::{ids::ServerName, time::WallTime};
 
-pub(crate) use self::backup::digits_of;
+pub(crate) use self::backup::format_timestamp;
 pub use self::{
     backup::{Backup, backups, restore},
     error::LocalError,
@@ -48,7 +48,7 @@ pub struct Content {
 /// An open local registry.
 #[derive(Clone, Debug)]
 pub struct LocalRegistry {
-    place: PathBuf,
+    path: PathBuf,
     content: Content,
 }
 
@@ -66,17 +66,17 @@ impl LocalRegistry {
         // The location file must hold absolute paths.
         let io = |source| LocalError::Files { place: data.to_owned(), source };
         let data = &std::path::absolute(data).map_err(io)?;
-        let place = default_place(data, server);
+        let path = default_path(data, server);
         let mut made = Self {
             content: Content { server: server.clone(), resources: stack(), profile: None },
-            place: place.clone(),
+            path: path.clone(),
         };
         made.content.profile = profile.and_then(|text| serde_json::from_str(text).ok());
-        let io = |source| LocalError::Files { place: place.clone(), source };
+        let io = |source| LocalError::Files { place: path.clone(), source };
         fs::create_dir_all(data.join("local")).map_err(io)?;
         made.save()?;
         let location = location_file(data);
-        let lines = format!("olrconfig_loc={}\ntasuki_home={}\n", place.display(), data.display());
+        let lines = format!("olrconfig_loc={}\ntasuki_home={}\n", path.display(), data.display());
         write_atomically(&location, lines.as_bytes())
             .map_err(|source| LocalError::Files { place: location, source })?;
         made.backup(data, now)?;
@@ -88,24 +88,24 @@ impl LocalRegistry {
     /// # Errors
     /// When it is corrupt, missing, another server's, or unreadable.
     pub fn open(data: &Path, server: &ServerName, now: WallTime) -> Result<Self, LocalError> {
-        let place = match place_of(data, server)? {
-            Some(place) => place,
-            None if default_place(data, server).exists() => default_place(data, server),
+        let path = match configured_path(data, server)? {
+            Some(path) => path,
+            None if default_path(data, server).exists() => default_path(data, server),
             None => return Self::create(data, server, None, now),
         };
-        let content = match fs::read(&place) {
-            Ok(bytes) => read(&bytes, server).map_err(|why| damaged(data, server, &place, why))?,
+        let content = match fs::read(&path) {
+            Ok(bytes) => decode(&bytes, server).map_err(|why| damaged_error(data, server, &path, why))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(damaged(data, server, &place, "it is missing".to_owned()));
+                return Err(damaged_error(data, server, &path, "it is missing".to_owned()));
             }
-            Err(source) => return Err(LocalError::Files { place, source }),
+            Err(source) => return Err(LocalError::Files { place: path, source }),
         };
-        Ok(Self { place, content })
+        Ok(Self { path, content })
     }
 
     #[must_use]
     pub fn place(&self) -> &Path {
-        &self.place
+        &self.path
     }
 
     #[must_use]
@@ -133,27 +133,27 @@ impl LocalRegistry {
     }
 
     pub fn backup(&self, data: &Path, now: WallTime) -> Result<Backup, LocalError> {
-        backup::make(data, &self.content.server, &written(&self.content), now)
+        backup::create(data, &self.content.server, &encode(&self.content), now)
     }
 
     fn save(&self) -> Result<(), LocalError> {
-        write_atomically(&self.place, &written(&self.content))
-            .map_err(|source| LocalError::Files { place: self.place.clone(), source })
+        write_atomically(&self.path, &encode(&self.content))
+            .map_err(|source| LocalError::Files { place: self.path.clone(), source })
     }
 }
 
 /// The file format: a header line with the checksum of the rest.
-fn written(content: &Content) -> Vec<u8> {
+fn encode(content: &Content) -> Vec<u8> {
     let body = serde_json::to_string_pretty(content).unwrap_or_default() + "\n";
     format!("{MAGIC} {FORMAT} {}\n{body}", checksum(body.as_bytes())).into_bytes()
 }
 
 /// Parses and verifies a file.
-fn read(bytes: &[u8], server: &ServerName) -> Result<Content, String> {
+fn decode(bytes: &[u8], server: &ServerName) -> Result<Content, String> {
     let text = std::str::from_utf8(bytes).map_err(|_| "it is not text".to_owned())?;
     let (head, body) = text.split_once('\n').ok_or("its first line is missing")?;
-    let words: Vec<&str> = head.split(' ').collect();
-    let &[MAGIC, format, sum] = words.as_slice() else {
+    let fields: Vec<&str> = head.split(' ').collect();
+    let &[MAGIC, format, sum] = fields.as_slice() else {
         return Err("its first line is not that of a local registry".to_owned());
     };
     if format != FORMAT.to_string() {
@@ -175,9 +175,9 @@ pub(crate) fn checksum(bytes: &[u8]) -> String {
     digest.as_ref().iter().fold("sha256:".to_owned(), |text, byte| text + &format!("{byte:02x}"))
 }
 
-fn damaged(data: &Path, server: &ServerName, place: &Path, why: String) -> LocalError {
+fn damaged_error(data: &Path, server: &ServerName, path: &Path, why: String) -> LocalError {
     let newest = backups(data, server).ok().and_then(|all| all.into_iter().next());
-    LocalError::Damaged { place: place.to_owned(), why, newest: newest.map(|backup| backup.path) }
+    LocalError::Damaged { place: path.to_owned(), why, newest: newest.map(|backup| backup.path) }
 }
 
 /// The file that holds the local registry's path.
@@ -186,17 +186,17 @@ pub fn location_file(data: &Path) -> PathBuf {
     data.join("olr.loc")
 }
 
-fn default_place(data: &Path, server: &ServerName) -> PathBuf {
+fn default_path(data: &Path, server: &ServerName) -> PathBuf {
     data.join("local").join(format!("{server}.olr"))
 }
 
 /// The path in the location file; `None` if there is no such file.
-fn place_of(data: &Path, server: &ServerName) -> Result<Option<PathBuf>, LocalError> {
+fn configured_path(data: &Path, server: &ServerName) -> Result<Option<PathBuf>, LocalError> {
     let location = location_file(data);
     match fs::read_to_string(&location) {
         Ok(text) => match text.lines().find_map(|line| line.strip_prefix("olrconfig_loc=")) {
-            Some(place) if !place.trim().is_empty() => Ok(Some(PathBuf::from(place.trim()))),
-            _ => Err(damaged(data, server, &location, "it has no line olrconfig_loc=PATH".to_owned())),
+            Some(path) if !path.trim().is_empty() => Ok(Some(PathBuf::from(path.trim()))),
+            _ => Err(damaged_error(data, server, &location, "it has no line olrconfig_loc=PATH".to_owned())),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(LocalError::Files { place: location, source }),
@@ -204,24 +204,24 @@ fn place_of(data: &Path, server: &ServerName) -> Result<Option<PathBuf>, LocalEr
 }
 
 /// Replaces a file atomically and durably.
-pub(crate) fn write_atomically(place: &Path, content: &[u8]) -> io::Result<()> {
-    write_atomically_via(&place.with_extension("new"), place, content)
+pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
+    write_atomically_via(&path.with_extension("new"), path, content)
 }
 
 /// Like [`write_atomically`], with a given temporary file.
-pub(crate) fn write_atomically_via(draft: &Path, place: &Path, content: &[u8]) -> io::Result<()> {
+pub(crate) fn write_atomically_via(draft: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
     match fs::remove_file(draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(draft)?;
     let written = file.write_all(content).and_then(|()| file.sync_all());
-    if let Err(error) = written.and_then(|()| fs::rename(draft, place)) {
+    if let Err(error) = written.and_then(|()| fs::rename(draft, path)) {
         // Free the partial file's space, in case the disk is full.
         let _left = fs::remove_file(draft);
         return Err(error);
     }
-    File::open(place.parent().unwrap_or(Path::new(".")))?.sync_all()
+    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
 }
 
 #[cfg(test)]

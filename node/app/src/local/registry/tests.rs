@@ -64,9 +64,9 @@ fn every_flipped_byte_is_noticed_and_the_restore_command_named() {
     assert!(error.to_string().contains("missing"), "{error}");
 
     fs::write(made.place(), &whole[..whole.len() / 2]).unwrap();
-    let (place, aside) = restore(data.path(), &kiki(), &backup).unwrap();
-    assert_eq!(place, made.place());
-    assert_eq!(fs::read(aside.unwrap()).unwrap(), &whole[..whole.len() / 2], "what was there is kept");
+    let (path, previous) = restore(data.path(), &kiki(), &backup).unwrap();
+    assert_eq!(path, made.place());
+    assert_eq!(fs::read(previous.unwrap()).unwrap(), &whole[..whole.len() / 2], "what was there is kept");
     assert_eq!(LocalRegistry::open(data.path(), &kiki(), NOW).unwrap().content(), made.content());
 }
 

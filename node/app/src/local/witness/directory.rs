@@ -49,13 +49,13 @@ impl Membership {
     ///
     /// # Errors
     /// When the directory is corrupt, or other users can read its keys.
-    pub fn load(folder: &Path) -> Result<Self, WitnessError> {
-        let identity = Identity::load(folder)?;
-        let place = Bootstrap::path(folder);
+    pub fn load(dir: &Path) -> Result<Self, WitnessError> {
+        let identity = Identity::load(dir)?;
+        let path = Bootstrap::path(dir);
         let missing = || io::Error::new(io::ErrorKind::NotFound, "there is none; leave and join again");
-        let bootstrap = Bootstrap::load(folder).and_then(|found| found.ok_or_else(missing));
-        let bootstrap = bootstrap.map_err(WitnessError::files(place))?;
-        Ok(Self { folder: folder.to_owned(), identity, bootstrap })
+        let bootstrap = Bootstrap::load(dir).and_then(|found| found.ok_or_else(missing));
+        let bootstrap = bootstrap.map_err(WitnessError::files(path))?;
+        Ok(Self { folder: dir.to_owned(), identity, bootstrap })
     }
 
     /// The witness's entry in the configuration.
@@ -89,11 +89,11 @@ impl WitnessDirectory {
     ///
     /// # Errors
     /// When it is a server's data directory.
-    pub fn new(place: &Path) -> Result<Self, WitnessError> {
-        if identity_folder(place).exists() {
-            return Err(WitnessError::ServersFolder(place.to_owned()));
+    pub fn new(path: &Path) -> Result<Self, WitnessError> {
+        if identity_folder(path).exists() {
+            return Err(WitnessError::ServersFolder(path.to_owned()));
         }
-        Ok(Self(place.to_owned()))
+        Ok(Self(path.to_owned()))
     }
 
     #[must_use]
@@ -128,8 +128,8 @@ impl WitnessDirectory {
     /// # Errors
     /// When there is one already.
     pub fn is_new(&self, token: &Token) -> Result<(), WitnessError> {
-        for folder in self.clusters()? {
-            let Ok(identity) = Identity::load(&folder) else { continue };
+        for dir in self.clusters()? {
+            let Ok(identity) = Identity::load(&dir) else { continue };
             if token.is_of(&identity.ca_fingerprint()) {
                 return Err(WitnessError::Member {
                     folder: self.0.clone(),
@@ -146,14 +146,14 @@ impl WitnessDirectory {
     /// # Errors
     /// When it cannot be created.
     pub fn begin(&self, token: &Token) -> Result<PathBuf, WitnessError> {
-        let place = self.0.join(format!(".joining-{}", token.id));
-        if Identity::load(&place).is_ok() {
+        let path = self.0.join(format!(".joining-{}", token.id));
+        if Identity::load(&path).is_ok() {
             // An earlier attempt was admitted but not completed: start again with a new identity (R23).
-            fs::remove_dir_all(&place).map_err(WitnessError::files(&place))?;
+            fs::remove_dir_all(&path).map_err(WitnessError::files(&path))?;
         }
-        let made = make_private(&self.0).and_then(|()| make_private(&place));
-        made.map_err(WitnessError::files(&place))?;
-        Ok(place)
+        let made = make_private(&self.0).and_then(|()| make_private(&path));
+        made.map_err(WitnessError::files(&path))?;
+        Ok(path)
     }
 
     /// Completes a membership, and gives it to the owner of the witness's directory: root runs the join, but
@@ -164,13 +164,13 @@ impl WitnessDirectory {
     pub fn finish(&self, begun: &Path, cluster: &str, lineage: &Lineage) -> Result<PathBuf, WitnessError> {
         let short = self.0.join(cluster);
         // Another cluster may have the same name.
-        let place = if short.exists() { self.0.join(format!("{cluster}-{lineage}")) } else { short };
+        let path = if short.exists() { self.0.join(format!("{cluster}-{lineage}")) } else { short };
         let done = fs::metadata(&self.0)
             .and_then(|owner| chown_recursively(begun, owner.uid(), owner.gid()))
-            .and_then(|()| fs::rename(begun, &place))
+            .and_then(|()| fs::rename(begun, &path))
             .and_then(|()| File::open(&self.0)?.sync_all());
-        done.map_err(WitnessError::files(&place))?;
-        Ok(place)
+        done.map_err(WitnessError::files(&path))?;
+        Ok(path)
     }
 
     /// Finds a cluster's directory by the cluster's name or its own.
@@ -178,9 +178,9 @@ impl WitnessDirectory {
     /// # Errors
     /// When there is none.
     pub fn find(&self, cluster: &str) -> Result<PathBuf, WitnessError> {
-        let named = |folder: &PathBuf| {
-            folder.file_name().is_some_and(|name| name == cluster)
-                || Identity::load(folder).is_ok_and(|identity| identity.cluster() == cluster)
+        let named = |dir: &PathBuf| {
+            dir.file_name().is_some_and(|name| name == cluster)
+                || Identity::load(dir).is_ok_and(|identity| identity.cluster() == cluster)
         };
         let missing = || WitnessError::NoCluster { folder: self.0.clone(), cluster: cluster.to_owned() };
         self.clusters()?.into_iter().find(named).ok_or_else(missing)
@@ -190,13 +190,13 @@ impl WitnessDirectory {
     ///
     /// # Errors
     /// When it cannot be removed.
-    pub fn remove(&self, folder: &Path) -> Result<(), WitnessError> {
-        let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    pub fn remove(&self, dir: &Path) -> Result<(), WitnessError> {
+        let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let away = self.0.join(format!(".left-{name}-{}", std::process::id()));
-        let removed = fs::rename(folder, &away)
+        let removed = fs::rename(dir, &away)
             .and_then(|()| File::open(&self.0)?.sync_all())
             .and_then(|()| fs::remove_dir_all(&away));
-        removed.map_err(WitnessError::files(folder))
+        removed.map_err(WitnessError::files(dir))
     }
 
     /// Locks the directory against other processes until the result is dropped.
@@ -204,13 +204,13 @@ impl WitnessDirectory {
     /// # Errors
     /// When another process holds the lock, or the directory cannot be written.
     pub fn lock(&self) -> Result<Flock<File>, WitnessError> {
-        let place = self.0.join("lock");
+        let path = self.0.join("lock");
         let opened = make_private(&self.0)
-            .and_then(|()| OpenOptions::new().write(true).create(true).truncate(false).open(&place));
-        let file = opened.map_err(WitnessError::files(&place))?;
+            .and_then(|()| OpenOptions::new().write(true).create(true).truncate(false).open(&path));
+        let file = opened.map_err(WitnessError::files(&path))?;
         Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| match errno {
             nix::errno::Errno::EWOULDBLOCK => WitnessError::Running(self.0.clone()),
-            other => WitnessError::files(place)(other.into()),
+            other => WitnessError::files(path)(other.into()),
         })
     }
 
@@ -222,14 +222,14 @@ impl WitnessDirectory {
 }
 
 /// Changes ownership recursively, skipping files that already have it.
-fn chown_recursively(place: &Path, uid: u32, gid: u32) -> io::Result<()> {
-    let now = fs::symlink_metadata(place)?;
+fn chown_recursively(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
+    let now = fs::symlink_metadata(path)?;
     if now.is_dir() {
-        for entry in fs::read_dir(place)? {
+        for entry in fs::read_dir(path)? {
             chown_recursively(&entry?.path(), uid, gid)?;
         }
     }
-    if (now.uid(), now.gid()) == (uid, gid) { Ok(()) } else { lchown(place, Some(uid), Some(gid)) }
+    if (now.uid(), now.gid()) == (uid, gid) { Ok(()) } else { lchown(path, Some(uid), Some(gid)) }
 }
 
 #[cfg(test)]
@@ -241,17 +241,17 @@ mod tests {
 
     #[test]
     fn files_joined_by_root_belong_to_the_witness_user() {
-        let folder = tempfile::tempdir().unwrap();
-        if lchown(folder.path(), Some(NOBODY), Some(NOBODY)).is_err() {
+        let directory = tempfile::tempdir().unwrap();
+        if lchown(directory.path(), Some(NOBODY), Some(NOBODY)).is_err() {
             println!("skipped, because only root can give a folder away");
             return;
         }
-        let witness = WitnessDirectory::new(folder.path()).unwrap();
-        let begun = folder.path().join(".joining-t");
+        let witness = WitnessDirectory::new(directory.path()).unwrap();
+        let begun = directory.path().join(".joining-t");
         fs::create_dir_all(begun.join("identity")).unwrap();
         fs::write(begun.join("identity/server.key"), "secret").unwrap();
-        let place = witness.finish(&begun, "demo", &Lineage::new("l1")).unwrap();
-        for path in [place.clone(), place.join("identity"), place.join("identity/server.key")] {
+        let dir = witness.finish(&begun, "demo", &Lineage::new("l1")).unwrap();
+        for path in [dir.clone(), dir.join("identity"), dir.join("identity/server.key")] {
             let owner = fs::metadata(&path).unwrap();
             assert_eq!((owner.uid(), owner.gid()), (NOBODY, NOBODY), "{}", path.display());
         }

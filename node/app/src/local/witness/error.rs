@@ -128,9 +128,9 @@ impl WitnessError {
     }
 
     /// Wraps an I/O error with its path.
-    pub fn files(place: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
-        let place = place.into();
-        move |source| Self::Files { place, source }
+    pub fn files(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
+        let path = path.into();
+        move |source| Self::Files { place: path, source }
     }
 }
 

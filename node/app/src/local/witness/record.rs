@@ -23,17 +23,17 @@ const FILE: &str = "tie_break.record";
 /// One cluster's record. The caller must have exclusive use of the directory.
 #[derive(Debug)]
 pub struct RecordFile {
-    place: PathBuf,
+    path: PathBuf,
     lineage: Lineage,
     /// The cached value on disk; unknown after a failed swap.
-    known: Mutex<Option<Option<Record>>>,
+    cache: Mutex<Option<Option<Record>>>,
 }
 
 impl RecordFile {
-    /// The record in `folder` for the cluster ID `lineage`. Reads nothing yet.
+    /// The record in `dir` for the cluster ID `lineage`. Reads nothing yet.
     #[must_use]
-    pub fn new(folder: &Path, lineage: Lineage) -> Self {
-        Self { place: folder.join(FILE), lineage, known: Mutex::default() }
+    pub fn new(dir: &Path, lineage: Lineage) -> Self {
+        Self { path: dir.join(FILE), lineage, cache: Mutex::default() }
     }
 
     /// The record; `None` if there is none. Blocking I/O.
@@ -54,18 +54,18 @@ impl RecordFile {
         if now.as_ref() != from {
             return Ok(Swap::Other(now));
         }
-        self.belongs(&to.lineage)?;
+        self.check_lineage(&to.lineage)?;
         if let Some(now) = now.filter(|now| to.number < now.number) {
             return Err(WitnessError::Backwards { have: now.number, wanted: to.number });
         }
         *known = None;
-        self.write(to).map_err(WitnessError::files(&self.place))?;
+        self.write(to).map_err(WitnessError::files(&self.path))?;
         *known = Some(Some(to.clone()));
         Ok(Swap::Done)
     }
 
     fn lock_cache(&self) -> MutexGuard<'_, Option<Option<Record>>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn load(&self, known: &mut Option<Option<Record>>) -> Result<Option<Record>, WitnessError> {
@@ -73,24 +73,24 @@ impl RecordFile {
             return Ok(record.clone());
         }
         let files = WitnessError::files;
-        let record = match fs::read(&self.place) {
+        let record = match fs::read(&self.path) {
             Ok(bytes) => {
                 let record = self.parse(&bytes)?;
                 // A swap may have been interrupted between the rename and its last sync. Make the value
                 // durable before returning it.
-                File::open(&self.place).and_then(|file| file.sync_all()).map_err(files(&self.place))?;
+                File::open(&self.path).and_then(|file| file.sync_all()).map_err(files(&self.path))?;
                 Some(record)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(files(&self.place)(error)),
+            Err(error) => return Err(files(&self.path)(error)),
         };
-        self.sync_directory().map_err(files(&self.place))?;
+        self.sync_directory().map_err(files(&self.path))?;
         *known = Some(record.clone());
         Ok(record)
     }
 
     fn parse(&self, bytes: &[u8]) -> Result<Record, WitnessError> {
-        let damaged = |why: &str| WitnessError::Damaged { place: self.place.clone(), why: why.to_owned() };
+        let damaged = |why: &str| WitnessError::Damaged { place: self.path.clone(), why: why.to_owned() };
         let text = std::str::from_utf8(bytes).map_err(|_| damaged("it is not text"))?;
         let mut lines = text.split_inclusive('\n');
         let (Some(head), Some(json), Some(sum), None) =
@@ -106,11 +106,11 @@ impl RecordFile {
         }
         let record: Record =
             serde_json::from_str(json).map_err(|error| damaged(&format!("it cannot be read: {error}")))?;
-        self.belongs(&record.lineage)?;
+        self.check_lineage(&record.lineage)?;
         Ok(record)
     }
 
-    fn belongs(&self, lineage: &Lineage) -> Result<(), WitnessError> {
+    fn check_lineage(&self, lineage: &Lineage) -> Result<(), WitnessError> {
         if *lineage == self.lineage {
             return Ok(());
         }
@@ -121,7 +121,7 @@ impl RecordFile {
         let head = format!("{HEAD}\n");
         let json = format!("{}\n", serde_json::to_string(record)?);
         let sum = checksum(&head, &json);
-        let draft = self.place.with_extension("new");
+        let draft = self.path.with_extension("new");
         // One left by a crash may have any content.
         match fs::remove_file(&draft) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -130,13 +130,13 @@ impl RecordFile {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
         file.write_all(format!("{head}{json}{sum}\n").as_bytes())?;
         file.sync_all()?;
-        fs::rename(&draft, &self.place)?;
+        fs::rename(&draft, &self.path)?;
         self.sync_directory()
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        let folder = self.place.parent().unwrap_or(Path::new("."));
-        File::open(folder)?.sync_all()
+        let dir = self.path.parent().unwrap_or(Path::new("."));
+        File::open(dir)?.sync_all()
     }
 }
 
@@ -161,28 +161,28 @@ mod tests {
 
     const PAIR: Mode = Mode::Pair(RaftId(1), RaftId(2));
 
-    fn open(folder: &TempDir) -> RecordFile {
-        RecordFile::new(folder.path(), Lineage::from("one"))
+    fn open(dir: &TempDir) -> RecordFile {
+        RecordFile::new(dir.path(), Lineage::from("one"))
     }
 
     #[test]
     fn r14_a_record_is_swapped_only_for_the_one_that_was_read_and_survives() {
-        let folder = TempDir::new().unwrap();
+        let dir = TempDir::new().unwrap();
         let (pair, sole) = (record(1, PAIR), record(2, Mode::Sole(RaftId(1))));
-        let file = open(&folder);
+        let file = open(&dir);
         assert_eq!(file.read().unwrap(), None);
         assert_eq!(file.swap(Some(&sole), &pair).unwrap(), Swap::Other(None));
         assert_eq!(file.swap(None, &pair).unwrap(), Swap::Done);
         assert_eq!(file.swap(None, &sole).unwrap(), Swap::Other(Some(pair.clone())));
         assert_eq!(file.swap(Some(&pair), &sole).unwrap(), Swap::Done);
-        assert_eq!(open(&folder).read().unwrap(), Some(sole.clone()));
+        assert_eq!(open(&dir).read().unwrap(), Some(sole.clone()));
         assert!(matches!(file.swap(Some(&sole), &pair), Err(WitnessError::Backwards { have: 2, wanted: 1 })));
     }
 
     #[test]
     fn r14_of_many_swaps_at_once_exactly_one_is_done() {
-        let folder = TempDir::new().unwrap();
-        let file = Arc::new(open(&folder));
+        let dir = TempDir::new().unwrap();
+        let file = Arc::new(open(&dir));
         file.swap(None, &record(1, PAIR)).unwrap();
         let claims = (1..=16).map(|id| {
             let file = file.clone();
@@ -194,58 +194,58 @@ mod tests {
         let claims: Vec<_> = claims.collect::<Vec<_>>().into_iter().map(|t| t.join().unwrap()).collect();
         let won: Vec<Record> = claims.into_iter().flatten().collect();
         assert_eq!(won.len(), 1, "{won:?}");
-        assert_eq!(open(&folder).read().unwrap(), won.first().cloned());
+        assert_eq!(open(&dir).read().unwrap(), won.first().cloned());
     }
 
     #[test]
     fn r17_a_damaged_record_is_refused_and_never_blank() {
-        let folder = TempDir::new().unwrap();
-        open(&folder).swap(None, &record(1, PAIR)).unwrap();
-        let place = folder.path().join(FILE);
-        let whole = fs::read(&place).unwrap();
+        let dir = TempDir::new().unwrap();
+        open(&dir).swap(None, &record(1, PAIR)).unwrap();
+        let path = dir.path().join(FILE);
+        let whole = fs::read(&path).unwrap();
         // Every single byte matters, and every length.
         for at in 0..whole.len() {
             let mut flipped = whole.clone();
             flipped[at] ^= 0x10;
             for damaged in [flipped, whole[..at].to_vec()] {
-                fs::write(&place, &damaged).unwrap();
-                let file = open(&folder);
+                fs::write(&path, &damaged).unwrap();
+                let file = open(&dir);
                 let error = file.read().unwrap_err();
                 assert_eq!(error.code(), "TSK-1752", "byte {at}: {error}");
                 assert!(file.swap(None, &record(9, PAIR)).is_err(), "byte {at}");
             }
         }
-        fs::write(&place, &whole).unwrap();
-        assert_eq!(open(&folder).read().unwrap(), Some(record(1, PAIR)));
+        fs::write(&path, &whole).unwrap();
+        assert_eq!(open(&dir).read().unwrap(), Some(record(1, PAIR)));
     }
 
     #[test]
     fn r24_a_record_of_another_registry_is_refused() {
-        let folder = TempDir::new().unwrap();
-        open(&folder).swap(None, &record(1, PAIR)).unwrap();
-        let other = RecordFile::new(folder.path(), Lineage::from("other"));
+        let dir = TempDir::new().unwrap();
+        open(&dir).swap(None, &record(1, PAIR)).unwrap();
+        let other = RecordFile::new(dir.path(), Lineage::from("other"));
         assert_eq!(other.read().unwrap_err().code(), "TSK-1751");
         let foreign = Record { lineage: Lineage::from("other"), ..record(2, PAIR) };
-        let refused = open(&folder).swap(Some(&record(1, PAIR)), &foreign).unwrap_err();
+        let refused = open(&dir).swap(Some(&record(1, PAIR)), &foreign).unwrap_err();
         assert_eq!(refused.code(), "TSK-1751");
     }
 
     #[test]
     fn crash_leftovers_are_no_record() {
-        let folder = TempDir::new().unwrap();
-        fs::write(folder.path().join("tie_break.new"), b"half a rec").unwrap();
-        let file = open(&folder);
+        let dir = TempDir::new().unwrap();
+        fs::write(dir.path().join("tie_break.new"), b"half a rec").unwrap();
+        let file = open(&dir);
         assert_eq!(file.read().unwrap(), None);
         assert_eq!(file.swap(None, &record(1, PAIR)).unwrap(), Swap::Done);
     }
 
     #[test]
     fn after_a_swap_that_failed_the_disk_is_asked_again() {
-        let folder = TempDir::new().unwrap();
-        let file = open(&folder);
+        let dir = TempDir::new().unwrap();
+        let file = open(&dir);
         file.swap(None, &record(1, PAIR)).unwrap();
         // A directory at the temporary file's path cannot be removed as a file.
-        let draft = folder.path().join("tie_break.new");
+        let draft = dir.path().join("tie_break.new");
         fs::create_dir(&draft).unwrap();
         let sole = record(2, Mode::Sole(RaftId(1)));
         assert_eq!(file.swap(Some(&record(1, PAIR)), &sole).unwrap_err().code(), "TSK-1757");

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 
 use super::{
     parser::{CommandSpec, ParsedArgs},
-    service, succeeded,
+    print_success, service,
 };
 use crate::{
     Context,
@@ -74,7 +74,7 @@ enum ServerScope {
 }
 
 impl ServerScope {
-    fn of(given: &ParsedArgs) -> Self {
+    fn from_args(given: &ParsedArgs) -> Self {
         match given.value("-h") {
             _ if given.has("-a") => Self::All,
             Some(server) => Self::Server(ServerName::new(server)),
@@ -82,7 +82,7 @@ impl ServerScope {
         }
     }
 
-    fn among<'a>(&self, status: &'a ClusterStatus) -> Result<Vec<&'a ServerStatus>, AppError> {
+    fn select<'a>(&self, status: &'a ClusterStatus) -> Result<Vec<&'a ServerStatus>, AppError> {
         let servers = status.servers.iter().filter(|one| one.kind == MemberKind::Server);
         let name = match self {
             Self::All => return Ok(servers.collect()),
@@ -94,9 +94,9 @@ impl ServerScope {
     }
 }
 
-pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = CONTROL.read(words)?;
-    let whom = ServerScope::of(&given);
+pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = CONTROL.read(args)?;
+    let whom = ServerScope::from_args(&given);
     let limit = match given.value("-w").map(str::parse::<u64>) {
         None => None,
         Some(Ok(seconds)) => Some(Duration::from_secs(seconds)),
@@ -115,7 +115,8 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitC
             if !given.has("--nowait") || again == "-r" {
                 let late = "not everything has stopped";
                 let hint = "`clpstat` shows it";
-                let stopped = wait_interruptibly(context, limit, late, hint, until_empty(context, &servers));
+                let stopped =
+                    wait_interruptibly(context, limit, late, hint, wait_until_drained(context, &servers));
                 if stopped.await?.is_none() {
                     return Ok(interrupted());
                 }
@@ -125,14 +126,14 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitC
             }
         }
     }
-    succeeded(context)?;
+    print_success(context)?;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn start(context: &Context, whom: &ServerScope) -> Result<(), AppError> {
-    let (client, _) = service::begin(context).await?;
+    let (client, _) = service::connect_or_start(context).await?;
     let status = client.cluster_status().await?;
-    let servers = whom.among(&status)?;
+    let servers = whom.select(&status)?;
     if status.mode == ModeName::Stopping {
         client.cluster_resume().await?;
     }
@@ -154,17 +155,17 @@ async fn start(context: &Context, whom: &ServerScope) -> Result<(), AppError> {
 async fn stop(context: &Context, whom: &ServerScope) -> Result<Vec<ServerName>, AppError> {
     let client = context.connect().await?;
     let status = client.cluster_status().await?;
-    let up = whom.among(&status)?.into_iter().filter(|server| server.state == ServerState::Up);
+    let up = whom.select(&status)?.into_iter().filter(|server| server.state == ServerState::Up);
     let servers: Vec<ServerName> = up.map(|server| server.name.clone()).collect();
     // Suspend first, or groups would move from server to server until the last has stopped.
     let at_once = servers.len() > 1 && status.mode != ModeName::Stopping;
     if at_once && status.mode == ModeName::Running {
         client.cluster_suspend().await?;
     }
-    let mut told = Ok(());
+    let mut result = Ok(());
     for server in &servers {
-        told = client.server_standby(server.clone(), None, true, String::new()).await.map(drop);
-        if told.is_err() {
+        result = client.server_standby(server.clone(), None, true, String::new()).await.map(drop);
+        if result.is_err() {
             break;
         }
     }
@@ -173,10 +174,10 @@ async fn stop(context: &Context, whom: &ServerScope) -> Result<Vec<ServerName>, 
             "{error}; the cluster is still suspended, and nothing fails over: run `clpcl --resume`"
         )));
     }
-    told.map(|()| servers)
+    result.map(|()| servers)
 }
 
-async fn until_empty(context: &Context, servers: &[ServerName]) -> Result<(), AppError> {
+async fn wait_until_drained(context: &Context, servers: &[ServerName]) -> Result<(), AppError> {
     let stuck = |group: &&GroupStatus| {
         group.releasing && group.resources.iter().any(|one| one.state == ResourceState::OfflineFailure)
     };
@@ -195,27 +196,27 @@ async fn until_empty(context: &Context, servers: &[ServerName]) -> Result<(), Ap
     }
 }
 
-pub(super) async fn down(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = POWER.read(words)?;
+pub(super) async fn shutdown_server(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = POWER.read(args)?;
     let client = context.connect().await?;
     let server = match given.value("-h") {
         Some(server) => ServerName::new(server),
         None => client.cluster_status().await?.seen_from,
     };
     let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
-    let accepted = client.server_shutdown(server, after(&given)).await?;
-    before.until_left(context, accepted, WAITS).await
+    let accepted = client.server_shutdown(server, after_stop(&given)).await?;
+    before.wait_and_report(context, accepted, WAITS).await
 }
 
-pub(super) async fn down_all(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = POWER_ALL.read(words)?;
+pub(super) async fn shutdown_cluster(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = POWER_ALL.read(args)?;
     let before = ShutdownWatch::capture(context, ShutdownTarget::Cluster).await?;
-    let accepted = context.connect().await?.cluster_shutdown(after(&given), true).await?;
-    before.until_left(context, accepted, WAITS).await
+    let accepted = context.connect().await?.cluster_shutdown(after_stop(&given), true).await?;
+    before.wait_and_report(context, accepted, WAITS).await
 }
 
 const WAITS: WaitOptions = WaitOptions { no_wait: false, wait: false, timeout: None };
 
-fn after(given: &ParsedArgs) -> AfterStop {
+fn after_stop(given: &ParsedArgs) -> AfterStop {
     if given.has("-r") { AfterStop::Reboot } else { AfterStop::PowerOff }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use tasuki_app::{AppError, support_bundle::CollectRequest};
 use tasuki_core::{ids::ServerName, time::WallTime};
 
-use super::{parser::CommandSpec, succeeded};
+use super::{parser::CommandSpec, print_success};
 use crate::{Context, collect::collect};
 
 const COLLECT: CommandSpec = CommandSpec {
@@ -16,14 +16,14 @@ const COLLECT: CommandSpec = CommandSpec {
     instead: &[("-h", "`tasuki log collect --address SERVER` asks the node of another server")],
 };
 
-pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = COLLECT.read(words)?;
-    if let Some(word) = given.rest.first() {
-        return Err(AppError::Invalid(format!("clplogcc does not know {word:?}")));
+pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = COLLECT.read(args)?;
+    if let Some(arg) = given.rest.first() {
+        return Err(AppError::Invalid(format!("clplogcc does not know {arg:?}")));
     }
     let servers = given.values("-n").map(ServerName::new).collect();
     // Like CLUSTERPRO, collect everything that is kept.
     let wanted = CollectRequest { since: WallTime(0), servers, here: given.has("-l") };
     collect(context, given.value("-o").map(PathBuf::from), wanted).await?;
-    succeeded(context)
+    print_success(context)
 }

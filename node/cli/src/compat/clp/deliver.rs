@@ -13,7 +13,7 @@ use tasuki_app::{
 };
 use tasuki_core::config::{ClusterConfig, HeartbeatPath, ServerConfig};
 
-use super::{instead, parser::CommandSpec};
+use super::{parser::CommandSpec, unsupported};
 use crate::{Context, config};
 
 const DELIVER: CommandSpec = CommandSpec {
@@ -29,34 +29,34 @@ const DELIVER: CommandSpec = CommandSpec {
 /// The accepted file names in the `-x` directory.
 const NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
 
-pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = DELIVER.read(words)?;
+pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = DELIVER.read(args)?;
     let verb = given.one_of("clpcfctrl", &["--push", "--pull"])?;
-    let Some(folder) = given.value("-x").map(Path::new) else {
-        return Err(instead(
+    let Some(dir) = given.value("-x").map(Path::new) else {
+        return Err(unsupported(
             &format!("clpcfctrl {verb} without -x"),
             "floppy disks are not supported: name the file's directory with -x DIR",
         ));
     };
     if verb == "--pull" {
-        return pull(context, &folder.join(NAMES[0]), given.has("--force")).await;
+        return pull(context, &dir.join(NAMES[0]), given.has("--force")).await;
     }
-    let file = file_in(folder)?;
+    let file = find_config_file(dir)?;
     let loaded = config::load(context, &file)?;
     // Like the original command, this never prompts.
     let push = config::push_file(context, &file, false, true).await?;
-    context.out.show(&push, |push| answer(&loaded.config, push))
+    context.out.show(&push, |push| render_push(&loaded.config, push))
 }
 
-fn file_in(folder: &Path) -> Result<PathBuf, AppError> {
-    let found = NAMES.iter().map(|name| folder.join(name)).find(|file| file.is_file());
-    let file = found
-        .ok_or_else(|| AppError::File(format!("{} has no {}", folder.display(), NAMES.join(", no "))))?;
+fn find_config_file(dir: &Path) -> Result<PathBuf, AppError> {
+    let found = NAMES.iter().map(|name| dir.join(name)).find(|file| file.is_file());
+    let file =
+        found.ok_or_else(|| AppError::File(format!("{} has no {}", dir.display(), NAMES.join(", no "))))?;
     let text =
         std::fs::read(&file).map_err(|error| AppError::File(format!("{}: {error}", file.display())))?;
     let begins = text.iter().find(|byte| !byte.is_ascii_whitespace() && !matches!(byte, 0xef | 0xbb | 0xbf));
     if begins == Some(&b'<') {
-        return Err(instead(
+        return Err(unsupported(
             &format!("{} (the XML of CLUSTERPRO)", file.display()),
             "write it as docs/from-clusterpro.md shows; nothing was changed",
         ));
@@ -64,7 +64,7 @@ fn file_in(folder: &Path) -> Result<PathBuf, AppError> {
     Ok(file)
 }
 
-fn answer(config: &ClusterConfig, push: &Push) -> String {
+fn render_push(config: &ClusterConfig, push: &Push) -> String {
     let line = |to: &ServerPush| {
         let server = config.servers.get(&to.server);
         let address =

@@ -18,12 +18,12 @@ const LOG: &str = "/dev/log";
 /// The syslog facility `daemon`.
 const DAEMON: u8 = 3 << 3;
 
-pub(super) fn write(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = WRITE.read(words)?;
+pub(super) fn write(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = WRITE.read(args)?;
     let Some(text) = given.value("-m") else {
         return Err(AppError::Invalid("clplogcmd needs -m and a message".to_owned()));
     };
-    let (word, severity) = match given.value("-l").unwrap_or("INFO").to_uppercase().as_str() {
+    let (level, severity) = match given.value("-l").unwrap_or("INFO").to_uppercase().as_str() {
         "ERR" | "ERROR" => ("ERROR", 3),
         "WARN" | "WARNING" => ("WARN", 4),
         "INFO" => ("INFO", 6),
@@ -33,7 +33,7 @@ pub(super) fn write(context: &Context, words: &[String]) -> Result<(), AppError>
     // A resource's output is stored by its server, and readable from any server.
     let in_script = env::var_os(MARK).is_some();
     if in_script {
-        eprintln!("{word} {text}");
+        eprintln!("{level} {text}");
     }
     let sent = send(Path::new(LOG), DAEMON | severity, &text);
     match sent {
@@ -55,10 +55,10 @@ mod tests {
 
     #[test]
     fn a_line_comes_to_the_log_with_its_weight() {
-        let folder = tempfile::tempdir().unwrap();
-        let place = folder.path().join("log");
-        let log = UnixDatagram::bind(&place).unwrap();
-        send(&place, DAEMON | 4, "disk\nnearly full").unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let socket_path = dir.path().join("log");
+        let log = UnixDatagram::bind(&socket_path).unwrap();
+        send(&socket_path, DAEMON | 4, "disk\nnearly full").unwrap();
         let mut heard = [0; 100];
         let length = log.recv(&mut heard).unwrap();
         assert_eq!(&heard[..length], b"<28>clplogcmd: disk nearly full");

@@ -55,8 +55,8 @@ const GROUP: &str = "a disk opens and closes with its group: `clpgrp -s GROUP`, 
 /// Width of a replica's column.
 const COLUMN: usize = 15;
 
-pub(super) async fn status(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = STATUS.read(words)?;
+pub(super) async fn status(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = STATUS.read(args)?;
     let client = context.connect().await?;
     if given.one_of("clpmdstat", &["-l", "-m", "-d"])? == "-l" {
         return context.out.show(&client.mirror_status(None).await?, |volumes| {
@@ -66,21 +66,21 @@ pub(super) async fn status(context: &Context, words: &[String]) -> Result<(), Ap
     }
     let name = given.value("-m").or(given.value("-d")).map(VolumeName::new);
     context.out.show(&client.mirror_status(name).await?, |volumes| {
-        volumes.iter().map(picture).collect::<Vec<_>>().join("\n\n")
+        volumes.iter().map(render_status).collect::<Vec<_>>().join("\n\n")
     })
 }
 
-fn picture(volume: &VolumeStatus) -> String {
+fn render_status(volume: &VolumeStatus) -> String {
     let row = |name: &str, cell: fn(&CopyStatus) -> String| {
         let cells: String = volume.copies.iter().map(|copy| format!(" {:<COLUMN$}", cell(copy))).collect();
         format!(" {name:<COLUMN$}{cells}").trim_end().to_owned()
     };
     let mut lines = vec![
-        format!(" Mirror Status: {}", word(volume)),
+        format!(" Mirror Status: {}", overall_status(volume)),
         String::new(),
         row(volume.name.as_str(), |copy| copy.server.to_string()),
         format!(" {}", "-".repeat(COLUMN + volume.copies.len() * (COLUMN + 1))),
-        row("Mirror Color", |copy| colour(copy.colour).to_owned()),
+        row("Mirror Color", |copy| colour_name(copy.colour).to_owned()),
     ];
     if volume.copies.iter().any(|copy| copy.progress.is_some()) {
         lines.push(row("Recovery", |copy| match &copy.progress {
@@ -92,8 +92,8 @@ fn picture(volume: &VolumeStatus) -> String {
 }
 
 /// The colour names that scripts match.
-fn colour(colour: Colour) -> &'static str {
-    match colour {
+fn colour_name(colour_name: Colour) -> &'static str {
+    match colour_name {
         Colour::Green => "GREEN",
         Colour::Yellow => "YELLOW",
         Colour::Red => "RED",
@@ -102,31 +102,31 @@ fn colour(colour: Colour) -> &'static str {
 }
 
 /// The overall status of all replicas.
-fn word(volume: &VolumeStatus) -> &'static str {
+fn overall_status(volume: &VolumeStatus) -> &'static str {
     let any = |colour: Colour| volume.copies.iter().any(|copy| copy.colour == colour);
     if volume.size == 0 {
         return "No Construction";
     }
     let worst = [(Colour::Yellow, "Recovering"), (Colour::Red, "Abnormal"), (Colour::Grey, "Uncertain")];
-    worst.into_iter().find(|(colour, _)| any(*colour)).map_or("Normal", |(_, word)| word)
+    worst.into_iter().find(|(colour, _)| any(*colour)).map_or("Normal", |(_, label)| label)
 }
 
 /// The positional arguments: the disk comes last, optionally after the source server or a size.
 struct DiskArgs {
     volume: String,
-    before: Option<String>,
+    source_or_size: Option<String>,
 }
 
-pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = CONTROL.read(words)?;
+pub(super) async fn control(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = CONTROL.read(args)?;
     let verb = given.one_of("clpmdctrl", &["-r", "-f", "-b", "--resize", "--rwait"])?;
     let mut names = given.value(verb).into_iter().chain(given.rest.iter().map(String::as_str));
     let volume = names.next_back().unwrap_or_default().to_owned();
-    let meant = DiskArgs { volume, before: names.next_back().map(str::to_owned) };
+    let meant = DiskArgs { volume, source_or_size: names.next_back().map(str::to_owned) };
     let verb = match verb {
         "-r" => return mirror::begin_rebuild(context, meant.volume, false).await,
         "-f" => {
-            is_good(context, &meant).await?;
+            ensure_source_up_to_date(context, &meant).await?;
             // Up-to-date replicas are copied too; data that only one replica has is never overwritten.
             return mirror::begin_rebuild(context, meant.volume, true).await;
         }
@@ -138,7 +138,10 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitC
 }
 
 /// Refuses a source server whose replica is not up to date.
-async fn is_good(context: &Context, DiskArgs { volume, before }: &DiskArgs) -> Result<(), AppError> {
+async fn ensure_source_up_to_date(
+    context: &Context,
+    DiskArgs { volume, source_or_size: before }: &DiskArgs,
+) -> Result<(), AppError> {
     let Some(source) = before else { return Ok(()) };
     let name = VolumeName::new(volume.as_str());
     let found = context.connect().await?.mirror_status(Some(name)).await?;
@@ -159,7 +162,8 @@ async fn wait(context: &Context, given: &ParsedArgs, volume: String) -> Result<E
     let seconds = seconds.map_err(|_| AppError::Invalid("clpmdctrl -timeout takes seconds".to_owned()))?;
     let timeout = seconds.map(Duration::from_secs);
     let waited =
-        mirror::until_good(context, &volume, WaitOptions { no_wait: false, wait: true, timeout }).await;
+        mirror::wait_until_up_to_date(context, &volume, WaitOptions { no_wait: false, wait: true, timeout })
+            .await;
     if matches!(waited, Err(AppError::TookTooLong(_))) && given.has("-rcancel") {
         mirror::perform(context, MirrorVerb::Stop { volume }).await?;
     }

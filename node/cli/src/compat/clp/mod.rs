@@ -14,27 +14,27 @@ use std::process::ExitCode;
 use serde_json::json;
 use tasuki_app::AppError;
 
-use super::{instead, parser, service};
+use super::{parser, service, unsupported};
 use crate::Context;
 
-pub(super) async fn perform(context: &Context, name: &str, words: &[String]) -> Result<ExitCode, AppError> {
+pub(super) async fn perform(context: &Context, name: &str, args: &[String]) -> Result<ExitCode, AppError> {
     match name {
-        "clpstat" => stat::perform(context, words).await?,
-        "clpcl" => return cluster::control(context, words).await,
-        "clpdown" => return cluster::down(context, words).await,
-        "clpstdn" => return cluster::down_all(context, words).await,
-        "clpgrp" => return units::group(context, words).await,
-        "clprsc" => return units::resource(context, words).await,
-        "clpmonctrl" => monitor::control(context, words).await?,
-        "clpmdstat" => mirror::status(context, words).await?,
-        "clpmdctrl" => return mirror::control(context, words).await,
-        "clpcfctrl" => deliver::perform(context, words).await?,
-        "clplogcmd" => log::write(context, words)?,
-        "clplogcc" => collect::perform(context, words).await?,
+        "clpstat" => stat::perform(context, args).await?,
+        "clpcl" => return cluster::control(context, args).await,
+        "clpdown" => return cluster::shutdown_server(context, args).await,
+        "clpstdn" => return cluster::shutdown_cluster(context, args).await,
+        "clpgrp" => return units::group(context, args).await,
+        "clprsc" => return units::resource(context, args).await,
+        "clpmonctrl" => monitor::control(context, args).await?,
+        "clpmdstat" => mirror::status(context, args).await?,
+        "clpmdctrl" => return mirror::control(context, args).await,
+        "clpcfctrl" => deliver::perform(context, args).await?,
+        "clplogcmd" => log::write(context, args)?,
+        "clplogcc" => collect::perform(context, args).await?,
         // Installation scripts register a licence key here, and continue only on success.
         "clplcnsc" | "clplcnc" => context.out.text("no licence is needed: nothing was registered")?,
         "clp_ora10mon" => {
-            return Err(instead(
+            return Err(unsupported(
                 "faces run clp_ora10mon",
                 "`tasuki watch-database` takes the same arguments",
             ));
@@ -45,6 +45,6 @@ pub(super) async fn perform(context: &Context, name: &str, words: &[String]) -> 
 }
 
 /// Prints CLUSTERPRO's success message.
-fn succeeded(context: &Context) -> Result<(), AppError> {
+fn print_success(context: &Context) -> Result<(), AppError> {
     context.out.show(&json!({ "succeeded": true }), |_| "Command succeeded.".to_owned())
 }

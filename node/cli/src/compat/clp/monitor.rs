@@ -3,7 +3,7 @@
 use tasuki_app::AppError;
 use tasuki_core::ids::MonitorName;
 
-use super::{parser::CommandSpec, succeeded};
+use super::{parser::CommandSpec, print_success};
 use crate::Context;
 
 const CONTROL: CommandSpec = CommandSpec {
@@ -17,8 +17,8 @@ const CONTROL: CommandSpec = CommandSpec {
     ],
 };
 
-pub(super) async fn control(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = CONTROL.read(words)?;
+pub(super) async fn control(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = CONTROL.read(args)?;
     let verb = given.one_of("clpmonctrl", &["-s", "-r", "-e"])?;
     let named = given.value("-m").into_iter().chain(given.rest.iter().map(String::as_str));
     let mut monitors: Vec<MonitorName> = named.map(MonitorName::new).collect();
@@ -38,5 +38,5 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<(), A
             _ => client.monitor_fail(monitor, None, String::new(), true).await?,
         };
     }
-    succeeded(context)
+    print_success(context)
 }

@@ -47,10 +47,10 @@ const COLUMN: usize = 21;
 /// The same for `--long`, which does not truncate names.
 const LONG_COLUMN: usize = 38;
 
-pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = STAT.read(words)?;
-    if let Some(word) = given.rest.first() {
-        return Err(AppError::Invalid(format!("clpstat takes no {word:?}; use flags to select the output")));
+pub(super) async fn perform(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = STAT.read(args)?;
+    if let Some(arg) = given.rest.first() {
+        return Err(AppError::Invalid(format!("clpstat takes no {arg:?}; use flags to select the output")));
     }
     let client = context.connect().await?;
     let mut status = client.cluster_status().await?;
@@ -59,21 +59,21 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), A
     // Without a quorum, states are available but comments are not.
     let config = client.config_show().await.ok();
     let config = config.and_then(|shown| serde_json::from_str::<ClusterConfig>(&shown.config_json).ok());
-    let picture =
+    let snapshot =
         StatusSnapshot { status, config, column: if given.has("--long") { LONG_COLUMN } else { COLUMN } };
     let mut out = context.out;
     out.json |= given.has("--json");
-    out.show(&picture.status, |_| {
+    out.show(&snapshot.status, |_| {
         let parts: [(&str, Part); 5] = [
-            ("-s", StatusSnapshot::whole),
-            ("-g", StatusSnapshot::groups),
-            ("-m", StatusSnapshot::monitors),
-            ("-n", StatusSnapshot::heartbeats),
-            ("-i", StatusSnapshot::information),
+            ("-s", StatusSnapshot::render_status),
+            ("-g", StatusSnapshot::render_groups),
+            ("-m", StatusSnapshot::render_monitors),
+            ("-n", StatusSnapshot::render_heartbeats),
+            ("-i", StatusSnapshot::render_information),
         ];
         let asked: Vec<String> =
-            parts.iter().filter(|(flag, _)| given.has(flag)).map(|(_, part)| part(&picture)).collect();
-        if asked.is_empty() { picture.whole() } else { asked.join("\n") }
+            parts.iter().filter(|(flag, _)| given.has(flag)).map(|(_, part)| part(&snapshot)).collect();
+        if asked.is_empty() { snapshot.render_status() } else { asked.join("\n") }
     })
 }
 
@@ -89,13 +89,13 @@ struct StatusSnapshot {
 /// A heartbeat under its CLUSTERPRO name, such as `lanhb1`.
 struct Heartbeat {
     name: String,
-    about: &'static str,
+    description: &'static str,
     path: NetworkName,
 }
 
 impl StatusSnapshot {
     /// `clpstat -s`
-    fn whole(&self) -> String {
+    fn render_status(&self) -> String {
         let mut lines = vec![title("CLUSTER STATUS"), format!("  Cluster : {}", self.status.cluster)];
         lines.push("  <server>".to_owned());
         let heartbeats = self.heartbeat_names();
@@ -106,12 +106,12 @@ impl StatusSnapshot {
             lines.push(self.heading(
                 &format!("   {here}"),
                 server.name.as_str(),
-                self.server_word(server),
+                self.server_label(server),
                 comment,
             ));
             for heartbeat in &heartbeats {
                 let state = self.heartbeat_state(server, &heartbeat.path);
-                lines.push(self.row("      ", &heartbeat.name, &state.to_string(), heartbeat.about));
+                lines.push(self.row("      ", &heartbeat.name, &state.to_string(), heartbeat.description));
             }
         }
         lines.push("  <group>".to_owned());
@@ -131,7 +131,7 @@ impl StatusSnapshot {
                 lines.push(self.row(
                     "      ",
                     resource.name.as_str(),
-                    &resource_word(resource.state),
+                    &resource_label(resource.state),
                     comment,
                 ));
             }
@@ -146,16 +146,16 @@ impl StatusSnapshot {
                 Some(("", MonitorKind::MirrorLink)) => "mirror disk connect monitor",
                 Some((comment, _)) => comment,
             };
-            lines.push(self.row("    ", monitor.name.as_str(), &monitor_word(monitor), comment));
+            lines.push(self.row("    ", monitor.name.as_str(), &monitor_label(monitor), comment));
         }
-        lines.push(end());
+        lines.push(footer());
         lines.join("\n")
     }
 
     /// `clpstat -g`: which group is on which server.
-    fn groups(&self) -> String {
+    fn render_groups(&self) -> String {
         let groups = &self.status.groups;
-        let mut lines = self.opening("GROUP STATUS");
+        let mut lines = self.header_lines("GROUP STATUS");
         lines.extend(groups.iter().enumerate().map(|(at, group)| format!("   GROUP{at} : {}", group.name)));
         let sign = |server: &ServerStatus, group: &GroupStatus| match group.state {
             _ if group.server.as_ref() != Some(&server.name) => '-',
@@ -167,46 +167,47 @@ impl StatusSnapshot {
         let rows =
             |server: &ServerStatus| groups.iter().map(|group| sign(server, group)).collect::<Vec<char>>();
         lines.extend(self.grid("GROUP", groups.len(), rows));
-        lines.push(end());
+        lines.push(footer());
         lines.join("\n")
     }
 
     /// `clpstat -m`: each monitor's state on each server.
-    fn monitors(&self) -> String {
-        let mut lines = self.opening("MONITOR RESOURCE STATUS");
+    fn render_monitors(&self) -> String {
+        let mut lines = self.header_lines("MONITOR RESOURCE STATUS");
         for (at, monitor) in self.status.monitors.iter().enumerate() {
-            lines.push(format!("  Monitor{at} : [{} : {}]", monitor.name, monitor_word(monitor)));
+            lines.push(format!("  Monitor{at} : [{} : {}]", monitor.name, monitor_label(monitor)));
             lines.push(rule());
             for (number, server) in self.servers().enumerate() {
                 let found = monitor.servers.iter().find(|found| found.server == server.name);
-                let word = found.map_or_else(|| "Unused".to_owned(), |found| found.state.to_string());
-                lines.push(format!("    server{number} : {word}"));
+                let state = found.map_or_else(|| "Unused".to_owned(), |found| found.state.to_string());
+                lines.push(format!("    server{number} : {state}"));
             }
         }
-        lines.push(end());
+        lines.push(footer());
         lines.join("\n")
     }
 
     /// `clpstat -n`: heartbeat connectivity, as far as the responding server knows it.
-    fn heartbeats(&self) -> String {
+    fn render_heartbeats(&self) -> String {
         let heartbeats = self.heartbeat_names();
-        let mut lines = self.opening("HEARTBEAT RESOURCE STATUS");
+        let mut lines = self.header_lines("HEARTBEAT RESOURCE STATUS");
         lines.extend(heartbeats.iter().enumerate().map(|(at, one)| format!("   HB{at} : {}", one.name)));
         for (number, server) in self.servers().enumerate() {
-            lines.push(format!("  [on server{number} : {}]", self.server_word(server)));
-            lines.push(numbers("HB", heartbeats.len()));
+            lines.push(format!("  [on server{number} : {}]", self.server_label(server)));
+            lines.push(column_numbers("HB", heartbeats.len()));
             lines.push(rule());
             for (other_number, other) in self.servers().enumerate() {
-                let signs = heartbeats.iter().map(|heartbeat| self.between(server, other, &heartbeat.path));
-                lines.push(signed(other_number, &signs.collect::<Vec<char>>()));
+                let signs =
+                    heartbeats.iter().map(|heartbeat| self.link_symbol(server, other, &heartbeat.path));
+                lines.push(symbol_row(other_number, &signs.collect::<Vec<char>>()));
             }
         }
-        lines.push(end());
+        lines.push(footer());
         lines.join("\n")
     }
 
     /// `clpstat -i`: the configured objects.
-    fn information(&self) -> String {
+    fn render_information(&self) -> String {
         let mut lines = vec![title("CLUSTER INFORMATION")];
         let mut object = |what: &str, name: &str, comment: Option<&str>| {
             lines.push(format!("  [{what} : {name}]"));
@@ -222,7 +223,7 @@ impl StatusSnapshot {
             object(
                 &format!("HB{at}"),
                 &heartbeat.name,
-                Some(&format!("{}, {}", heartbeat.about, heartbeat.path)),
+                Some(&format!("{}, {}", heartbeat.description, heartbeat.path)),
             );
         }
         for (at, group) in self.status.groups.iter().enumerate() {
@@ -233,7 +234,7 @@ impl StatusSnapshot {
             let of = config.and_then(|config| config.monitors.get(&monitor.name));
             object(&format!("Monitor{at}"), monitor.name.as_str(), of.map(|of| of.comment.as_str()));
         }
-        lines.push(end());
+        lines.push(footer());
         lines.join("\n")
     }
 
@@ -242,7 +243,7 @@ impl StatusSnapshot {
         self.status.servers.iter().filter(|server| server.kind == MemberKind::Server)
     }
 
-    fn server_word(&self, server: &ServerStatus) -> &'static str {
+    fn server_label(&self, server: &ServerStatus) -> &'static str {
         match server.state {
             ServerState::Up | ServerState::Leaving if server.silent => "Unknown",
             ServerState::Up | ServerState::Leaving if self.status.mode == ModeName::Suspended => "Suspend",
@@ -261,7 +262,7 @@ impl StatusSnapshot {
         let mut named = |kind: &'static str, about, path| {
             let number = of_kind.entry(kind).or_default();
             *number += 1;
-            Heartbeat { name: format!("{kind}{number}"), about, path }
+            Heartbeat { name: format!("{kind}{number}"), description: about, path }
         };
         let Some(config) = &self.config else {
             let paths =
@@ -300,7 +301,7 @@ impl StatusSnapshot {
     }
 
     /// Whether two servers hear each other; `-` unless one of them is the responding server.
-    fn between(&self, one: &ServerStatus, other: &ServerStatus, path: &NetworkName) -> char {
+    fn link_symbol(&self, one: &ServerStatus, other: &ServerStatus, path: &NetworkName) -> char {
         let here = &self.status.seen_from;
         if one.name == other.name {
             return 'o';
@@ -317,7 +318,7 @@ impl StatusSnapshot {
         }
     }
 
-    fn opening(&self, text: &str) -> Vec<String> {
+    fn header_lines(&self, text: &str) -> Vec<String> {
         let mut lines = vec![title(text), format!("  Cluster : {}", self.status.cluster)];
         lines.extend(self.servers().enumerate().map(|(number, server)| {
             let here = if server.name == self.status.seen_from { '*' } else { ' ' };
@@ -327,25 +328,25 @@ impl StatusSnapshot {
     }
 
     fn grid(&self, what: &str, columns: usize, row: impl Fn(&ServerStatus) -> Vec<char>) -> Vec<String> {
-        let mut lines = vec![numbers(what, columns), rule()];
-        lines.extend(self.servers().enumerate().map(|(number, server)| signed(number, &row(server))));
+        let mut lines = vec![column_numbers(what, columns), rule()];
+        lines.extend(self.servers().enumerate().map(|(number, server)| symbol_row(number, &row(server))));
         lines
     }
 
     /// A name with dots up to the colon.
-    fn heading(&self, indent: &str, name: &str, word: &str, comment: &str) -> String {
+    fn heading(&self, indent: &str, name: &str, state: &str, comment: &str) -> String {
         let width = self.column - indent.len();
-        let name = format!("{} ", cut(name, width - 1));
-        self.line(indent, &format!("{name:.<width$}"), word, comment)
+        let name = format!("{} ", truncate(name, width - 1));
+        self.line(indent, &format!("{name:.<width$}"), state, comment)
     }
 
-    fn row(&self, indent: &str, name: &str, word: &str, comment: &str) -> String {
+    fn row(&self, indent: &str, name: &str, state: &str, comment: &str) -> String {
         let width = self.column - indent.len();
-        self.line(indent, &format!("{:<width$}", cut(name, width - 1)), word, comment)
+        self.line(indent, &format!("{:<width$}", truncate(name, width - 1)), state, comment)
     }
 
-    fn line(&self, indent: &str, name: &str, word: &str, comment: &str) -> String {
-        format!("{indent}{name}: {word:<16} {comment}").trim_end().to_owned()
+    fn line(&self, indent: &str, name: &str, state: &str, comment: &str) -> String {
+        format!("{indent}{name}: {state:<16} {comment}").trim_end().to_owned()
     }
 }
 
@@ -353,7 +354,7 @@ fn state_of(server: &ServerStatus, path: &NetworkName) -> PathState {
     server.paths.iter().find(|one| one.network == *path).map_or(PathState::Unknown, |one| one.state)
 }
 
-fn resource_word(state: ResourceState) -> String {
+fn resource_label(state: ResourceState) -> String {
     match state {
         // CLUSTERPRO has no state for a resource that runs without serving.
         ResourceState::Intermediate => ResourceState::Online.to_string(),
@@ -361,21 +362,21 @@ fn resource_word(state: ResourceState) -> String {
     }
 }
 
-fn monitor_word(monitor: &MonitorStatus) -> String {
+fn monitor_label(monitor: &MonitorStatus) -> String {
     if monitor.suspended { "Suspend".to_owned() } else { monitor.state.to_string() }
 }
 
-fn cut(name: &str, width: usize) -> String {
+fn truncate(name: &str, width: usize) -> String {
     name.chars().take(width).collect()
 }
 
 /// The row of column numbers.
-fn numbers(what: &str, columns: usize) -> String {
+fn column_numbers(what: &str, columns: usize) -> String {
     let numbers: String = (0..columns).map(|number| format!("{number:>4}")).collect();
     format!("    {what:>7} {numbers}")
 }
 
-fn signed(number: usize, signs: &[char]) -> String {
+fn symbol_row(number: usize, signs: &[char]) -> String {
     let signs: String = signs.iter().map(|sign| format!("{sign:>4}")).collect();
     format!("    {:<7} {signs}", format!("server{number}"))
 }
@@ -390,6 +391,6 @@ fn rule() -> String {
     format!("   {}", "-".repeat(WIDTH - 4))
 }
 
-fn end() -> String {
+fn footer() -> String {
     format!(" {}", "=".repeat(WIDTH))
 }

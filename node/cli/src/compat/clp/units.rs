@@ -9,10 +9,10 @@ use tasuki_core::{
 };
 use tasuki_rpc::client::Goal;
 
-use super::{parser::CommandSpec, succeeded};
+use super::{parser::CommandSpec, print_success};
 use crate::{
     Context,
-    wait::{each, interrupted},
+    wait::{interrupted, wait_for_groups},
 };
 
 const GROUP: CommandSpec = CommandSpec {
@@ -26,8 +26,8 @@ const RESOURCE: CommandSpec = CommandSpec {
     instead: &[],
 };
 
-pub(super) async fn group(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = GROUP.read(words)?;
+pub(super) async fn group(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = GROUP.read(args)?;
     let verb = given.one_of("clpgrp", &["-s", "-t", "-m", "-n"])?;
     let named = given.value(verb).or(given.rest.first().map(String::as_str)).map(GroupName::new);
     let to = given.value("-a").or(given.value("-h")).map(ServerName::new);
@@ -82,8 +82,8 @@ pub(super) async fn group(context: &Context, words: &[String]) -> Result<ExitCod
     await_all(context, &goals, "`clpstat -g` shows it").await
 }
 
-pub(super) async fn resource(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = RESOURCE.read(words)?;
+pub(super) async fn resource(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = RESOURCE.read(args)?;
     let verb = given.one_of("clprsc", &["-s", "-t", "-n", "-v"])?;
     let name = ResourceName::new(given.value(verb).unwrap_or_default());
     let on = given.value("-h").map(ServerName::new);
@@ -94,7 +94,7 @@ pub(super) async fn resource(context: &Context, words: &[String]) -> Result<Exit
             let views = client.resource_status(Some(name)).await?;
             context.out.show(&views, |views| {
                 let instances = views.iter().flat_map(|view| &view.instances);
-                let words = instances.map(|one| match (&one.server, verb) {
+                let args = instances.map(|one| match (&one.server, verb) {
                     (Some(server), "-n") if one.state.word() != "OFFLINE" => server.to_string(),
                     (_, "-n") => "None".to_owned(),
                     _ => match one.state.word() {
@@ -103,7 +103,7 @@ pub(super) async fn resource(context: &Context, words: &[String]) -> Result<Exit
                         _ => "Unknown".to_owned(),
                     },
                 });
-                words.collect::<Vec<_>>().join("\n")
+                args.collect::<Vec<_>>().join("\n")
             })?;
             return Ok(ExitCode::SUCCESS);
         }
@@ -122,9 +122,9 @@ pub(super) async fn resource(context: &Context, words: &[String]) -> Result<Exit
 }
 
 async fn await_all(context: &Context, goals: &[(GroupName, Goal)], hint: &str) -> Result<ExitCode, AppError> {
-    if each(context, goals, None, hint).await?.is_none() {
+    if wait_for_groups(context, goals, None, hint).await?.is_none() {
         return Ok(interrupted());
     }
-    succeeded(context)?;
+    print_success(context)?;
     Ok(ExitCode::SUCCESS)
 }

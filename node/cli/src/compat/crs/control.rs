@@ -17,9 +17,8 @@ use tasuki_rpc::client::Client;
 use super::{
     InstanceAction,
     filter::Filter,
-    follow, instead,
     parser::{CommandSpec, ParsedArgs},
-    stack,
+    stack, unsupported, wait_and_report,
 };
 use crate::{
     Context,
@@ -59,62 +58,62 @@ const VERBS: &str =
 const PARTS: &str = "the guard restarts each component automatically; `systemctl restart tasuki` restarts all, and moves this \
                      server's groups";
 
-pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let word = |at: usize| words.get(at).map_or("", String::as_str);
-    let rest = words.get(2..).unwrap_or_default();
-    match (word(0), word(1)) {
+pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let arg = |at: usize| args.get(at).map_or("", String::as_str);
+    let rest = args.get(2..).unwrap_or_default();
+    match (arg(0), arg(1)) {
         ("status" | "stat", "resource" | "res") => status(context, rest).await?,
         ("status" | "stat", "type") => type_::perform(context, TypeVerb::List).await?,
         ("status" | "stat", "serverpool" | "srvpool") => {
             pool::perform(context, PoolVerb::Status { name: rest.first().cloned() }).await?;
         }
-        ("status" | "stat", "server") => stack::servers(context).await?,
+        ("status" | "stat", "server") => stack::server_status(context).await?,
         ("start", "resource" | "res") => return act(context, InstanceAction::Start, rest).await,
         ("stop", "resource" | "res") => return act(context, InstanceAction::Stop, rest).await,
         ("relocate", "resource" | "res") => return act(context, InstanceAction::Relocate, rest).await,
         ("add", "resource" | "res") => add(context, rest).await?,
         ("modify", "resource" | "res") => modify(context, rest).await?,
         ("delete", "resource" | "res") => delete(context, rest).await?,
-        ("enable" | "disable", "resource" | "res") => enable(context, word(0) == "enable", rest).await?,
+        ("enable" | "disable", "resource" | "res") => enable(context, arg(0) == "enable", rest).await?,
         ("enable" | "disable", "crs" | "has") => {
-            let remedy = format!("`systemctl {} tasuki` controls whether it starts at boot", word(0));
-            return Err(instead(&format!("crsctl {} {}", word(0), word(1)), &remedy));
+            let remedy = format!("`systemctl {} tasuki` controls whether it starts at boot", arg(0));
+            return Err(unsupported(&format!("crsctl {} {}", arg(0), arg(1)), &remedy));
         }
         ("eval", what) => eval(context, what, rest).await?,
         ("start", "cluster" | "crs" | "has") => return stack::start(context, rest).await,
         ("stop", "cluster" | "crs" | "has") => return stack::stop(context, rest).await,
         ("check", what) => return stack::check(context, what, rest).await,
         ("query", what) => stack::query(context, what, rest).await?,
-        ("get", "css") => stack::time(context, rest).await?,
+        ("get", "css") => stack::get_css(context, rest).await?,
         ("set" | "unset", "css") => {
             let remedy = "change `detect` in [cluster], from which all timeouts derive, or `disk_timeout` in [votes], and push \
                           the file; `tasuki cluster times` shows them";
-            return Err(instead(&words.join(" "), remedy));
+            return Err(unsupported(&args.join(" "), remedy));
         }
         ("add" | "modify" | "delete", "type") => {
-            return Err(instead(&words.join(" "), "`tasuki type add` and `tasuki type delete` do it"));
+            return Err(unsupported(&args.join(" "), "`tasuki type add` and `tasuki type delete` do it"));
         }
         ("add" | "modify" | "delete", "serverpool" | "srvpool") => {
-            return Err(instead(&words.join(" "), "`tasuki pool add`, `modify` and `delete` do it"));
+            return Err(unsupported(&args.join(" "), "`tasuki pool add`, `modify` and `delete` do it"));
         }
         ("delete", "node") => {
-            return Err(instead(&words.join(" "), "`tasuki server remove SERVER` removes a server"));
+            return Err(unsupported(&args.join(" "), "`tasuki server remove SERVER` removes a server"));
         }
         ("pin" | "unpin" | "replace" | "lsmodules" | "debug" | "getperm" | "setperm" | "request", _) => {
-            return Err(instead(&words.join(" "), "`tasuki --help` lists the available commands"));
+            return Err(unsupported(&args.join(" "), "`tasuki --help` lists the available commands"));
         }
         _ => {
-            let said = words.join(" ");
-            return Err(AppError::Invalid(format!("crsctl does not know {said:?}; it knows {VERBS}")));
+            let command = args.join(" ");
+            return Err(AppError::Invalid(format!("crsctl does not know {command:?}; it knows {VERBS}")));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn status(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = STATUS.read(words)?;
+async fn status(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = STATUS.read(args)?;
     let filter = given.value("-w").map(Filter::read).transpose()?;
-    let mut views = if given.has("-init") { stack::parts(context).await? } else { Vec::new() };
+    let mut views = if given.has("-init") { stack::components(context).await? } else { Vec::new() };
     if given.has("-init") {
         views
             .retain(|view| given.rest.is_empty() || given.rest.iter().any(|name| name == view.name.as_str()));
@@ -145,7 +144,7 @@ async fn status(context: &Context, words: &[String]) -> Result<(), AppError> {
 }
 
 /// The resources that are named, or selected with `-w`.
-async fn chosen(client: &Client, given: &ParsedArgs) -> Result<Vec<ResourceName>, AppError> {
+async fn selected_resources(client: &Client, given: &ParsedArgs) -> Result<Vec<ResourceName>, AppError> {
     let Some(filter) = given.value("-w").map(Filter::read).transpose()? else {
         return match given.rest.is_empty() {
             true => Err(AppError::Invalid("name a resource, or use -all".to_owned())),
@@ -156,19 +155,19 @@ async fn chosen(client: &Client, given: &ParsedArgs) -> Result<Vec<ResourceName>
     Ok(views.into_iter().filter(|view| filter.takes(view)).map(|view| view.name).collect())
 }
 
-async fn act(context: &Context, does: InstanceAction, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = ACT.read(words)?;
+async fn act(context: &Context, does: InstanceAction, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = ACT.read(args)?;
     if given.has("-init") {
-        return Err(instead("-init", PARTS));
+        return Err(unsupported("-init", PARTS));
     }
     let client = context.connect().await?;
     let (on, force) = (given.value("-n"), given.has("-f"));
     if given.has("-all") && does != InstanceAction::Relocate {
-        let acted = all(&client, does, on).await?;
-        return follow(context, &client, does, None, acted, on).await;
+        let acted = act_on_all(&client, does, on).await?;
+        return wait_and_report(context, &client, does, None, acted, on).await;
     }
     let to = on.map(ServerName::new);
-    for name in chosen(&client, &given).await? {
+    for name in selected_resources(&client, &given).await? {
         let acted = match does {
             InstanceAction::Start => client.resource_start(name.clone(), to.clone()).await?,
             InstanceAction::Stop => client.resource_stop(name.clone(), to.clone(), force).await?,
@@ -178,7 +177,7 @@ async fn act(context: &Context, does: InstanceAction, words: &[String]) -> Resul
             }
         };
         let on = on.filter(|_| does != InstanceAction::Stop);
-        let done = follow(context, &client, does, Some(name.as_str()), acted, on).await?;
+        let done = wait_and_report(context, &client, does, Some(name.as_str()), acted, on).await?;
         if done != ExitCode::SUCCESS {
             return Ok(done);
         }
@@ -187,7 +186,7 @@ async fn act(context: &Context, does: InstanceAction, words: &[String]) -> Resul
 }
 
 /// Starts or stops everything, including groups.
-async fn all(
+async fn act_on_all(
     client: &Client,
     does: InstanceAction,
     on: Option<&str>,
@@ -218,8 +217,8 @@ async fn all(
     Ok(acted)
 }
 
-async fn add(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = EDIT.read(words)?;
+async fn add(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = EDIT.read(args)?;
     let [name] = given.rest.as_slice() else {
         return Err(AppError::Invalid("crsctl add resource takes one name".to_owned()));
     };
@@ -228,7 +227,7 @@ async fn add(context: &Context, words: &[String]) -> Result<(), AppError> {
             "crsctl add resource needs -type; `crsctl status type` shows them".to_owned(),
         ));
     };
-    let mut attributes = attributes(&given)?;
+    let mut attributes = collect_attributes(&given)?;
     let scripted = attributes.iter().any(|(name, _)| name == "action_script");
     let of = match of {
         "local_resource" if scripted => {
@@ -243,9 +242,9 @@ async fn add(context: &Context, words: &[String]) -> Result<(), AppError> {
     show_push(context, &push)
 }
 
-async fn modify(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = EDIT.read(words)?;
-    let ([name], attributes) = (given.rest.as_slice(), attributes(&given)?) else {
+async fn modify(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = EDIT.read(args)?;
+    let ([name], attributes) = (given.rest.as_slice(), collect_attributes(&given)?) else {
         return Err(AppError::Invalid("crsctl modify resource takes one name".to_owned()));
     };
     if attributes.is_empty() {
@@ -255,19 +254,19 @@ async fn modify(context: &Context, words: &[String]) -> Result<(), AppError> {
     show_push(context, &context.connect().await?.resource_modify(name, attributes, false).await?)
 }
 
-async fn delete(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let given = EDIT.read(words)?;
+async fn delete(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let given = EDIT.read(args)?;
     let client = context.connect().await?;
-    for name in chosen(&client, &given).await? {
+    for name in selected_resources(&client, &given).await? {
         show_push(context, &client.resource_delete(name, false).await?)?;
     }
     Ok(())
 }
 
-async fn enable(context: &Context, enabled: bool, words: &[String]) -> Result<(), AppError> {
-    let given = EDIT.read(words)?;
+async fn enable(context: &Context, enabled: bool, args: &[String]) -> Result<(), AppError> {
+    let given = EDIT.read(args)?;
     let client = context.connect().await?;
-    for name in chosen(&client, &given).await? {
+    for name in selected_resources(&client, &given).await? {
         let push =
             if enabled { client.resource_enable(name).await? } else { client.resource_disable(name).await? };
         show_push(context, &push)?;
@@ -276,19 +275,19 @@ async fn enable(context: &Context, enabled: bool, words: &[String]) -> Result<()
 }
 
 /// Collects attributes from `-attr "A=1,B=2"` and from `-file`, which has one per line.
-fn attributes(given: &ParsedArgs) -> Result<Vec<(String, String)>, AppError> {
+fn collect_attributes(given: &ParsedArgs) -> Result<Vec<(String, String)>, AppError> {
     let mut texts = Vec::new();
     if let Some(file) = given.value("-file") {
         let text = fs::read_to_string(file).map_err(|error| AppError::File(format!("{file}: {error}")))?;
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
         texts.extend(lines.map(str::to_owned));
     }
-    texts.extend(given.value("-attr").into_iter().flat_map(apart));
-    texts.iter().map(|text| attribute(text)).collect()
+    texts.extend(given.value("-attr").into_iter().flat_map(split_top_level));
+    texts.iter().map(|text| convert_attribute(text)).collect()
 }
 
 /// Splits at commas outside brackets and quotes.
-fn apart(text: &str) -> Vec<String> {
+fn split_top_level(text: &str) -> Vec<String> {
     let (mut parts, mut depth, mut quote) = (vec![String::new()], 0_usize, None);
     for letter in text.chars() {
         match letter {
@@ -312,7 +311,7 @@ fn apart(text: &str) -> Vec<String> {
 
 /// Converts an Oracle attribute to Tasuki's form: lower-case names, durations with a unit, `true` and
 /// `false`.
-fn attribute(text: &str) -> Result<(String, String), AppError> {
+fn convert_attribute(text: &str) -> Result<(String, String), AppError> {
     let wrong = || AppError::Invalid(format!("{text:?} is not NAME=VALUE"));
     let (name, value) = text.split_once('=').filter(|(name, _)| !name.trim().is_empty()).ok_or_else(wrong)?;
     let (name, value) = (name.trim().to_lowercase(), value.trim().trim_matches(['\'', '"']));
@@ -334,8 +333,8 @@ fn attribute(text: &str) -> Result<(String, String), AppError> {
 }
 
 /// `crsctl eval`: simulates an action.
-async fn eval(context: &Context, verb: &str, words: &[String]) -> Result<(), AppError> {
-    let given = EVAL.read(words)?;
+async fn eval(context: &Context, verb: &str, args: &[String]) -> Result<(), AppError> {
+    let given = EVAL.read(args)?;
     let mut supposed = PlanArgs {
         server_down: Vec::new(),
         server_up: Vec::new(),
@@ -351,9 +350,9 @@ async fn eval(context: &Context, verb: &str, words: &[String]) -> Result<(), App
         save: None,
     };
     let wrong = || {
-        let said =
+        let message =
             "crsctl eval takes start, stop or relocate resource NAME, and start, stop or delete server NAME";
-        AppError::Invalid(said.to_owned())
+        AppError::Invalid(message.to_owned())
     };
     let [what, name] = given.rest.as_slice() else { return Err(wrong()) };
     match (verb, what.as_str()) {
@@ -366,11 +365,12 @@ async fn eval(context: &Context, verb: &str, words: &[String]) -> Result<(), App
             let units: BTreeSet<&GroupName> =
                 views.iter().flat_map(|view| &view.instances).map(|one| &one.unit).collect();
             let server = given.value("-n").map(str::to_owned);
-            let place = |unit: &&GroupName| PlacementArg { group: unit.to_string(), server: server.clone() };
+            let placement =
+                |unit: &&GroupName| PlacementArg { group: unit.to_string(), server: server.clone() };
             match verb {
-                "start" => supposed.start = units.iter().map(place).collect(),
+                "start" => supposed.start = units.iter().map(placement).collect(),
                 "stop" => supposed.stop = units.iter().map(ToString::to_string).collect(),
-                _ => supposed.moved = units.iter().map(place).collect(),
+                _ => supposed.moved = units.iter().map(placement).collect(),
             }
         }
         _ => return Err(wrong()),
@@ -387,7 +387,8 @@ mod tests {
     fn attributes_are_called_and_written_as_here() {
         let text = "ACTION_SCRIPT=/opt/a.scr,CHECK_INTERVAL=30,START_DEPENDENCIES='hard(a,b) pullup(a)',ENABLED=0,\
                     RESTART_ATTEMPTS=2,DESCRIPTION=\"one, two\",UPTIME_THRESHOLD=1h";
-        let read: Vec<(String, String)> = apart(text).iter().map(|one| attribute(one).unwrap()).collect();
+        let read: Vec<(String, String)> =
+            split_top_level(text).iter().map(|one| convert_attribute(one).unwrap()).collect();
         let expected = [
             ("action_script", "/opt/a.scr"),
             ("check_interval", "30s"),
@@ -398,6 +399,6 @@ mod tests {
             ("uptime_threshold", "1h"),
         ];
         assert_eq!(read, expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        assert!(attribute("ENABLED").is_err() && attribute("=1").is_err());
+        assert!(convert_attribute("ENABLED").is_err() && convert_attribute("=1").is_err());
     }
 }

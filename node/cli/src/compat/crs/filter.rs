@@ -35,16 +35,16 @@ impl Filter {
     /// On a syntax error.
     pub fn read(text: &str) -> Result<Self, AppError> {
         let spaced = text.replace('(', " ( ").replace(')', " ) ");
-        let mut words: Vec<&str> = spaced.split_whitespace().rev().collect();
+        let mut tokens: Vec<&str> = spaced.split_whitespace().rev().collect();
         let wrong = |what: &str| {
             AppError::Invalid(format!(
                 "-w {text:?}: {what}; write it like -w \"(TYPE = exec) AND (NAME co web)\""
             ))
         };
-        let filter = either(&mut words).map_err(|what| wrong(&what))?;
-        match words.last() {
+        let filter = parse_or(&mut tokens).map_err(|what| wrong(&what))?;
+        match tokens.last() {
             None => Ok(filter),
-            Some(word) => Err(wrong(&format!("unexpected {word}"))),
+            Some(token) => Err(wrong(&format!("unexpected {token}"))),
         }
     }
 
@@ -68,8 +68,8 @@ impl Filter {
 }
 
 impl Comparison {
-    fn of(word: &str) -> Option<Self> {
-        Some(match word {
+    fn parse(token: &str) -> Option<Self> {
+        Some(match token {
             "=" | "==" => Self::Equal,
             "!=" | "<>" => Self::Different,
             ">" => Self::More,
@@ -99,36 +99,36 @@ impl Comparison {
     }
 }
 
-fn either(words: &mut Vec<&str>) -> Result<Filter, String> {
-    let mut filter = both(words)?;
-    while words.last() == Some(&"OR") {
-        words.pop();
-        filter = Filter::Or(Box::new(filter), Box::new(both(words)?));
+fn parse_or(tokens: &mut Vec<&str>) -> Result<Filter, String> {
+    let mut filter = parse_and(tokens)?;
+    while tokens.last() == Some(&"OR") {
+        tokens.pop();
+        filter = Filter::Or(Box::new(filter), Box::new(parse_and(tokens)?));
     }
     Ok(filter)
 }
 
-fn both(words: &mut Vec<&str>) -> Result<Filter, String> {
-    let mut filter = one(words)?;
-    while words.last() == Some(&"AND") {
-        words.pop();
-        filter = Filter::And(Box::new(filter), Box::new(one(words)?));
+fn parse_and(tokens: &mut Vec<&str>) -> Result<Filter, String> {
+    let mut filter = parse_primary(tokens)?;
+    while tokens.last() == Some(&"AND") {
+        tokens.pop();
+        filter = Filter::And(Box::new(filter), Box::new(parse_primary(tokens)?));
     }
     Ok(filter)
 }
 
-fn one(words: &mut Vec<&str>) -> Result<Filter, String> {
-    let mut next = || words.pop().ok_or_else(|| "it ends too early".to_owned());
+fn parse_primary(tokens: &mut Vec<&str>) -> Result<Filter, String> {
+    let mut next = || tokens.pop().ok_or_else(|| "it ends too early".to_owned());
     let attribute = next()?;
     if attribute == "(" {
-        let filter = either(words)?;
-        return match words.pop() {
+        let filter = parse_or(tokens)?;
+        return match tokens.pop() {
             Some(")") => Ok(filter),
             _ => Err("a bracket is not closed".to_owned()),
         };
     }
     let (by, value) = (next()?, next()?);
-    let by = Comparison::of(by)
+    let by = Comparison::parse(by)
         .ok_or_else(|| format!("operator {by} is not one of =, !=, >, <, co, nc, st, en"))?;
     Ok(Filter::Is { attribute: attribute.to_owned(), by, value: value.trim_matches(['\'', '"']).to_owned() })
 }
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn an_invalid_filter_is_reported() {
-        for (filter, said) in [
+        for (filter, expected) in [
             ("", "it ends too early"),
             ("NAME =", "it ends too early"),
             ("NAME is web", "operator is is not one of"),
@@ -199,7 +199,7 @@ mod tests {
             ("NAME = web db", "unexpected db"),
         ] {
             let error = Filter::read(filter).unwrap_err().to_string();
-            assert!(error.contains(said) && error.contains("write it like"), "{filter}: {error}");
+            assert!(error.contains(expected) && error.contains("write it like"), "{filter}: {error}");
         }
     }
 }

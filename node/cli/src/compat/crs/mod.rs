@@ -12,19 +12,19 @@ use std::process::ExitCode;
 use tasuki_app::{AppError, resources::AffectedInstance};
 use tasuki_rpc::client::{Client, Goal};
 
-use super::{instead, parser, service};
+use super::{parser, service, unsupported};
 use crate::{Context, wait};
 
-pub(super) async fn perform(context: &Context, name: &str, words: &[String]) -> Result<ExitCode, AppError> {
+pub(super) async fn perform(context: &Context, name: &str, args: &[String]) -> Result<ExitCode, AppError> {
     match name {
-        "crsctl" => control::perform(context, words).await,
-        "srvctl" => services::perform(context, words).await,
-        "olsnodes" => nodes::servers(context, words).await,
-        "oifcfg" => nodes::networks(context, words).await,
-        "crs_stat" => Err(instead("crs_stat", "`crsctl status resource -t` shows every resource")),
-        "ocrconfig" => registry::config(context, words).await,
-        "ocrcheck" => registry::check(context, words).await,
-        _ => registry::dump(context, words).await,
+        "crsctl" => control::perform(context, args).await,
+        "srvctl" => services::perform(context, args).await,
+        "olsnodes" => nodes::olsnodes(context, args).await,
+        "oifcfg" => nodes::oifcfg(context, args).await,
+        "crs_stat" => Err(unsupported("crs_stat", "`crsctl status resource -t` shows every resource")),
+        "ocrconfig" => registry::config(context, args).await,
+        "ocrcheck" => registry::check(context, args).await,
+        _ => registry::dump(context, args).await,
     }
 }
 
@@ -37,7 +37,7 @@ enum InstanceAction {
 }
 
 /// Waits for each instance, then prints the `CRS-nnnn` lines that scripts match.
-async fn follow(
+async fn wait_and_report(
     context: &Context,
     client: &Client,
     does: InstanceAction,
@@ -57,7 +57,7 @@ async fn follow(
     }
     let now: Vec<&AffectedInstance> = acted.iter().filter(|one| one.waits_for.is_none()).collect();
     let goals: Vec<_> = now.iter().map(|one| (one.unit.clone(), goal(one))).collect();
-    if wait::each(context, &goals, None, "`crsctl status resource -t` shows it").await?.is_none() {
+    if wait::wait_for_groups(context, &goals, None, "`crsctl status resource -t` shows it").await?.is_none() {
         return Ok(wait::interrupted());
     }
     let mut lines = Vec::new();

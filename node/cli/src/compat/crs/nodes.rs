@@ -12,7 +12,7 @@ use tasuki_core::{
 };
 use tasuki_rpc::client::Client;
 
-use super::{instead, parser::CommandSpec};
+use super::{parser::CommandSpec, unsupported};
 use crate::Context;
 
 const SERVERS: CommandSpec = CommandSpec {
@@ -25,14 +25,14 @@ const SERVERS: CommandSpec = CommandSpec {
 };
 
 /// Fetches the configuration, for details that the status lacks.
-pub(super) async fn configuration(client: &Client) -> Result<ClusterConfig, AppError> {
+pub(super) async fn fetch_config(client: &Client) -> Result<ClusterConfig, AppError> {
     let shown = client.config_show().await?;
     serde_json::from_str(&shown.config_json)
         .map_err(|error| AppError::Failed(format!("the node's answer cannot be read: {error}")))
 }
 
-pub(super) async fn servers(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = SERVERS.read(words)?;
+pub(super) async fn olsnodes(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = SERVERS.read(args)?;
     let client = context.connect().await?;
     let status = client.cluster_status().await?;
     if given.has("-c") {
@@ -40,7 +40,7 @@ pub(super) async fn servers(context: &Context, words: &[String]) -> Result<ExitC
         return Ok(ExitCode::SUCCESS);
     }
     let config = match given.has("-i") || given.has("-p") {
-        true => Some(configuration(&client).await?),
+        true => Some(fetch_config(&client).await?),
         false => None,
     };
     let named = given.rest.first();
@@ -59,7 +59,7 @@ pub(super) async fn servers(context: &Context, words: &[String]) -> Result<ExitC
             };
             let columns = [
                 ("-n", server.number.to_string()),
-                ("-p", address(private)),
+                ("-p", address(private_address)),
                 ("-i", address(vip)),
                 ("-s", if up { "Active" } else { "Inactive" }.to_owned()),
                 // Tasuki has no pinning: a server always keeps its number.
@@ -73,7 +73,7 @@ pub(super) async fn servers(context: &Context, words: &[String]) -> Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
-fn private(config: &ClusterConfig, server: &ServerName) -> Option<String> {
+fn private_address(config: &ClusterConfig, server: &ServerName) -> Option<String> {
     let addresses = &config.servers.get(server)?.addresses;
     let is_private = |network: &NetworkName| {
         config
@@ -93,20 +93,20 @@ fn vip(config: &ClusterConfig, server: &ServerName) -> Option<String> {
     config.resources.iter().find(|(_, one)| is_its(&one.resource.kind)).map(|(name, _)| name.to_string())
 }
 
-pub(super) async fn networks(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    match words.first().map(String::as_str) {
+pub(super) async fn oifcfg(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    match args.first().map(String::as_str) {
         Some("getif") => {}
         Some("iflist") => {
-            return Err(instead("oifcfg iflist", "`ip -brief address` shows this machine's networks"));
+            return Err(unsupported("oifcfg iflist", "`ip -brief address` shows this machine's networks"));
         }
         Some(verb @ ("setif" | "delif")) => {
             let remedy = "change the [[network]] sections of the configuration: `tasuki config show`, then `tasuki config \
                           push FILE`";
-            return Err(instead(&format!("oifcfg {verb}"), remedy));
+            return Err(unsupported(&format!("oifcfg {verb}"), remedy));
         }
         _ => return Err(AppError::Invalid("oifcfg takes getif".to_owned())),
     }
-    let config = configuration(&context.connect().await?).await?;
+    let config = fetch_config(&context.connect().await?).await?;
     context.out.show(&config.settings.networks, |networks| {
         let lines = networks.values().map(|network| {
             let is_public = network.uses.contains(&NetworkUse::Public);

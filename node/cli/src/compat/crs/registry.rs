@@ -16,7 +16,7 @@ use super::parser::{CommandSpec, ParsedArgs};
 use crate::{
     Context, backup,
     local::{self, LocalVerb},
-    registry::one,
+    registry::render_item,
 };
 
 const CONFIG: CommandSpec = CommandSpec {
@@ -57,8 +57,8 @@ const DUMP: CommandSpec = CommandSpec {
 /// Oracle's default output file for `ocrdump`.
 const DUMP_FILE: &str = "OCRDUMPFILE";
 
-pub(super) async fn config(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = CONFIG.read(words)?;
+pub(super) async fn config(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = CONFIG.read(args)?;
     let verbs = ["-showbackup", "-manualbackup", "-export", "-import", "-restore"];
     let verb = given.one_of("ocrconfig", &verbs)?;
     let file = given.value(verb).map(PathBuf::from);
@@ -73,10 +73,10 @@ pub(super) async fn config(context: &Context, words: &[String]) -> Result<ExitCo
         }
         ("-showbackup", ..) => show(context, &given)?,
         ("-manualbackup", ..) => {
-            backup::keep_one(context).await?;
+            backup::create_stored(context).await?;
             show(context, &given)?;
         }
-        ("-export", file, _) => backup::make(context, file).await?,
+        ("-export", file, _) => backup::create(context, file).await?,
         (_, Some(file), _) => backup::restore(context, &file, false, given.has("-y")).await?,
         (_, None, _) => return Err(AppError::Invalid(format!("ocrconfig {verb} needs a file"))),
     }
@@ -88,9 +88,9 @@ fn show(context: &Context, given: &ParsedArgs) -> Result<(), AppError> {
     let only = given.value("-showbackup");
     let kind = match only {
         None => None,
-        Some(word) => {
-            Some([Kind::Auto, Kind::Manual].into_iter().find(|kind| kind.word() == word).ok_or_else(
-                || AppError::Invalid(format!("ocrconfig -showbackup takes auto or manual, not {word}")),
+        Some(name) => {
+            Some([Kind::Auto, Kind::Manual].into_iter().find(|kind| kind.word() == name).ok_or_else(
+                || AppError::Invalid(format!("ocrconfig -showbackup takes auto or manual, not {name}")),
             )?)
         }
     };
@@ -105,8 +105,8 @@ fn show(context: &Context, given: &ParsedArgs) -> Result<(), AppError> {
     context.out.show(&lines, |lines| lines.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
 }
 
-pub(super) async fn check(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    if CHECK.read(words)?.has("-local") {
+pub(super) async fn check(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    if CHECK.read(args)?.has("-local") {
         local::perform(context, LocalVerb::Check)?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -125,8 +125,8 @@ pub(super) async fn check(context: &Context, words: &[String]) -> Result<ExitCod
     Ok(if status.confirmed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-pub(super) async fn dump(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = DUMP.read(words)?;
+pub(super) async fn dump(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = DUMP.read(args)?;
     if given.has("-local") {
         local::perform(context, LocalVerb::Dump)?;
         return Ok(ExitCode::SUCCESS);
@@ -137,16 +137,16 @@ pub(super) async fn dump(context: &Context, words: &[String]) -> Result<ExitCode
     }
     let below = given.value("-keyname").unwrap_or_default().to_owned();
     let (items, _) = context.connect().await?.registry_list(below).await?;
-    let text = items.iter().map(one).collect::<Vec<_>>().join("\n\n");
+    let text = items.iter().map(render_item).collect::<Vec<_>>().join("\n\n");
     if given.has("-stdout") {
         context.out.text(&text)?;
     } else {
-        let place = PathBuf::from(given.rest.first().map_or(DUMP_FILE, String::as_str));
+        let path = PathBuf::from(given.rest.first().map_or(DUMP_FILE, String::as_str));
         // Mode 0600: an administrator's dump includes passwords.
-        let made = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&place);
+        let made = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
         let written = made.and_then(|mut file| writeln!(file, "{text}"));
-        written.map_err(|error| AppError::File(format!("{}: {error}", place.display())))?;
-        context.out.say(&format!("the registry is in {}", place.display()));
+        written.map_err(|error| AppError::File(format!("{}: {error}", path.display())))?;
+        context.out.say(&format!("the registry is in {}", path.display()));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -14,8 +14,9 @@ use tasuki_core::{
 use tasuki_rpc::client::{Client, Goal};
 
 use super::{
-    instead, nodes,
+    nodes,
     parser::{CommandSpec, ParsedArgs},
+    unsupported,
 };
 use crate::{
     Context,
@@ -42,48 +43,68 @@ const KNOWN: CommandSpec = CommandSpec {
 /// A kind of object that `srvctl` manages.
 struct Object {
     /// Its name on the command line.
-    word: &'static str,
+    name: &'static str,
     /// The resource type; `None` for a service, which may have any type.
-    of: Option<&'static str>,
+    resource_type: Option<&'static str>,
     /// The flag that selects one object.
-    by: &'static str,
+    selector_flag: &'static str,
     /// The prefixes of its two status lines: whether it is enabled, and where it runs.
-    says: [&'static str; 2],
+    status_prefixes: [&'static str; 2],
 }
 
 static OBJECTS: [Object; 6] = [
-    Object { word: "vip", of: Some("vip"), by: "-i", says: ["VIP", "VIP"] },
-    Object { word: "scan", of: Some("scan_vip"), by: "-i", says: ["SCAN VIP", "SCAN VIP"] },
+    Object { name: "vip", resource_type: Some("vip"), selector_flag: "-i", status_prefixes: ["VIP", "VIP"] },
     Object {
-        word: "scan_listener",
-        of: Some("scan_listener"),
-        by: "-i",
-        says: ["SCAN Listener", "SCAN listener"],
+        name: "scan",
+        resource_type: Some("scan_vip"),
+        selector_flag: "-i",
+        status_prefixes: ["SCAN VIP", "SCAN VIP"],
     },
-    Object { word: "listener", of: Some("listener"), by: "-l", says: ["Listener", "Listener"] },
-    Object { word: "network", of: Some("network"), by: "-l", says: ["Network", "Network"] },
-    Object { word: "service", of: None, by: "-s", says: ["Service", "Service"] },
+    Object {
+        name: "scan_listener",
+        resource_type: Some("scan_listener"),
+        selector_flag: "-i",
+        status_prefixes: ["SCAN Listener", "SCAN listener"],
+    },
+    Object {
+        name: "listener",
+        resource_type: Some("listener"),
+        selector_flag: "-l",
+        status_prefixes: ["Listener", "Listener"],
+    },
+    Object {
+        name: "network",
+        resource_type: Some("network"),
+        selector_flag: "-l",
+        status_prefixes: ["Network", "Network"],
+    },
+    Object {
+        name: "service",
+        resource_type: None,
+        selector_flag: "-s",
+        status_prefixes: ["Service", "Service"],
+    },
 ];
 
-pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let word = |at: usize| words.get(at).map_or("", String::as_str);
-    let (verb, what, said) = (word(0), word(1), format!("srvctl {} {}", word(0), word(1)));
-    let given = || KNOWN.read(words.get(2..).unwrap_or_default());
+pub(super) async fn perform(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let arg = |at: usize| args.get(at).map_or("", String::as_str);
+    let (verb, what, command) = (arg(0), arg(1), format!("srvctl {} {}", arg(0), arg(1)));
+    let given = || KNOWN.read(args.get(2..).unwrap_or_default());
     if what == "srvpool" || what == "serverpool" {
         let name = given()?.value("-g").map(str::to_owned);
         return match verb {
             "status" | "config" => {
                 pool::perform(context, PoolVerb::Status { name }).await.map(|()| ExitCode::SUCCESS)
             }
-            _ => Err(instead(&said, "`tasuki pool add`, `modify` and `delete` do it")),
+            _ => Err(unsupported(&command, "`tasuki pool add`, `modify` and `delete` do it")),
         };
     }
-    let Some(object) = OBJECTS.iter().find(|object| object.word == what) else {
-        let all = OBJECTS.iter().map(|object| object.word).collect::<Vec<_>>().join(", ");
+    let Some(object) = OBJECTS.iter().find(|object| object.name == what) else {
+        let all = OBJECTS.iter().map(|object| object.name).collect::<Vec<_>>().join(", ");
         let remedy = format!(
             "it is an ordinary resource: `crsctl status resource -t` shows it; srvctl takes {all}, srvpool"
         );
-        return Err(instead(&said, &remedy));
+        return Err(unsupported(&command, &remedy));
     };
     match verb {
         "status" | "config" | "start" | "stop" | "relocate" | "enable" | "disable" => {}
@@ -91,7 +112,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
             let verb = if verb == "remove" { "delete" } else { verb };
             let remedy =
                 format!("`crsctl {verb} resource NAME` does it; `tasuki type show TYPE` has the attributes");
-            return Err(instead(&said, &remedy));
+            return Err(unsupported(&command, &remedy));
         }
         _ => {
             let verbs = "status, config, start, stop, relocate, enable, disable";
@@ -100,7 +121,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
     }
     let given = given()?;
     let client = context.connect().await?;
-    let meant = object.meant(&client, &given).await?;
+    let meant = object.selected_resources(&client, &given).await?;
     match verb {
         "status" => {
             context.out.show(&meant, |meant| {
@@ -108,9 +129,9 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
             })?;
         }
         "config" => {
-            let config = nodes::configuration(&client).await?;
+            let config = nodes::fetch_config(&client).await?;
             context.out.show(&meant, |meant| {
-                meant.iter().map(|one| configured(&config, one)).collect::<Vec<_>>().join("\n")
+                meant.iter().map(|one| render_config(&config, one)).collect::<Vec<_>>().join("\n")
             })?;
         }
         "enable" | "disable" => {
@@ -129,28 +150,35 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
 
 impl Object {
     /// The selected resources, or all of this kind.
-    async fn meant(&self, client: &Client, given: &ParsedArgs) -> Result<Vec<ResourceView>, AppError> {
-        if self.of.is_none() {
+    async fn selected_resources(
+        &self,
+        client: &Client,
+        given: &ParsedArgs,
+    ) -> Result<Vec<ResourceView>, AppError> {
+        if self.resource_type.is_none() {
             // A service is any resource, and has to be named.
-            let Some(name) = given.value(self.by) else {
-                return Err(AppError::Invalid(format!("srvctl needs {} and the name of a service", self.by)));
+            let Some(name) = given.value(self.selector_flag) else {
+                return Err(AppError::Invalid(format!(
+                    "srvctl needs {} and the name of a service",
+                    self.selector_flag
+                )));
             };
             return client.resource_status(Some(ResourceName::new(name))).await;
         }
         let mut all = client.resource_status(None).await?;
-        all.retain(|view| Some(view.type_name.as_str()) == self.of);
-        if let (Some(server), "vip") = (given.value("-n"), self.word) {
-            let config = nodes::configuration(client).await?;
+        all.retain(|view| Some(view.type_name.as_str()) == self.resource_type);
+        if let (Some(server), "vip") = (given.value("-n"), self.name) {
+            let config = nodes::fetch_config(client).await?;
             all.retain(|view| home(&config, &view.name).is_some_and(|home| home.as_str() == server));
         }
-        if let (true, Some(of)) = (all.is_empty(), self.of) {
+        if let (true, Some(of)) = (all.is_empty(), self.resource_type) {
             let whose = given.value("-n").map(|server| format!(" of {server}")).unwrap_or_default();
             return Err(AppError::Invalid(format!(
                 "there is no {}{whose}; `crsctl add resource NAME -type {of}` makes one",
-                self.word
+                self.name
             )));
         }
-        let Some(asked) = given.value(self.by) else { return Ok(all) };
+        let Some(asked) = given.value(self.selector_flag) else { return Ok(all) };
         // Select by name, or by 1-based number.
         let number = asked.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
         let found = match number.filter(|at| *at < all.len()) {
@@ -160,23 +188,23 @@ impl Object {
         let none = || {
             AppError::Invalid(format!(
                 "there is no {} {asked}; `srvctl status {}` shows them",
-                self.word, self.word
+                self.name, self.name
             ))
         };
         found.map(|one| vec![one]).ok_or_else(none)
     }
 
     fn status(&self, view: &ResourceView) -> String {
-        let [enabled, runs] = self.says;
-        let word = if view.enabled { "enabled" } else { "disabled" };
+        let [enabled, runs] = self.status_prefixes;
+        let enablement = if view.enabled { "enabled" } else { "disabled" };
         let up = view.instances.iter().filter(|one| one.state != InstanceState::Offline);
         let on: Vec<&str> = up.filter_map(|one| one.server.as_ref()).map(ServerName::as_str).collect();
-        let place = match (on.is_empty(), view.local || on.len() > 1) {
+        let location = match (on.is_empty(), view.local || on.len() > 1) {
             (true, _) => "is not running".to_owned(),
             (false, true) => format!("is running on node(s): {}", on.join(",")),
             (false, false) => format!("is running on node {}", on.join(",")),
         };
-        format!("{enabled} {name} is {word}\n{runs} {name} {place}", name = view.name)
+        format!("{enabled} {name} is {enablement}\n{runs} {name} {location}", name = view.name)
     }
 }
 
@@ -187,7 +215,7 @@ fn home<'a>(config: &'a ClusterConfig, name: &ResourceName) -> Option<&'a Server
     }
 }
 
-fn configured(config: &ClusterConfig, view: &ResourceView) -> String {
+fn render_config(config: &ClusterConfig, view: &ResourceView) -> String {
     let members = || config.groups.values().find_map(|group| group.resources.get(&view.name));
     let resource = config.resources.get(&view.name).map(|of| &of.resource).or_else(members);
     let mut lines = vec![format!("Name: {}", view.name)];
@@ -249,7 +277,7 @@ async fn act(
         };
         goals.push((group, goal));
     }
-    match wait::each(context, &goals, None, "`crsctl status resource -t` shows it").await? {
+    match wait::wait_for_groups(context, &goals, None, "`crsctl status resource -t` shows it").await? {
         Some(_) => Ok(ExitCode::SUCCESS),
         None => Ok(wait::interrupted()),
     }

@@ -18,7 +18,7 @@ use tasuki_core::{
     },
 };
 
-use super::{instead, parser::CommandSpec, service};
+use super::{parser::CommandSpec, service, unsupported};
 use crate::{
     Context,
     args::WaitOptions,
@@ -63,14 +63,14 @@ impl OracleService {
 }
 
 /// Whether a server's equivalents of CRS (resource management) and CSS (membership) are online.
-fn works(status: &ClusterStatus, server: &ServerStatus) -> (bool, bool) {
+fn crs_css_online(status: &ClusterStatus, server: &ServerStatus) -> (bool, bool) {
     let up = matches!(server.state, ServerState::Up | ServerState::Leaving) && !server.silent;
     let leased = server.name != status.seen_from || server.lease_left_ms.is_some_and(|left| left > 0);
     (up && leased && status.confirmed, up && leased)
 }
 
-pub(super) async fn check(context: &Context, what: &str, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = WHERE.read(words)?;
+pub(super) async fn check(context: &Context, what: &str, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = WHERE.read(args)?;
     let status = match context.connect().await {
         Ok(client) => Some(client.cluster_status().await?),
         Err(error) if error.exit() == Exit::Unreachable => None,
@@ -78,7 +78,7 @@ pub(super) async fn check(context: &Context, what: &str, words: &[String]) -> Re
     };
     let of = |name: &ServerName| {
         let status = status.as_ref()?;
-        Some(works(status, status.servers.iter().find(|server| server.name == *name)?))
+        Some(crs_css_online(status, status.servers.iter().find(|server| server.name == *name)?))
     };
     let here = status.as_ref().and_then(|status| of(&status.seen_from));
     let lines = |works: Option<(bool, bool)>| {
@@ -126,21 +126,24 @@ pub(super) async fn check(context: &Context, what: &str, words: &[String]) -> Re
         }
         "ctss" => (HAS.line(false), false),
         "resource" | "res" => {
-            return Err(instead("crsctl check resource", "`crsctl status resource NAME` shows its state"));
+            return Err(unsupported(
+                "crsctl check resource",
+                "`crsctl status resource NAME` shows its state",
+            ));
         }
         _ => {
-            let said = format!("crsctl check takes crs, cluster, has, css, evm or ctss, not {what:?}");
-            return Err(AppError::Invalid(said));
+            let message = format!("crsctl check takes crs, cluster, has, css, evm or ctss, not {what:?}");
+            return Err(AppError::Invalid(message));
         }
     };
     context.out.text(&text)?;
     Ok(if well { ExitCode::SUCCESS } else { ExitCode::from(Exit::Failed as u8) })
 }
 
-pub(super) async fn query(context: &Context, what: &str, words: &[String]) -> Result<(), AppError> {
-    let word = |at: usize| words.get(at).map_or("", String::as_str);
+pub(super) async fn query(context: &Context, what: &str, args: &[String]) -> Result<(), AppError> {
+    let arg = |at: usize| args.get(at).map_or("", String::as_str);
     let client = context.connect().await?;
-    match (what, word(0)) {
+    match (what, arg(0)) {
         ("crs", asked @ ("activeversion" | "softwareversion" | "releaseversion")) => {
             let status = client.cluster_status().await?;
             let version = |server: &ServerStatus| server.version.clone().unwrap_or_default();
@@ -156,7 +159,7 @@ pub(super) async fn query(context: &Context, what: &str, words: &[String]) -> Re
                     oldest.unwrap_or_default()
                 )
             } else {
-                let name = if word(1).is_empty() { status.seen_from.clone() } else { word(1).into() };
+                let name = if arg(1).is_empty() { status.seen_from.clone() } else { arg(1).into() };
                 let found = servers.find(|one| one.name == name);
                 let version = version(found.ok_or_else(|| Refusal::NoSuchServer(name.clone()))?);
                 match asked {
@@ -190,24 +193,24 @@ pub(super) async fn query(context: &Context, what: &str, words: &[String]) -> Re
 }
 
 /// `crsctl get css misscount`: the number alone, in seconds.
-pub(super) async fn time(context: &Context, words: &[String]) -> Result<(), AppError> {
-    let asked = words.first().map_or("", String::as_str);
+pub(super) async fn get_css(context: &Context, args: &[String]) -> Result<(), AppError> {
+    let asked = args.first().map_or("", String::as_str);
     let times = context.connect().await?.cluster_times().await?.times;
     let Some(time) = times.iter().find(|time| time.name == asked) else {
-        let said = "crsctl get css takes misscount, disktimeout or reboottime; `tasuki cluster times` has all of them";
-        return Err(AppError::Invalid(said.to_owned()));
+        let message = "crsctl get css takes misscount, disktimeout or reboottime; `tasuki cluster times` has all of them";
+        return Err(AppError::Invalid(message.to_owned()));
     };
     context.out.show(time, |time| time.ms.div_ceil(1000).to_string())
 }
 
 /// `crsctl status server`
-pub(super) async fn servers(context: &Context) -> Result<(), AppError> {
+pub(super) async fn server_status(context: &Context) -> Result<(), AppError> {
     let status = context.connect().await?.cluster_status().await?;
     let servers: Vec<&ServerStatus> =
         status.servers.iter().filter(|one| one.kind == MemberKind::Server).collect();
     context.out.show(&servers, |servers| {
         let one = |server: &&ServerStatus| {
-            let state = if works(&status, server).1 { "ONLINE" } else { "OFFLINE" };
+            let state = if crs_css_online(&status, server).1 { "ONLINE" } else { "OFFLINE" };
             format!("NAME={}\nSTATE={state}", server.name)
         };
         servers.iter().map(one).collect::<Vec<_>>().join("\n\n")
@@ -215,7 +218,7 @@ pub(super) async fn servers(context: &Context) -> Result<(), AppError> {
 }
 
 /// This server's components as resources, also when its node is not running.
-pub(super) async fn parts(context: &Context) -> Result<Vec<ResourceView>, AppError> {
+pub(super) async fn components(context: &Context) -> Result<Vec<ResourceView>, AppError> {
     let (parts, server) = match context.connect().await {
         Ok(client) => {
             let (parts, server) = client.stack_status().await?;
@@ -249,9 +252,9 @@ pub(super) async fn parts(context: &Context) -> Result<Vec<ResourceView>, AppErr
     Ok(parts.into_iter().map(part).collect())
 }
 
-pub(super) async fn start(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = WHERE.read(words)?;
-    let (client, began) = service::begin(context).await?;
+pub(super) async fn start(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = WHERE.read(args)?;
+    let (client, began) = service::connect_or_start(context).await?;
     let status = client.cluster_status().await?;
     let meant = |server: &&ServerStatus| {
         let named = given.value("-n").is_some_and(|name| server.name.as_str() == name);
@@ -269,14 +272,14 @@ pub(super) async fn start(context: &Context, words: &[String]) -> Result<ExitCod
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn stop(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
-    let given = WHERE.read(words)?;
+pub(super) async fn stop(context: &Context, args: &[String]) -> Result<ExitCode, AppError> {
+    let given = WHERE.read(args)?;
     let client = context.connect().await?;
     let waits = WaitOptions { no_wait: false, wait: false, timeout: None };
     if given.has("-all") {
         let before = ShutdownWatch::capture(context, ShutdownTarget::Cluster).await?;
         let accepted = client.cluster_shutdown(AfterStop::Nothing, true).await?;
-        return before.until_left(context, accepted, waits).await;
+        return before.wait_and_report(context, accepted, waits).await;
     }
     let server = match given.value("-n") {
         Some(server) => ServerName::new(server),
@@ -284,5 +287,5 @@ pub(super) async fn stop(context: &Context, words: &[String]) -> Result<ExitCode
     };
     let before = ShutdownWatch::capture(context, ShutdownTarget::Server(server.clone())).await?;
     let accepted = client.server_shutdown(server, AfterStop::Nothing).await?;
-    before.until_left(context, accepted, waits).await
+    before.wait_and_report(context, accepted, waits).await
 }

@@ -38,7 +38,7 @@ struct NameEntry {
     /// The time of its next action. All times are relative to the state machine's start.
     due: Option<Duration>,
     /// When it was last multicast.
-    told: Option<Duration>,
+    last_multicast: Option<Duration>,
 }
 
 /// An output of the state machine.
@@ -86,7 +86,7 @@ impl Claims {
                     // Shared records, such as a service type's, need no probing.
                     let is_whole = records.iter().any(|record| record.whole);
                     let claim = if is_whole { Claim::Asked(0) } else { Claim::Ours(0) };
-                    self.0.insert(name, NameEntry { records, claim, due: Some(now), told: None });
+                    self.0.insert(name, NameEntry { records, claim, due: Some(now), last_multicast: None });
                 }
             }
         }
@@ -101,7 +101,7 @@ impl Claims {
 
     /// Sends the probes and announcements that are due.
     pub fn on_time(&mut self, now: Duration) -> Vec<MdnsAction> {
-        let (mut ask, mut told) = (Vec::new(), Vec::new());
+        let (mut ask, mut to_announce) = (Vec::new(), Vec::new());
         for (name, known) in &mut self.0 {
             if known.due.is_none_or(|due| due > now) {
                 continue;
@@ -113,13 +113,13 @@ impl Claims {
                 }
                 Claim::Taken => (known.claim, known.due) = (Claim::Asked(0), Some(now)),
                 Claim::Asked(_) | Claim::Ours(0) => {
-                    (known.claim, known.due, known.told) =
+                    (known.claim, known.due, known.last_multicast) =
                         (Claim::Ours(1), Some(now + ANNOUNCE_INTERVAL), Some(now));
-                    told.extend(known.records.iter().cloned());
+                    to_announce.extend(known.records.iter().cloned());
                 }
                 Claim::Ours(_) => {
-                    (known.claim, known.due, known.told) = (Claim::Ours(2), None, Some(now));
-                    told.extend(known.records.iter().cloned());
+                    (known.claim, known.due, known.last_multicast) = (Claim::Ours(2), None, Some(now));
+                    to_announce.extend(known.records.iter().cloned());
                 }
             }
         }
@@ -131,7 +131,9 @@ impl Claims {
                 TTL_SECONDS,
             ))
         });
-        questions.chain(encode_announcements(&told, TTL_SECONDS).into_iter().map(MdnsAction::All)).collect()
+        questions
+            .chain(encode_announcements(&to_announce, TTL_SECONDS).into_iter().map(MdnsAction::All))
+            .collect()
     }
 
     /// Handles a received message. `plainly` marks a legacy unicast query, from a port other than 5353.
@@ -160,11 +162,12 @@ impl Claims {
             })
         });
         // Rate-limit multicasts, except to defend a name against a probe.
-        let is_fresh = |known: &NameEntry| known.told.is_some_and(|told| now < told + ANNOUNCE_INTERVAL);
+        let is_fresh =
+            |known: &NameEntry| known.last_multicast.is_some_and(|sent_at| now < sent_at + ANNOUNCE_INTERVAL);
         found.retain(|record| heard.claims || !self.0.get(&record.name).is_some_and(is_fresh));
         for record in &found {
             if let Some(known) = self.0.get_mut(&record.name) {
-                known.told = Some(now);
+                known.last_multicast = Some(now);
             }
         }
         encode_announcements(&found.into_iter().collect::<Vec<_>>(), TTL_SECONDS)
@@ -178,11 +181,11 @@ impl Claims {
     fn on_response(&mut self, heard: &MdnsMessage, now: Duration) -> Vec<MdnsAction> {
         let mut taken = Vec::new();
         for (name, known) in &mut self.0 {
-            let is_other = |(told, lives): &(Record, u32)| {
-                let has_it = |own: &Record| (own.kind, &own.data) == (told.kind, &told.data);
+            let is_other = |(received, lives): &(Record, u32)| {
+                let has_it = |own: &Record| (own.kind, &own.data) == (received.kind, &received.data);
                 *lives > 0
-                    && told.name.eq_ignore_ascii_case(name)
-                    && known.records.iter().any(|own| own.kind == told.kind)
+                    && received.name.eq_ignore_ascii_case(name)
+                    && known.records.iter().any(|own| own.kind == received.kind)
                     && !known.records.iter().any(has_it)
             };
             if matches!(known.claim, Claim::Asked(1..)) && heard.known.iter().any(is_other) {
@@ -230,12 +233,12 @@ mod tests {
         BTreeSet::from([Record::address(&host(), [10, 0, 0, last].into())])
     }
 
-    fn heard(say: &[MdnsAction]) -> Vec<MdnsMessage> {
-        let message = |say: &MdnsAction| match say {
+    fn heard(actions: &[MdnsAction]) -> Vec<MdnsMessage> {
+        let message = |actions: &MdnsAction| match actions {
             MdnsAction::All(message) | MdnsAction::Back(message) => read(message).unwrap(),
             MdnsAction::Taken(_) => panic!("it is taken"),
         };
-        say.iter().map(message).collect()
+        actions.iter().map(message).collect()
     }
 
     fn ms(ms: u64) -> Duration {
@@ -244,11 +247,11 @@ mod tests {
 
     /// Runs the timers until `end`, and returns what was sent.
     fn until(claims: &mut Claims, end: Duration) -> Vec<(Duration, MdnsMessage)> {
-        let mut said = Vec::new();
+        let mut sent = Vec::new();
         while let Some(due) = claims.due().filter(|due| *due <= end) {
-            said.extend(heard(&claims.on_time(due)).into_iter().map(|heard| (due, heard)));
+            sent.extend(heard(&claims.on_time(due)).into_iter().map(|heard| (due, heard)));
         }
-        said
+        sent
     }
 
     fn question(kind: u16) -> MdnsMessage {
@@ -266,10 +269,10 @@ mod tests {
     fn a_name_is_probed_three_times_and_announced_twice() {
         let mut claims = Claims::default();
         claims.set(records(1), ms(0));
-        let said = until(&mut claims, ms(60_000));
-        let short: Vec<_> = said.iter().map(|(at, heard)| (at.as_millis(), heard.tells)).collect();
+        let sent = until(&mut claims, ms(60_000));
+        let short: Vec<_> = sent.iter().map(|(at, heard)| (at.as_millis(), heard.tells)).collect();
         assert_eq!(short, [(0, false), (250, false), (500, false), (750, true), (1750, true)]);
-        assert!(said[0].1.claims && said[3].1.known[0].0 == records(1).pop_first().unwrap());
+        assert!(sent[0].1.claims && sent[3].1.known[0].0 == records(1).pop_first().unwrap());
     }
 
     #[test]
@@ -285,12 +288,16 @@ mod tests {
         let mut claims = Claims::default();
         claims.set(records(1), ms(0));
         claims.on_time(ms(0));
-        let told = |last| {
+        let announcement = |last| {
             let all: Vec<Record> = records(last).into_iter().collect();
             read(&encode_announcements(&all, 120)[0]).unwrap()
         };
-        assert_eq!(claims.on_heard(&told(1), false, ms(5)), [], "a server of the same cluster says the same");
-        assert_eq!(claims.on_heard(&told(2), false, ms(5)), [MdnsAction::Taken(host())]);
+        assert_eq!(
+            claims.on_heard(&announcement(1), false, ms(5)),
+            [],
+            "a server of the same cluster says the same"
+        );
+        assert_eq!(claims.on_heard(&announcement(2), false, ms(5)), [MdnsAction::Taken(host())]);
         assert_eq!(claims.on_heard(&question(A), false, ms(10)), []);
         assert!(until(&mut claims, ms(60_000)).is_empty());
         assert_eq!(until(&mut claims, ms(70_000)).len(), 5);
@@ -300,8 +307,8 @@ mod tests {
     fn an_answer_omits_known_records() {
         let mut claims = ready();
         let now = ms(5000);
-        let told = heard(&claims.on_heard(&question(A), false, now));
-        assert_eq!(told[0].known, [(records(1).pop_first().unwrap(), TTL_SECONDS)]);
+        let responses = heard(&claims.on_heard(&question(A), false, now));
+        assert_eq!(responses[0].known, [(records(1).pop_first().unwrap(), TTL_SECONDS)]);
         assert_eq!(claims.on_heard(&question(A), false, now + ms(10)), [], "all have just heard it");
         let mut knows = question(A);
         knows.known.push((records(1).pop_first().unwrap(), 100));
@@ -317,10 +324,10 @@ mod tests {
     fn a_move_is_announced_and_removed_records_are_withdrawn() {
         let mut claims = ready();
         assert_eq!(claims.set(records(2), ms(3000)), [], "what is new replaces what is known");
-        let said = until(&mut claims, ms(9000));
-        assert_eq!(said.len(), 2);
+        let sent = until(&mut claims, ms(9000));
+        assert_eq!(sent.len(), 2);
         assert_eq!(
-            said[0],
+            sent[0],
             (ms(3000), read(&encode_announcements(&[records(2).pop_first().unwrap()], 120)[0]).unwrap())
         );
         let back = heard(&claims.set(BTreeSet::new(), ms(10_000)));

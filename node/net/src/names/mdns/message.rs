@@ -119,8 +119,8 @@ pub struct MdnsMessage {
 pub fn read(message: &[u8]) -> Option<MdnsMessage> {
     let mut reader = Reader { message, at: 0 };
     let id = reader.take(2)?.try_into().ok()?;
-    let flags = reader.number()?;
-    let counts = [reader.number()?, reader.number()?, reader.number()?, reader.number()?];
+    let flags = reader.read_u16()?;
+    let counts = [reader.read_u16()?, reader.read_u16()?, reader.read_u16()?, reader.read_u16()?];
     if flags & 0x780f != 0 {
         return None;
     }
@@ -131,7 +131,7 @@ pub fn read(message: &[u8]) -> Option<MdnsMessage> {
         ..MdnsMessage::default()
     };
     for _ in 0..counts[0] {
-        let (name, kind, _class) = (reader.name()?, reader.number()?, reader.number()?);
+        let (name, kind, _class) = (reader.name()?, reader.read_u16()?, reader.read_u16()?);
         heard.questions.push(Question { name, kind });
     }
     for _ in 0..counts[1] {
@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
-    fn number(&mut self) -> Option<u16> {
+    fn read_u16(&mut self) -> Option<u16> {
         self.take(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
@@ -186,9 +186,9 @@ impl<'a> Reader<'a> {
     }
 
     fn record(&mut self) -> Option<(Record, u32)> {
-        let (name, kind, class) = (self.name()?, self.number()?, self.number()?);
+        let (name, kind, class) = (self.name()?, self.read_u16()?, self.read_u16()?);
         let lives = u32::from_be_bytes(self.take(4)?.try_into().ok()?);
-        let length = usize::from(self.number()?);
+        let length = usize::from(self.read_u16()?);
         let end = self.at + length;
         self.message.get(self.at..end)?;
         let data = match kind {
@@ -265,9 +265,9 @@ mod tests {
         let host = name(&["orders-kiki", "local"]).unwrap();
         let records: Vec<Record> =
             (0..100).map(|n| Record::address(&host, IpAddr::from([10, 0, 0, n]))).collect();
-        let told = encode_announcements(&records, 120);
-        assert!(told.len() > 1 && told.iter().all(|message| message.len() < 1472));
-        let read: Vec<Record> = told
+        let announcements = encode_announcements(&records, 120);
+        assert!(announcements.len() > 1 && announcements.iter().all(|message| message.len() < 1472));
+        let read: Vec<Record> = announcements
             .iter()
             .map(|message| read(message).unwrap())
             .inspect(|heard| assert!(heard.tells))

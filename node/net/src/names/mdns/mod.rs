@@ -52,14 +52,14 @@ struct Link {
 
 /// Publishes the names on each link where this server has the service's address, until dropped.
 pub async fn publish(settings: &NameSettings, registry: watch::Receiver<Arc<State>>) {
-    let mut looks = interval(POLL_INTERVAL);
-    let mut told = BTreeMap::new();
+    let mut ticker = interval(POLL_INTERVAL);
+    let mut publishers = BTreeMap::new();
     // Dropping the set aborts its tasks.
     let mut tasks = JoinSet::new();
     loop {
-        looks.tick().await;
+        ticker.tick().await;
         let links = links(&settings.zone.at);
-        told.retain(|link, task: &mut tokio::task::AbortHandle| {
+        publishers.retain(|link, task: &mut tokio::task::AbortHandle| {
             let stays = links.contains(link);
             if !stays {
                 task.abort();
@@ -68,7 +68,8 @@ pub async fn publish(settings: &NameSettings, registry: watch::Receiver<Arc<Stat
         });
         while tasks.try_join_next().is_some() {}
         for link in links {
-            told.entry(link.clone())
+            publishers
+                .entry(link.clone())
                 .or_insert_with(|| tasks.spawn(publish_on(link, settings.clone(), registry.clone())));
         }
     }
@@ -103,7 +104,7 @@ fn links(at: &[IpAddr]) -> BTreeSet<Link> {
 async fn publish_on(link: Link, settings: NameSettings, registry: watch::Receiver<Arc<State>>) {
     let Link { interface, is_v6 } = &link;
     let over = if *is_v6 { "IPv6" } else { "IPv4" };
-    let mut said = false;
+    let mut logged = false;
     loop {
         let error = match open(&link) {
             Ok((socket, all)) => {
@@ -114,11 +115,11 @@ async fn publish_on(link: Link, settings: NameSettings, registry: watch::Receive
             }
             Err(error) => error,
         };
-        if !said {
+        if !logged {
             tracing::error!(
                 "cannot publish the cluster's names with mDNS on {interface} over {over}: {error}"
             );
-            said = true;
+            logged = true;
         }
         sleep(RETRY_DELAY).await;
     }
@@ -167,7 +168,7 @@ async fn respond(
                 None => std::future::pending().await,
             }
         };
-        let (say, from) = tokio::select! {
+        let (actions, from) = tokio::select! {
             changed = registry.changed() => {
                 if changed.is_err() {
                     return io::Error::other("the registry has stopped");
@@ -184,8 +185,8 @@ async fn respond(
                 Err(error) => return error,
             },
         };
-        for say in say {
-            let sent = match say {
+        for actions in actions {
+            let sent = match actions {
                 MdnsAction::All(message) => socket.send_to(&message, all).await,
                 // Ignore a failure: the querier retries.
                 MdnsAction::Back(message) => socket.send_to(&message, from).await.or(Ok(0)),
@@ -224,11 +225,11 @@ fn records(registry: &State, zone: &Zone, port: u16) -> BTreeSet<Record> {
     if let (Some(service), Some(host), Some(kind), Some(all)) =
         (name(&service), name(&host), name(&KIND), name(&all))
     {
-        let place = [&[0; 4][..], &port.to_be_bytes(), &host].concat();
+        let srv_data = [&[0; 4][..], &port.to_be_bytes(), &host].concat();
         let zone = format!("zone={}", zone.labels.join("."));
         let text = [&[zone.len() as u8], zone.as_bytes()].concat();
         records.extend([
-            Record::own(&service, SRV, place),
+            Record::own(&service, SRV, srv_data),
             Record::own(&service, TXT, text),
             Record { name: kind.clone(), kind: PTR, data: service, whole: false },
             Record { name: all, kind: PTR, data: kind, whole: false },

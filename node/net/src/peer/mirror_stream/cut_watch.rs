@@ -20,23 +20,23 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 pub struct CutWatch {
     cuts: Arc<Cuts>,
     peer: ServerName,
-    here_or_there: SocketAddr,
-    silence: Duration,
-    since: Mutex<Option<Instant>>,
+    address: SocketAddr,
+    detection_time: Duration,
+    cut_since: Mutex<Option<Instant>>,
 }
 
 impl CutWatch {
     pub fn new(cuts: Arc<Cuts>, peer: ServerName, at: SocketAddr, settings: StreamSettings) -> Arc<Self> {
         let silence = settings.beat + settings.silence;
-        Arc::new(Self { cuts, peer, here_or_there: at, silence, since: Mutex::default() })
+        Arc::new(Self { cuts, peer, address: at, detection_time: silence, cut_since: Mutex::default() })
     }
 
     pub fn is_cut(&self) -> bool {
         if !self.cuts.may_cut() {
             return false;
         }
-        let mut since = self.since.lock().unwrap_or_else(PoisonError::into_inner);
-        if since.is_none() && self.cuts.is_cut_at(&self.peer, self.here_or_there.ip()) {
+        let mut since = self.cut_since.lock().unwrap_or_else(PoisonError::into_inner);
+        if since.is_none() && self.cuts.is_cut_at(&self.peer, self.address.ip()) {
             *since = Some(Instant::now());
         }
         since.is_some()
@@ -47,13 +47,13 @@ impl CutWatch {
         if !self.cuts.may_cut() {
             return std::future::pending().await;
         }
-        let mut look = interval(CHECK_INTERVAL);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = interval(CHECK_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            look.tick().await;
+            ticker.tick().await;
             self.is_cut();
-            let since = *self.since.lock().unwrap_or_else(PoisonError::into_inner);
-            if since.is_some_and(|at| at.elapsed() >= self.silence) {
+            let since = *self.cut_since.lock().unwrap_or_else(PoisonError::into_inner);
+            if since.is_some_and(|at| at.elapsed() >= self.detection_time) {
                 return;
             }
         }

@@ -16,7 +16,7 @@ use tower::service_fn;
 
 use super::{
     FRAME_LIMIT, FrameSink, FrameSource, HTTP2_FRAME, QUEUE, SinkChannel, StreamSettings, WINDOW,
-    cut_watch::CutWatch, ended, socket::Socket, status_text,
+    cut_watch::CutWatch, socket::Socket, status_text, stream_ended,
 };
 use crate::peer::{Cuts, path::root_cause};
 
@@ -58,8 +58,8 @@ impl MirrorDialer {
             io::ErrorKind::AddrNotAvailable,
             format!("{peer} has no address on the mirror network"),
         );
-        for place in at {
-            match self.dial_at(peer, *place, volume).await {
+        for address in at {
+            match self.dial_at(peer, *address, volume).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => last = error,
             }
@@ -81,8 +81,8 @@ impl MirrorDialer {
             }
             let other =
                 |error: tonic::transport::Error| io::Error::other(format!("{at}: {}", root_cause(&error)));
-            let way = self.identity.way_to(peer, at, settings.connect);
-            let channel = way
+            let endpoint = self.identity.way_to(peer, at, settings.connect);
+            let channel = endpoint
                 .map_err(io::Error::other)?
                 .initial_stream_window_size(WINDOW)
                 .initial_connection_window_size(WINDOW)
@@ -101,13 +101,13 @@ impl MirrorDialer {
             let (queue, frames) = mpsc::channel(QUEUE);
             let lineage = self.identity.lineage().to_string();
             let first = MirrorFrame { lineage, volume: volume.to_string(), ..MirrorFrame::default() };
-            queue.send(first).await.map_err(|_| ended())?;
+            queue.send(first).await.map_err(|_| stream_ended())?;
             let answered = client.stream(ReceiverStream::new(frames)).await;
             let frames = answered
                 .map_err(|status| io::Error::other(format!("{at}: {}", status_text(&status))))?
                 .into_inner();
             Ok((
-                FrameSink { way: SinkChannel::There(queue), watch: watch.clone() },
+                FrameSink { channel: SinkChannel::There(queue), watch: watch.clone() },
                 FrameSource { frames, watch: watch.clone() },
             ))
         };

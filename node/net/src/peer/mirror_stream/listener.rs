@@ -75,7 +75,7 @@ pub trait Acceptor: Send + Sync + 'static {
 
 /// The listener on the mirror port. Dropping it closes the port and all connections.
 pub struct MirrorListener {
-    open: mpsc::UnboundedSender<TcpListener>,
+    listener_tx: mpsc::UnboundedSender<TcpListener>,
     listening: Mutex<BTreeSet<SocketAddr>>,
     runtime: tokio::runtime::Handle,
     _closing: watch::Sender<()>,
@@ -103,14 +103,14 @@ impl MirrorListener {
             settings,
             acceptor,
             tls: identity.server_tls().into(),
-            places: ConnectionSlots::new(ConnectionLimits {
+            slots: ConnectionSlots::new(ConnectionLimits {
                 strangers: MAX_UNAUTHENTICATED,
                 people: MAX_UNAUTHENTICATED,
                 first_call: settings.connect * FIRST_CALL_FACTOR,
                 ..ConnectionLimits::default()
             }),
-            of_servers: Arc::new(Semaphore::new(CONNECTIONS)),
-            open_still,
+            stream_permits: Arc::new(Semaphore::new(CONNECTIONS)),
+            shutdown: open_still,
         });
         thread::Builder::new().name("mirror-door".into()).spawn(move || {
             runtime.block_on(async move {
@@ -119,21 +119,23 @@ impl MirrorListener {
                 }
             });
         })?;
-        Ok(Self { open, listening: Mutex::default(), runtime: handle, _closing: closing })
+        Ok(Self { listener_tx: open, listening: Mutex::default(), runtime: handle, _closing: closing })
     }
 
     /// Also listens on these addresses.
     ///
     /// # Errors
     /// When an address is in use or cannot be bound.
-    pub fn listen(&self, places: &[SocketAddr]) -> Result<(), ServeError> {
+    pub fn listen(&self, addresses: &[SocketAddr]) -> Result<(), ServeError> {
         let mut listening = self.listening.lock().unwrap_or_else(PoisonError::into_inner);
-        for place in places.iter().filter(|place| !listening.contains(place)).copied().collect::<Vec<_>>() {
+        for address in
+            addresses.iter().filter(|address| !listening.contains(address)).copied().collect::<Vec<_>>()
+        {
             let _on_its_runtime = self.runtime.enter();
-            for listener in bind_tcp(&[place])? {
-                let _ended = self.open.send(listener);
+            for listener in bind_tcp(&[address])? {
+                let _ended = self.listener_tx.send(listener);
             }
-            listening.insert(place);
+            listening.insert(address);
         }
         Ok(())
     }
@@ -147,18 +149,18 @@ struct ListenerShared {
     settings: StreamSettings,
     acceptor: Arc<dyn Acceptor>,
     tls: TlsAcceptor,
-    places: ConnectionSlots,
-    of_servers: Arc<Semaphore>,
+    slots: ConnectionSlots,
+    stream_permits: Arc<Semaphore>,
     /// Closes when the listener is dropped.
-    open_still: watch::Receiver<()>,
+    shutdown: watch::Receiver<()>,
 }
 
 impl ListenerShared {
     async fn listen(self: Arc<Self>, listener: TcpListener) {
         loop {
             let begun = listener.accept().await.and_then(|(stream, from)| {
-                let seat = self.places.assign_slot((from, stream.local_addr()?));
-                self.begin(stream, seat)
+                let seat = self.slots.assign_slot((from, stream.local_addr()?));
+                self.spawn_connection(stream, seat)
             });
             if let Err(error) = begun {
                 // The connection was aborted before the accept, or descriptors or threads ran out.
@@ -169,13 +171,13 @@ impl ListenerShared {
     }
 
     /// Starts a connection's thread.
-    fn begin(self: &Arc<Self>, stream: tokio::net::TcpStream, seat: SlotGuard) -> io::Result<()> {
+    fn spawn_connection(self: &Arc<Self>, stream: tokio::net::TcpStream, seat: SlotGuard) -> io::Result<()> {
         let stream = stream.into_std()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let house = self.clone();
         thread::Builder::new().name("mirror-in".into()).spawn(move || {
             let local = LocalSet::new();
-            let mut open_still = house.open_still.clone();
+            let mut open_still = house.shutdown.clone();
             let served = async {
                 let over = local.run_until(house.serve(stream, seat)).await;
                 // Finish the primary's received writes in order, even if the connection has closed (R31).
@@ -198,7 +200,7 @@ impl ListenerShared {
     /// Serves one connection until it closes.
     async fn serve(self: &Arc<Self>, stream: TcpStream, seat: SlotGuard) -> Result<(), ServeError> {
         let (arrivals, mut arrived) = mpsc::unbounded_channel();
-        let service = Service { house: self.clone(), arrivals };
+        let service = Service { shared: self.clone(), arrivals };
         let mirror = MirrorServer::new(service)
             .max_decoding_message_size(FRAME_LIMIT)
             .max_encoding_message_size(FRAME_LIMIT);
@@ -220,18 +222,18 @@ impl ListenerShared {
             .max_frame_size(HTTP2_FRAME)
             .add_service(mirror)
             .serve_with_incoming(once(stream).chain(pending()));
-        let patience = self.settings.connect * FIRST_CALL_FACTOR;
+        let first_call_timeout = self.settings.connect * FIRST_CALL_FACTOR;
         // The server future is dropped here, since it takes no other connection. This connection is still
         // served, until no more streams can arrive.
         let mut next = tokio::select! {
             biased;
             failed = serving => return Ok(failed?),
-            first = timeout(patience, arrived.recv()) => first.unwrap_or_default(),
+            first = timeout(first_call_timeout, arrived.recv()) => first.unwrap_or_default(),
             () = gone => None,
         };
-        let mut places = Vec::new();
-        while let Some((stream, place)) = next {
-            places.push(place);
+        let mut permits = Vec::new();
+        while let Some((stream, permit)) = next {
+            permits.push(permit);
             self.acceptor.accept(stream);
             next = arrived.recv().await;
         }
@@ -241,7 +243,7 @@ impl ListenerShared {
 
 /// The gRPC service of one connection.
 struct Service {
-    house: Arc<ListenerShared>,
+    shared: Arc<ListenerShared>,
     /// Passes streams out of tonic's service, to the loop that calls the acceptor.
     arrivals: mpsc::UnboundedSender<(IncomingStream, OwnedSemaphorePermit)>,
 }
@@ -254,14 +256,14 @@ impl Mirror for Service {
         &self,
         request: Request<Streaming<MirrorFrame>>,
     ) -> Result<Response<Self::StreamStream>, Status> {
-        let house = &self.house;
-        house.places.called(request.extensions());
+        let house = &self.shared;
+        house.slots.called(request.extensions());
         let from = house.servers.server(request.extensions())?;
         let key = key_of(request.extensions()).ok_or_else(|| refuse(&IdentityError::NoCertificate))?;
         house.acceptor.admit(&from, &key).map_err(|error| refuse(&error))?;
-        let place = house.of_servers.clone().try_acquire_owned();
-        let place =
-            place.map_err(|_| Status::resource_exhausted("there are too many connections already"))?;
+        let permit = house.stream_permits.clone().try_acquire_owned();
+        let permit =
+            permit.map_err(|_| Status::resource_exhausted("there are too many connections already"))?;
         let here = request.local_addr().ok_or_else(|| Status::internal("a connection without an address"))?;
         let watch = CutWatch::new(house.cuts.clone(), from.clone(), here, house.settings);
         if watch.is_cut() {
@@ -280,9 +282,9 @@ impl Mirror for Service {
             return Err(Status::not_found(format!("the replica of {volume} is not open there")));
         }
         let (queue, back) = mpsc::channel(QUEUE);
-        let sink = FrameSink { way: SinkChannel::Back(queue), watch: watch.clone() };
+        let sink = FrameSink { channel: SinkChannel::Back(queue), watch: watch.clone() };
         let arrived = IncomingStream { from, volume, sink, source: FrameSource { frames, watch } };
-        self.arrivals.send((arrived, place)).map_err(|_| Status::unavailable("the node is stopping"))?;
+        self.arrivals.send((arrived, permit)).map_err(|_| Status::unavailable("the node is stopping"))?;
         Ok(Response::new(ReceiverStream::new(back)))
     }
 }

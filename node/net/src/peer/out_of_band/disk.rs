@@ -28,7 +28,7 @@ use tasuki_core::ids::NetworkName;
 use tasuki_storage::votes::{direct::Direct, layout::BLOCK};
 
 use super::OutOfBand;
-use crate::peer::link_socket::add;
+use crate::peer::link_socket::increment;
 
 const LABEL: &[u8] = b"Tasuki heartbeats, format 1. One block of 4096 bytes for each server.\n";
 const MAGIC: [u8; 8] = *b"TSKHBEA\x01";
@@ -44,7 +44,7 @@ const OPEN_AGAIN: Duration = Duration::from_secs(1);
 
 /// One heartbeat disk. When dropped, its thread exits as soon as pending I/O returns.
 pub(in crate::peer) struct DiskLink {
-    room: Arc<DiskLinkState>,
+    state: Arc<DiskLinkState>,
 }
 
 #[derive(Default)]
@@ -59,26 +59,26 @@ impl DiskLink {
     pub(in crate::peer) fn start(
         device: PathBuf,
         path: NetworkName,
-        aside: Arc<OutOfBand>,
+        out_of_band: Arc<OutOfBand>,
     ) -> io::Result<Self> {
         let room = Arc::new(DiskLinkState::default());
         let its = room.clone();
         thread::Builder::new()
             .name("disk-heartbeat".into())
             .stack_size(512 * 1024)
-            .spawn(move || run(&device, &path, &aside, &its))?;
-        Ok(Self { room })
+            .spawn(move || run(&device, &path, &out_of_band, &its))?;
+        Ok(Self { state: room })
     }
 
     pub(super) fn send(&self, number: u32, datagram: Vec<u8>) {
-        self.room.outgoing.lock().unwrap_or_else(PoisonError::into_inner).insert(number, datagram);
+        self.state.outgoing.lock().unwrap_or_else(PoisonError::into_inner).insert(number, datagram);
     }
 }
 
 impl Drop for DiskLink {
     fn drop(&mut self) {
-        self.room.ended.store(true, Ordering::Relaxed);
-        self.room.wake.notify_all();
+        self.state.ended.store(true, Ordering::Relaxed);
+        self.state.wake.notify_all();
     }
 }
 
@@ -105,14 +105,14 @@ enum DiskError {
     Io(#[from] io::Error),
 }
 
-fn run(device: &Path, path: &NetworkName, aside: &OutOfBand, room: &DiskLinkState) {
-    let mut told = false;
+fn run(device: &Path, path: &NetworkName, out_of_band: &OutOfBand, room: &DiskLinkState) {
+    let mut logged = false;
     loop {
         let error = match open(device) {
             Ok(disk) => {
                 tracing::info!(%path, "sending heartbeats on this disk");
-                told = false;
-                match carry(&disk, path, aside, room) {
+                logged = false;
+                match exchange(&disk, path, out_of_band, room) {
                     Ok(()) => return,
                     Err(error) => error.into(),
                 }
@@ -120,13 +120,13 @@ fn run(device: &Path, path: &NetworkName, aside: &OutOfBand, room: &DiskLinkStat
             Err(error) => error,
         };
         if !room.outgoing.lock().unwrap_or_else(PoisonError::into_inner).is_empty() {
-            add(&aside.counters.not_sent);
+            increment(&out_of_band.counters.not_sent);
         }
-        if told {
+        if logged {
             tracing::debug!(%path, %error, "the disk still cannot be used");
         } else {
             tracing::warn!(%path, %error, "the heartbeat disk is unavailable; retrying (TSK-1118)");
-            told = true;
+            logged = true;
         }
         if !room.pause(OPEN_AGAIN) {
             return;
@@ -155,31 +155,36 @@ fn open(device: &Path) -> Result<Direct, DiskError> {
 }
 
 /// Exchanges heartbeats until the link is dropped or the disk fails.
-fn carry(disk: &Direct, path: &NetworkName, aside: &OutOfBand, room: &DiskLinkState) -> io::Result<()> {
+fn exchange(
+    disk: &Direct,
+    path: &NetworkName,
+    out_of_band: &OutOfBand,
+    room: &DiskLinkState,
+) -> io::Result<()> {
     let mut written = BTreeMap::new();
     let mut writes = 0;
     while room.pause(POLL_INTERVAL) {
         let outgoing = room.outgoing.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some(own) = aside.own_number().filter(|number| *number > 0 && *number < BLOCKS)
+        if let Some(own) = out_of_band.own_number().filter(|number| *number > 0 && *number < BLOCKS)
             && outgoing != written
         {
             writes += 1;
             disk.write(own.into(), &encode(own, writes, &outgoing))?;
             written = outgoing;
         }
-        let highest = aside.highest_number().min(BLOCKS - 1);
+        let highest = out_of_band.highest_number().min(BLOCKS - 1);
         let blocks = disk.read(1, highest as usize)?;
         for (number, block) in (1..).zip(blocks.chunks_exact(BLOCK)) {
-            let Some(own) = aside.own_number().filter(|own| *own != number) else { continue };
+            let Some(own) = out_of_band.own_number().filter(|own| *own != number) else { continue };
             match decode(block, number) {
                 Ok(datagrams) => {
                     let mine = datagrams.into_iter().filter(|(receiver, _)| *receiver == own);
                     for (_, datagram) in mine {
-                        aside.receive_datagram(path, datagram);
+                        out_of_band.receive_datagram(path, datagram);
                     }
                 }
                 Err(Empty::Unwritten) => {}
-                Err(Empty::Torn) => add(&aside.counters.malformed),
+                Err(Empty::Torn) => increment(&out_of_band.counters.malformed),
             }
         }
     }
@@ -228,21 +233,21 @@ fn decode(block: &[u8], number: u32) -> Result<Vec<(u32, &[u8])>, Empty> {
         return Err(Empty::Unwritten);
     }
     let mut rest = block.strip_prefix(&MAGIC).ok_or(Empty::Torn)?;
-    let sum = u32::from_be_bytes(chunk(&mut rest)?);
+    let sum = u32::from_be_bytes(take_chunk(&mut rest)?);
     let mut zeroed = block.to_vec();
     zeroed.iter_mut().skip(MAGIC.len()).take(4).for_each(|byte| *byte = 0);
     if crc32fast::hash(&zeroed) != sum {
         return Err(Empty::Torn);
     }
-    let _writes: [u8; 8] = chunk(&mut rest)?;
-    if u32::from_be_bytes(chunk(&mut rest)?) != number {
+    let _writes: [u8; 8] = take_chunk(&mut rest)?;
+    if u32::from_be_bytes(take_chunk(&mut rest)?) != number {
         return Err(Empty::Torn);
     }
-    let count = u16::from_be_bytes(chunk(&mut rest)?);
+    let count = u16::from_be_bytes(take_chunk(&mut rest)?);
     let mut datagrams = Vec::new();
     for _ in 0..count {
-        let receiver = u32::from_be_bytes(chunk(&mut rest)?);
-        let length = usize::from(u16::from_be_bytes(chunk(&mut rest)?));
+        let receiver = u32::from_be_bytes(take_chunk(&mut rest)?);
+        let length = usize::from(u16::from_be_bytes(take_chunk(&mut rest)?));
         let (datagram, more) = rest.split_at_checked(length).ok_or(Empty::Torn)?;
         datagrams.push((receiver, datagram));
         rest = more;
@@ -250,7 +255,7 @@ fn decode(block: &[u8], number: u32) -> Result<Vec<(u32, &[u8])>, Empty> {
     Ok(datagrams)
 }
 
-fn chunk<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], Empty> {
+fn take_chunk<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], Empty> {
     let (first, more) = rest.split_first_chunk().ok_or(Empty::Torn)?;
     *rest = more;
     Ok(*first)

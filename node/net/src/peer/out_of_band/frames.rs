@@ -24,11 +24,11 @@ pub(super) fn frame(datagram: &[u8]) -> Option<Vec<u8>> {
     frame.extend(length.to_be_bytes());
     frame.extend((!length).to_be_bytes());
     frame.extend(datagram);
-    frame.extend(sum(length, datagram).to_be_bytes());
+    frame.extend(checksum(length, datagram).to_be_bytes());
     Some(frame)
 }
 
-fn sum(length: u16, datagram: &[u8]) -> u32 {
+fn checksum(length: u16, datagram: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&length.to_be_bytes());
     hasher.update(datagram);
@@ -40,7 +40,7 @@ fn sum(length: u16, datagram: &[u8]) -> u32 {
 pub(super) struct Frames {
     bytes: Vec<u8>,
     /// The number of runs of garbage.
-    pub(super) broken: u64,
+    pub(super) garbage_runs: u64,
 }
 
 /// The parse result at the start of the buffer.
@@ -63,7 +63,7 @@ impl Frames {
             if rest.is_empty() {
                 break;
             }
-            match begins(rest) {
+            match parse_start(rest) {
                 FrameStart::Frame(datagram) => {
                     at += HEAD + datagram.len() + SUM;
                     whole.push(datagram.to_vec());
@@ -71,7 +71,7 @@ impl Frames {
                 }
                 FrameStart::Part => break,
                 FrameStart::Garbage => {
-                    self.broken += u64::from(!in_garbage);
+                    self.garbage_runs += u64::from(!in_garbage);
                     in_garbage = true;
                     at += 1;
                 }
@@ -82,7 +82,7 @@ impl Frames {
     }
 }
 
-fn begins(bytes: &[u8]) -> FrameStart<'_> {
+fn parse_start(bytes: &[u8]) -> FrameStart<'_> {
     let known = bytes.len().min(BEGIN.len());
     if bytes.get(..known) != BEGIN.get(..known) {
         return FrameStart::Garbage;
@@ -96,7 +96,9 @@ fn begins(bytes: &[u8]) -> FrameStart<'_> {
     let Some((datagram, rest)) = rest.split_at_checked(wanted) else { return FrameStart::Part };
     match rest.first_chunk::<SUM>() {
         None => FrameStart::Part,
-        Some(said) if u32::from_be_bytes(*said) == sum(length, datagram) => FrameStart::Frame(datagram),
+        Some(stored_sum) if u32::from_be_bytes(*stored_sum) == checksum(length, datagram) => {
+            FrameStart::Frame(datagram)
+        }
         Some(_) => FrameStart::Garbage,
     }
 }
@@ -115,7 +117,7 @@ mod tests {
             let mut frames = Frames::default();
             let out: Vec<_> = line.chunks(step).flat_map(|part| frames.push_bytes(part)).collect();
             assert_eq!(out, [&b"one"[..], b"two", b"three"], "in steps of {step}");
-            assert_eq!(frames.broken, 0);
+            assert_eq!(frames.garbage_runs, 0);
         }
     }
 

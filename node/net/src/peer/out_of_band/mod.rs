@@ -26,7 +26,7 @@ pub(super) use self::{disk::DiskLink, serial::SerialLink};
 use super::{
     Cuts,
     datagram::{DatagramAuth, DatagramError, ReplayWindow},
-    link_socket::{Counters, LinkCounts, add},
+    link_socket::{Counters, LinkCounts, increment},
 };
 
 /// The minimum interval between log lines about a foreign cluster.
@@ -36,14 +36,14 @@ const COMPLAIN: Duration = Duration::from_secs(60);
 pub(super) struct OutOfBand {
     server: ServerName,
     incarnation: Incarnation,
-    seal: DatagramAuth,
+    auth: DatagramAuth,
     cuts: Arc<Cuts>,
     queue: mpsc::Sender<Datagram>,
     pub(super) counters: Counters,
     /// Every server's number in the configuration.
     numbers: RwLock<BTreeMap<ServerName, u32>>,
     peers: Mutex<BTreeMap<(ServerName, NetworkName), Peer>>,
-    complained: Mutex<Option<Instant>>,
+    last_warning: Mutex<Option<Instant>>,
 }
 
 /// Counters for one peer on one path. They outlive the path's removal, so that datagrams sent after it is
@@ -69,20 +69,20 @@ impl OutOfBand {
     pub(super) fn new(
         server: ServerName,
         incarnation: Incarnation,
-        seal: DatagramAuth,
+        auth: DatagramAuth,
         cuts: Arc<Cuts>,
         queue: mpsc::Sender<Datagram>,
     ) -> Self {
         Self {
             server,
             incarnation,
-            seal,
+            auth,
             cuts,
             queue,
             counters: Counters::default(),
             numbers: RwLock::default(),
             peers: Mutex::default(),
-            complained: Mutex::default(),
+            last_warning: Mutex::default(),
         }
     }
 
@@ -109,7 +109,12 @@ impl OutOfBand {
     }
 
     /// Builds the authenticated datagram for a message, with the receiver's number. `None` drops the message.
-    pub(super) fn close(&self, to: &ServerName, path: &NetworkName, body: &[u8]) -> Option<(u32, Vec<u8>)> {
+    pub(super) fn build_datagram(
+        &self,
+        to: &ServerName,
+        path: &NetworkName,
+        body: &[u8],
+    ) -> Option<(u32, Vec<u8>)> {
         let number = self.number(to)?;
         if self.cuts.is_cut(to, path) {
             return None;
@@ -120,22 +125,22 @@ impl OutOfBand {
             peer.sent += 1;
             peer.sent
         };
-        let datagram = self.seal.close(&self.server, self.incarnation, counter, to, path, body)?;
+        let datagram = self.auth.close(&self.server, self.incarnation, counter, to, path, body)?;
         Some((number, datagram))
     }
 
     /// Verifies and delivers a datagram, or counts the reason for dropping it.
     pub(super) fn receive_datagram(&self, path: &NetworkName, datagram: &[u8]) -> ReceiveOutcome {
         let refuse = |counter| {
-            add(counter);
+            increment(counter);
             ReceiveOutcome::Refused
         };
-        let opened = match self.seal.open(datagram, &self.server, path) {
+        let opened = match self.auth.open(datagram, &self.server, path) {
             Ok(opened) => opened,
             Err(DatagramError::Malformed) => return refuse(&self.counters.malformed),
             Err(DatagramError::Forged) => return refuse(&self.counters.forged),
             Err(DatagramError::OtherLineage) => {
-                self.complain(path);
+                self.warn_foreign_cluster(path);
                 return refuse(&self.counters.other_lineage);
             }
         };
@@ -156,18 +161,18 @@ impl OutOfBand {
         let body = Bytes::copy_from_slice(opened.body);
         match self.queue.try_reserve() {
             // Count it before the receiver can see it.
-            Ok(place) => {
-                add(&self.counters.received);
-                place.send(Datagram { from: opened.from, path: path.clone(), body });
+            Ok(permit) => {
+                increment(&self.counters.received);
+                permit.send(Datagram { from: opened.from, path: path.clone(), body });
             }
-            Err(_) => add(&self.counters.overflow),
+            Err(_) => increment(&self.counters.overflow),
         }
         ReceiveOutcome::Fresh
     }
 
     /// Warns about a second cluster, or a server that kept an old registry.
-    fn complain(&self, path: &NetworkName) {
-        let mut complained = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
+    fn warn_foreign_cluster(&self, path: &NetworkName) {
+        let mut complained = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
         if complained.is_none_or(|at| at.elapsed() >= COMPLAIN) {
             *complained = Some(Instant::now());
             tracing::warn!(%path, "a second cluster uses this path; its heartbeats are ignored (TSK-1113)");
@@ -183,24 +188,32 @@ pub(super) enum OutOfBandLink {
 
 impl OutOfBandLink {
     /// Starts receiving on a path; `None` for a network path.
-    pub(super) fn start(path: &HeartbeatPath, aside: &Arc<OutOfBand>) -> Option<Self> {
-        Self::start_as(path, path.name(), aside)
+    pub(super) fn start(path: &HeartbeatPath, out_of_band: &Arc<OutOfBand>) -> Option<Self> {
+        Self::start_as(path, path.name(), out_of_band)
     }
 
     /// Like `start`, with an explicit path name. The HMAC covers the name, so both ends must use the same
     /// one.
-    pub(super) fn start_as(path: &HeartbeatPath, name: NetworkName, aside: &Arc<OutOfBand>) -> Option<Self> {
+    pub(super) fn start_as(
+        path: &HeartbeatPath,
+        name: NetworkName,
+        out_of_band: &Arc<OutOfBand>,
+    ) -> Option<Self> {
         match path {
             HeartbeatPath::Lan { .. } => None,
             HeartbeatPath::Com { device } => {
-                Some(Self::Serial(SerialLink::start(device.clone(), name, aside.clone())))
+                Some(Self::Serial(SerialLink::start(device.clone(), name, out_of_band.clone())))
             }
-            HeartbeatPath::Disk { device } => DiskLink::start(device.clone(), name.clone(), aside.clone())
-                .map(Self::Disk)
-                .inspect_err(
-                    |error| tracing::error!(path = %name, %error, "cannot start the thread for this path"),
-                )
-                .ok(),
+            HeartbeatPath::Disk { device } => DiskLink::start(
+                device.clone(),
+                name.clone(),
+                out_of_band.clone(),
+            )
+            .map(Self::Disk)
+            .inspect_err(
+                |error| tracing::error!(path = %name, %error, "cannot start the thread for this path"),
+            )
+            .ok(),
         }
     }
 

@@ -27,7 +27,7 @@ use super::{
     OutOfBand,
     frames::{Frames, frame},
 };
-use crate::peer::link_socket::add;
+use crate::peer::link_socket::increment;
 
 /// How long to wait before the line is opened again.
 const OPEN_AGAIN: Duration = Duration::from_millis(500);
@@ -41,9 +41,9 @@ pub(in crate::peer) struct SerialLink {
 }
 
 impl SerialLink {
-    pub(in crate::peer) fn start(device: PathBuf, path: NetworkName, aside: Arc<OutOfBand>) -> Self {
+    pub(in crate::peer) fn start(device: PathBuf, path: NetworkName, out_of_band: Arc<OutOfBand>) -> Self {
         let (outgoing, frames) = mpsc::channel(WAITING);
-        let task = tokio::spawn(run(device, path, aside, frames)).abort_handle();
+        let task = tokio::spawn(run(device, path, out_of_band, frames)).abort_handle();
         Self { outgoing, task }
     }
 
@@ -62,24 +62,24 @@ impl Drop for SerialLink {
 async fn run(
     device: PathBuf,
     path: NetworkName,
-    aside: Arc<OutOfBand>,
+    out_of_band: Arc<OutOfBand>,
     mut outgoing: mpsc::Receiver<Vec<u8>>,
 ) {
-    let mut told = false;
+    let mut logged = false;
     loop {
         let error = match open(&device).and_then(readable::both_ways) {
             Ok(line) => {
                 tracing::info!(%path, "sending heartbeats on this serial line");
-                told = false;
-                carry(&line, &path, &aside, &mut outgoing).await
+                logged = false;
+                exchange(&line, &path, &out_of_band, &mut outgoing).await
             }
             Err(error) => error,
         };
-        if told {
+        if logged {
             tracing::debug!(%path, %error, "the serial line still cannot be used");
         } else {
             tracing::warn!(%path, %error, "the serial line is unavailable; retrying (TSK-1117)");
-            told = true;
+            logged = true;
         }
         // Drop queued frames, which would be stale.
         while outgoing.try_recv().is_ok() {}
@@ -104,10 +104,10 @@ fn open(device: &Path) -> io::Result<OwnedFd> {
 }
 
 /// Sends and receives until the line fails.
-async fn carry(
+async fn exchange(
     line: &AsyncFd<OwnedFd>,
     path: &NetworkName,
-    aside: &OutOfBand,
+    out_of_band: &OutOfBand,
     outgoing: &mut mpsc::Receiver<Vec<u8>>,
 ) -> io::Error {
     let mut frames = Frames::default();
@@ -121,11 +121,11 @@ async fn carry(
                     Ok(mut ready) => match ready.try_io(|line| Ok(rustix::io::read(line, &mut buffer[..])?)) {
                         Ok(Ok(0)) => Err(io::ErrorKind::UnexpectedEof.into()),
                         Ok(Ok(length)) => {
-                            let broken = frames.broken;
+                            let broken = frames.garbage_runs;
                             for datagram in frames.push_bytes(buffer.get(..length).unwrap_or_default()) {
-                                aside.receive_datagram(path, &datagram);
+                                out_of_band.receive_datagram(path, &datagram);
                             }
-                            (broken..frames.broken).for_each(|_| add(&aside.counters.malformed));
+                            (broken..frames.garbage_runs).for_each(|_| increment(&out_of_band.counters.malformed));
                             Ok(())
                         }
                         Ok(Err(error)) => Err(error),

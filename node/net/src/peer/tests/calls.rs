@@ -52,8 +52,8 @@ async fn other_callers_are_refused_with_a_reason() {
     let (kiki, lineage) = (cluster.kiki(), cluster.kiki().lineage().as_str());
     let running = Running::start(kiki, &["127.0.0.1"], Cuts::none()).await;
 
-    let nobody = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(kiki.ca_pem()));
-    let status = raw_call(running.address, nobody, lineage).await.unwrap_err();
+    let anonymous = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(kiki.ca_pem()));
+    let status = raw_call(running.address, anonymous, lineage).await.unwrap_err();
     assert_eq!(status.code(), Code::Unauthenticated);
     assert!(status.message().contains("none was presented (TSK-1110)"), "{status}");
 
@@ -74,8 +74,8 @@ async fn nothing_is_read_from_an_unauthenticated_peer_before_the_refusal() {
     let cluster = Cluster::new();
     let kiki = cluster.kiki();
     let running = Running::start(kiki, &["127.0.0.1"], Cuts::none()).await;
-    let nobody = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(kiki.ca_pem()));
-    let tls = nobody.domain_name(server_domain(&"kiki".into()));
+    let anonymous = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(kiki.ca_pem()));
+    let tls = anonymous.domain_name(server_domain(&"kiki".into()));
     let endpoint = Endpoint::from_shared(format!("https://{}", running.address)).unwrap();
     let mut client = Grpc::new(endpoint.tls_config(tls).unwrap().connect().await.unwrap());
     client.ready().await.unwrap();
@@ -109,8 +109,9 @@ async fn another_cluster_of_the_same_name_is_refused_on_both_sides() {
     assert!(error.contains("its certificate belongs to another cluster (TSK-1111)"), "{error}");
 
     // A client that trusts our CA but presents another cluster's certificate.
-    let stranger = theirs.kiki().issue_operator("aoi", Role::Admin, Duration::from_secs(3600)).unwrap().0;
-    let tls = stranger.client_tls(&ours.kiki().ca_pem(), None);
+    let foreign_operator =
+        theirs.kiki().issue_operator("aoi", Role::Admin, Duration::from_secs(3600)).unwrap().0;
+    let tls = foreign_operator.client_tls(&ours.kiki().ca_pem(), None);
     let status = raw_call(kiki.address, tls, ours.kiki().lineage().as_str()).await.unwrap_err();
     let text = tasuki_identity::explain_tls(&status).unwrap();
     assert!(text.contains("our certificate belongs to another cluster"), "{text}");
@@ -188,8 +189,8 @@ async fn a_refusing_path_costs_nothing_and_having_no_path_is_reported() {
     let to = peer("kiki", &addresses, kiki.address.port());
     peers.call(&to, PeerMethod::Append, Bytes::new(), TTL).await.unwrap();
 
-    let nobody = peer("mimi", &addresses[..1], kiki.address.port());
-    let error = peers.call(&nobody, PeerMethod::Append, Bytes::new(), TTL).await.unwrap_err();
+    let wrong_peer = peer("mimi", &addresses[..1], kiki.address.port());
+    let error = peers.call(&wrong_peer, PeerMethod::Append, Bytes::new(), TTL).await.unwrap_err();
     assert!(matches!(error, PeerError::Unreachable(_)), "{error}");
     let error = peers.call(&peer("nana", &[], 1), PeerMethod::Append, Bytes::new(), TTL).await.unwrap_err();
     assert!(error.to_string().contains("has no address"), "{error}");
@@ -233,8 +234,8 @@ async fn a_cut_path_is_avoided_and_found_again_when_it_heals() {
     let cluster = Cluster::new();
     let addresses = ["127.0.0.1", "127.0.0.2"];
     let kiki = Running::start(cluster.kiki(), &addresses, Cuts::none()).await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cuts");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cuts");
     std::fs::write(&file, "kiki interconnect\n").unwrap();
     let cuts = Cuts::from_file(file.clone());
     let networks = ["interconnect", "public"];
@@ -270,8 +271,8 @@ async fn a_cut_path_is_avoided_and_found_again_when_it_heals() {
 #[tokio::test]
 async fn a_link_cut_at_the_other_end_lets_nothing_in() {
     let cluster = Cluster::new();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cuts");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cuts");
     std::fs::write(&file, "lala public\n").unwrap();
     let cuts = Cuts::from_file(file);
     cuts.set_addresses([("127.0.0.1".parse().unwrap(), "public".into())]);
@@ -295,7 +296,7 @@ async fn a_connection_that_has_stood_for_long_is_left_for_one_that_answers() {
     peers.call(&to, PeerMethod::Append, Bytes::new(), TTL).await.unwrap();
     let with_a_handshake = first.elapsed();
     let mut longest = Duration::ZERO;
-    while kiki.places.count() < 10 {
+    while kiki.slots.count() < 10 {
         let start = Instant::now();
         peers.call(&to, PeerMethod::Append, Bytes::new(), TTL).await.unwrap();
         longest = longest.max(start.elapsed());

@@ -69,12 +69,12 @@ async fn foreign_or_stale_datagrams_are_dropped_and_counted() {
     let mut incoming = lala.incoming().unwrap();
     let from_kiki = UdpSocket::bind((KIKI, 0)).unwrap();
     let from_elsewhere = UdpSocket::bind((ELSEWHERE, 0)).unwrap();
-    let seal = |identity: &Identity| DatagramAuth::new(identity.link_keys(), identity.lineage());
-    let close = |seal: &DatagramAuth, from: &str, incarnation, counter, to: &str| {
+    let auth_for = |identity: &Identity| DatagramAuth::new(identity.link_keys(), identity.lineage());
+    let close = |auth_for: &DatagramAuth, from: &str, incarnation, counter, to: &str| {
         let incarnation = Incarnation(incarnation);
-        seal.close(&from.into(), incarnation, counter, &to.into(), &"public".into(), b"x").unwrap()
+        auth_for.close(&from.into(), incarnation, counter, &to.into(), &"public".into(), b"x").unwrap()
     };
-    let (ours, theirs) = (seal(cluster.kiki()), seal(other.kiki()));
+    let (ours, theirs) = (auth_for(cluster.kiki()), auth_for(other.kiki()));
     let forged_key = DatagramAuth::new(tasuki_identity::LinkKeys::fixed(&[0; 32]), cluster.kiki().lineage());
     let good = close(&ours, "kiki", 7, 100, "lala");
 
@@ -139,8 +139,8 @@ async fn actors_that_are_behind_lose_datagrams_not_memory() {
 async fn a_cut_path_carries_no_datagram() {
     let cluster = Cluster::new();
     let port = free_port();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cuts");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cuts");
     std::fs::write(&file, "kiki public\n").unwrap();
     let kiki = links(cluster.kiki(), KIKI, port, Cuts::none()).await;
     let lala = links(cluster.lala(), LALA, port, Cuts::from_file(file.clone())).await;

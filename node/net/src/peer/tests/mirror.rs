@@ -42,21 +42,21 @@ fn free() -> SocketAddr {
     listener.local_addr().unwrap()
 }
 
-fn door(
+fn start_listener(
     identity: &Identity,
     settings: StreamSettings,
 ) -> (MirrorListener, SocketAddr, mpsc::UnboundedReceiver<IncomingStream>) {
     let (send, arrived) = mpsc::unbounded_channel();
-    let door = MirrorListener::start(identity, settings, Cuts::none(), Arc::new(Taker(send))).unwrap();
+    let listener = MirrorListener::start(identity, settings, Cuts::none(), Arc::new(Taker(send))).unwrap();
     let at = free();
-    door.listen(&[at]).unwrap();
-    (door, at, arrived)
+    listener.listen(&[at]).unwrap();
+    (listener, at, arrived)
 }
 
 #[tokio::test]
 async fn frames_of_a_mebibyte_go_both_ways_in_order() {
     let cluster = Cluster::new();
-    let (_door, at, mut arrived) = door(cluster.kiki(), PATIENT);
+    let (_door, at, mut arrived) = start_listener(cluster.kiki(), PATIENT);
     let dialer = MirrorDialer::new(cluster.lala().clone(), PATIENT, Cuts::none());
     let (sink, mut source) = dialer.dial(&"kiki".into(), &[at], &"data".into()).await.unwrap();
     let there = arrived.recv().await.unwrap();
@@ -88,30 +88,30 @@ async fn frames_of_a_mebibyte_go_both_ways_in_order() {
 #[tokio::test]
 async fn r24_only_a_server_of_the_cluster_opens_a_stream_and_only_to_a_volume_that_is_open() {
     let cluster = Cluster::new();
-    let (_door, at, _arrived) = door(cluster.kiki(), PATIENT);
+    let (_door, at, _arrived) = start_listener(cluster.kiki(), PATIENT);
     let lala = MirrorDialer::new(cluster.lala().clone(), PATIENT, Cuts::none());
     let refused = lala.dial(&"kiki".into(), &[at], &"other".into()).await.err().unwrap().to_string();
     assert!(refused.contains("not open there"), "{refused}");
-    let stranger = MirrorDialer::new(Cluster::new().lala().clone(), PATIENT, Cuts::none());
-    let refused = stranger.dial(&"kiki".into(), &[at], &"data".into()).await.err().unwrap().to_string();
+    let foreign_dialer = MirrorDialer::new(Cluster::new().lala().clone(), PATIENT, Cuts::none());
+    let refused = foreign_dialer.dial(&"kiki".into(), &[at], &"data".into()).await.err().unwrap().to_string();
     assert!(refused.contains("TSK-1111"), "{refused}");
     // Another server of the cluster cannot impersonate the intended one.
     let refused = lala.dial(&"mimi".into(), &[at], &"data".into()).await.err().unwrap().to_string();
     assert!(refused.contains("TSK-1111"), "{refused}");
-    let nobody = lala.dial(&"kiki".into(), &[free()], &"data".into()).await;
-    assert!(nobody.is_err());
+    let no_listener = lala.dial(&"kiki".into(), &[free()], &"data".into()).await;
+    assert!(no_listener.is_err());
     assert!(lala.dial(&"kiki".into(), &[], &"data".into()).await.is_err());
 }
 
 #[tokio::test]
 async fn unauthenticated_peers_take_no_slot_of_a_replica() {
     let cluster = Cluster::new();
-    let (_door, at, _arrived) = door(cluster.kiki(), PATIENT);
-    let mut strangers = Vec::new();
+    let (_door, at, _arrived) = start_listener(cluster.kiki(), PATIENT);
+    let mut unauthenticated = Vec::new();
     for _ in 0..40 {
-        strangers.push(TcpStream::connect(at).await.unwrap());
+        unauthenticated.push(TcpStream::connect(at).await.unwrap());
     }
-    let gone = tokio::time::timeout(TTL * 2, strangers[0].read(&mut [0])).await.unwrap();
+    let gone = tokio::time::timeout(TTL * 2, unauthenticated[0].read(&mut [0])).await.unwrap();
     assert!(matches!(gone, Ok(0) | Err(_)), "{gone:?}");
     let lala = MirrorDialer::new(cluster.lala().clone(), PATIENT, Cuts::none());
     lala.dial(&"kiki".into(), &[at], &"data".into()).await.unwrap();
@@ -120,11 +120,11 @@ async fn unauthenticated_peers_take_no_slot_of_a_replica() {
 #[tokio::test]
 async fn a_cut_link_drops_frames_and_is_noticed() {
     let cluster = Cluster::new();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cuts");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cuts");
     let cuts = Cuts::from_file(file.clone());
     cuts.set_addresses([("127.0.0.1".parse().unwrap(), "mirror".into())]);
-    let (_door, at, mut arrived) = door(cluster.kiki(), SETTINGS);
+    let (_door, at, mut arrived) = start_listener(cluster.kiki(), SETTINGS);
     let dialer = MirrorDialer::new(cluster.lala().clone(), SETTINGS, cuts);
     let (sink, mut source) = dialer.dial(&"kiki".into(), &[at], &"data".into()).await.unwrap();
     let mut there = arrived.recv().await.unwrap();
@@ -155,7 +155,7 @@ async fn a_cut_link_drops_frames_and_is_noticed() {
 #[tokio::test]
 async fn r34_a_replica_whose_disk_hangs_blocks_no_other() {
     let cluster = Cluster::new();
-    let (_door, at, mut arrived) = door(cluster.kiki(), PATIENT);
+    let (_door, at, mut arrived) = start_listener(cluster.kiki(), PATIENT);
     let dialer = MirrorDialer::new(cluster.lala().clone(), PATIENT, Cuts::none());
     // Its reply may or may not be sent, because the thread hangs at about that time.
     let (there, volume) = (dialer.clone(), "hangs".into());
@@ -172,7 +172,7 @@ async fn r34_a_replica_whose_disk_hangs_blocks_no_other() {
 async fn a_silent_connection_is_not_waited_for() {
     let cluster = Cluster::new();
     let quick = StreamSettings { connect: Duration::from_millis(200), ..PATIENT };
-    let (_door, at, _arrived) = door(cluster.kiki(), quick);
+    let (_door, at, _arrived) = start_listener(cluster.kiki(), quick);
     let mut silent = tokio::net::TcpStream::connect(at).await.unwrap();
     let ended = tokio::time::timeout(TTL, silent.read_u8()).await.expect("it is still open");
     assert!(ended.is_err());
@@ -182,7 +182,7 @@ async fn a_silent_connection_is_not_waited_for() {
 #[tokio::test]
 async fn the_way_of_a_small_frame_there_and_back() {
     let cluster = Cluster::new();
-    let (_door, at, mut arrived) = door(cluster.kiki(), PATIENT);
+    let (_door, at, mut arrived) = start_listener(cluster.kiki(), PATIENT);
     let dialer = MirrorDialer::new(cluster.lala().clone(), PATIENT, Cuts::none());
     let (sink, mut source) = dialer.dial(&"kiki".into(), &[at], &"data".into()).await.unwrap();
     let IncomingStream { sink: back, source: mut incoming, .. } = arrived.recv().await.unwrap();

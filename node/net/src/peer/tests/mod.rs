@@ -97,7 +97,7 @@ impl PeerHandler for Echo {
 struct Running {
     address: SocketAddr,
     echo: Echo,
-    places: ConnectionSlots,
+    slots: ConnectionSlots,
     _stop: Vec<oneshot::Sender<()>>,
 }
 
@@ -105,7 +105,7 @@ impl Running {
     async fn start(identity: &Identity, addresses: &[&str], cuts: Arc<Cuts>) -> Self {
         let listeners = listen(addresses).await;
         let address = listeners[0].local_addr().unwrap();
-        let (echo, places) = (Echo::default(), ConnectionSlots::new(ConnectionLimits::default()));
+        let (echo, slots) = (Echo::default(), ConnectionSlots::new(ConnectionLimits::default()));
         let mut stops = Vec::new();
         for listener in listeners {
             let (stop, stopped) = oneshot::channel::<()>();
@@ -117,12 +117,12 @@ impl Running {
                 drop(stopped.await);
                 ends.cancel();
             });
-            let (within, identity) = (places.clone(), identity.clone());
+            let (within, identity) = (slots.clone(), identity.clone());
             tokio::spawn(async move {
                 serve_in(&within, vec![listener], identity, routes, &Handle::current(), shutdown).await
             });
         }
-        Self { address, echo, places, _stop: stops }
+        Self { address, echo, slots, _stop: stops }
     }
 }
 

@@ -19,7 +19,7 @@ use tasuki_core::ids::{Incarnation, ServerName};
 
 use super::{Cluster, Cuts, Identity, UdpLinks};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn ip(arguments: &str) -> bool {
     let run = Command::new("ip").args(arguments.split_whitespace()).output();
@@ -61,7 +61,7 @@ fn server(
     (own, peer, peer_at): (&'static str, &'static str, &'static str),
     stop: Arc<AtomicBool>,
 ) -> (mpsc::Receiver<()>, JoinHandle<()>) {
-    let (heard, hears) = mpsc::channel();
+    let (heard, rx) = mpsc::channel();
     let namespace = File::open(format!("/run/netns/{namespace}")).unwrap();
     let thread = std::thread::spawn(move || {
         setns(&namespace, CloneFlags::CLONE_NEWNET).unwrap();
@@ -82,17 +82,17 @@ fn server(
             }
         });
     });
-    (hears, thread)
+    (rx, thread)
 }
 
-fn hears(from: &mpsc::Receiver<()>) {
+fn expect_heartbeat(from: &mpsc::Receiver<()>) {
     while from.try_recv().is_ok() {}
-    from.recv_timeout(PATIENCE).expect("beats arrive");
+    from.recv_timeout(TIMEOUT).expect("beats arrive");
 }
 
 /// No heartbeat arrives for many intervals.
 fn silence(from: &mpsc::Receiver<()>) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while from.recv_timeout(Duration::from_millis(200)).is_ok() {
         assert!(Instant::now() < end, "beats must stop");
     }
@@ -116,22 +116,22 @@ fn heartbeats_survive_cut_links_and_missing_addresses() {
     // The address is missing at the start, and is added later.
     silence(&at_right);
     left("addr add 10.99.0.1/24 dev cable");
-    hears(&at_right);
-    hears(&at_left);
+    expect_heartbeat(&at_right);
+    expect_heartbeat(&at_left);
     // The link is cut, and restored.
     left("link set cable down");
     silence(&at_right);
     silence(&at_left);
     left("link set cable up");
-    hears(&at_right);
-    hears(&at_left);
+    expect_heartbeat(&at_right);
+    expect_heartbeat(&at_left);
     // The address is removed, and added again.
     left("addr del 10.99.0.1/24 dev cable");
     silence(&at_right);
     silence(&at_left);
     left("addr add 10.99.0.1/24 dev cable");
-    hears(&at_right);
-    hears(&at_left);
+    expect_heartbeat(&at_right);
+    expect_heartbeat(&at_left);
 
     stop.store(true, Ordering::Relaxed);
     one.join().unwrap();

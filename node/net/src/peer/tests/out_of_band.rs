@@ -30,7 +30,7 @@ use crate::peer::{
 
 /// One server's end of a path.
 struct End {
-    aside: Arc<OutOfBand>,
+    out_of_band: Arc<OutOfBand>,
     link: OutOfBandLink,
     path: HeartbeatPath,
     incoming: mpsc::Receiver<Datagram>,
@@ -39,16 +39,17 @@ struct End {
 impl End {
     fn new(identity: &Identity, path: HeartbeatPath) -> Self {
         let (queue, incoming) = mpsc::channel(64);
-        let seal = DatagramAuth::new(identity.link_keys(), identity.lineage());
-        let aside =
-            Arc::new(OutOfBand::new(identity.server().clone(), Incarnation(5), seal, Cuts::none(), queue));
-        aside.set_numbers([("kiki".into(), 1), ("lala".into(), 2)].into());
-        let link = OutOfBandLink::start(&path, &aside).unwrap();
-        Self { aside, link, path, incoming }
+        let auth = DatagramAuth::new(identity.link_keys(), identity.lineage());
+        let out_of_band =
+            Arc::new(OutOfBand::new(identity.server().clone(), Incarnation(5), auth, Cuts::none(), queue));
+        out_of_band.set_numbers([("kiki".into(), 1), ("lala".into(), 2)].into());
+        let link = OutOfBandLink::start(&path, &out_of_band).unwrap();
+        Self { out_of_band, link, path, incoming }
     }
 
     fn send(&self, to: &str, body: &str) -> bool {
-        let (number, datagram) = self.aside.close(&to.into(), &self.path.name(), body.as_bytes()).unwrap();
+        let (number, datagram) =
+            self.out_of_band.build_datagram(&to.into(), &self.path.name(), body.as_bytes()).unwrap();
         self.link.send(number, datagram)
     }
 
@@ -76,12 +77,12 @@ impl End {
 
 /// Polls until a condition holds.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let looks = async {
+    let polling = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    assert!(timeout(TTL * 4, looks).await.is_ok(), "never so: {what}");
+    assert!(timeout(TTL * 4, polling).await.is_ok(), "never so: {what}");
 }
 
 /// A serial cable: two pseudo-terminals, with a relay between them.
@@ -120,11 +121,11 @@ impl Cable {
     /// `spoil`.
     fn carry(&self, spoil: impl FnMut(&[u8]) -> Vec<u8> + Send + 'static) {
         let [one, two] = [&self.masters[0], &self.masters[1]].map(|m| File::from(m.try_clone().unwrap()));
-        self.one_way(one.try_clone().unwrap(), two.try_clone().unwrap(), spoil);
-        self.one_way(two, one, <[u8]>::to_vec);
+        self.forward(one.try_clone().unwrap(), two.try_clone().unwrap(), spoil);
+        self.forward(two, one, <[u8]>::to_vec);
     }
 
-    fn one_way(
+    fn forward(
         &self,
         mut from: File,
         mut to: File,
@@ -157,8 +158,8 @@ fn joined(cluster: &Cluster, cable: &Cable) -> (End, End) {
     let mut lala = End::new(cluster.lala(), cable.path(1));
     // Each end opens its own device, but uses the common name.
     let name = HeartbeatPath::Com { device: "/dev/ttyS0".into() };
-    kiki.link = OutOfBandLink::start_as(&kiki.path, name.name(), &kiki.aside).unwrap();
-    lala.link = OutOfBandLink::start_as(&lala.path, name.name(), &lala.aside).unwrap();
+    kiki.link = OutOfBandLink::start_as(&kiki.path, name.name(), &kiki.out_of_band).unwrap();
+    lala.link = OutOfBandLink::start_as(&lala.path, name.name(), &lala.out_of_band).unwrap();
     (kiki.path, lala.path) = (name.clone(), name);
     (kiki, lala)
 }
@@ -170,7 +171,7 @@ async fn beats_go_to_and_fro_on_a_serial_line() {
     let (mut kiki, mut lala) = joined(&cluster, &cable);
     kiki.until_heard(&mut lala, "lala", "one").await;
     lala.until_heard(&mut kiki, "kiki", "two").await;
-    assert_eq!(kiki.aside.counts().forged + lala.aside.counts().forged, 0);
+    assert_eq!(kiki.out_of_band.counts().forged + lala.out_of_band.counts().forged, 0);
 }
 
 #[tokio::test]
@@ -194,7 +195,7 @@ async fn noise_and_lost_bytes_on_a_serial_line_cost_single_beats() {
     for round in 0..20 {
         kiki.until_heard(&mut lala, "lala", &format!("beat {round}")).await;
     }
-    let counts = lala.aside.counts();
+    let counts = lala.out_of_band.counts();
     assert!(counts.malformed > 0, "{counts:?}");
     assert_eq!(counts.forged, 0, "the checksum catches it first: {counts:?}");
 }
@@ -206,12 +207,12 @@ async fn r24_another_cluster_on_the_line_is_not_heard() {
     let (kiki, mut lala) = joined(&ours, &cable);
     drop(kiki);
     let name = HeartbeatPath::Com { device: "/dev/ttyS0".into() };
-    let mut stranger = End::new(theirs.kiki(), cable.path(0));
-    stranger.link = OutOfBandLink::start_as(&stranger.path, name.name(), &stranger.aside).unwrap();
-    stranger.path = name;
+    let mut foreign = End::new(theirs.kiki(), cable.path(0));
+    foreign.link = OutOfBandLink::start_as(&foreign.path, name.name(), &foreign.out_of_band).unwrap();
+    foreign.path = name;
     until("the stranger is refused", || {
-        stranger.send("lala", "me");
-        lala.aside.counts().other_lineage > 0
+        foreign.send("lala", "me");
+        lala.out_of_band.counts().other_lineage > 0
     })
     .await;
     assert!(lala.incoming.try_recv().is_err());
@@ -220,18 +221,18 @@ async fn r24_another_cluster_on_the_line_is_not_heard() {
 #[tokio::test]
 async fn a_line_that_comes_later_and_goes_and_comes_again_is_used() {
     let cluster = Cluster::new();
-    let folder = tempfile::tempdir().unwrap();
-    let place = folder.path().join("line");
-    let name = HeartbeatPath::Com { device: place.clone() };
+    let dir = tempfile::tempdir().unwrap();
+    let device_path = dir.path().join("line");
+    let name = HeartbeatPath::Com { device: device_path.clone() };
     let kiki = End::new(cluster.kiki(), name.clone());
     assert!(kiki.send("lala", "lost"), "sending never waits, whatever the line does");
     for _ in 0..2 {
         let cable = Cable::new();
         cable.carry(<[u8]>::to_vec);
-        let _ = fs::remove_file(&place);
-        std::os::unix::fs::symlink(&cable.ends[0], &place).unwrap();
+        let _ = fs::remove_file(&device_path);
+        std::os::unix::fs::symlink(&cable.ends[0], &device_path).unwrap();
         let mut lala = End::new(cluster.lala(), cable.path(1));
-        lala.link = OutOfBandLink::start_as(&lala.path, name.name(), &lala.aside).unwrap();
+        lala.link = OutOfBandLink::start_as(&lala.path, name.name(), &lala.out_of_band).unwrap();
         lala.path = name.clone();
         kiki.until_heard(&mut lala, "lala", "here").await;
     }
@@ -252,19 +253,19 @@ async fn a_blocked_line_drops_heartbeats_and_blocks_no_sender() {
     assert!(refused > 0);
 }
 
-fn disk(folder: &Path, content: &[u8]) -> PathBuf {
-    let place = folder.join("disk");
-    fs::write(&place, content).unwrap();
-    File::options().write(true).open(&place).unwrap().set_len(1 << 20).unwrap();
-    place
+fn disk(dir: &Path, content: &[u8]) -> PathBuf {
+    let device_path = dir.join("disk");
+    fs::write(&device_path, content).unwrap();
+    File::options().write(true).open(&device_path).unwrap().set_len(1 << 20).unwrap();
+    device_path
 }
 
 #[tokio::test]
 async fn heartbeats_cross_a_disk_both_ways_and_a_torn_block_costs_one_poll() {
     let cluster = Cluster::new();
-    let folder = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-    let place = disk(folder.path(), b"");
-    let path = HeartbeatPath::Disk { device: place.clone() };
+    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let device_path = disk(dir.path(), b"");
+    let path = HeartbeatPath::Disk { device: device_path.clone() };
     let mut kiki = End::new(cluster.kiki(), path.clone());
     let mut lala = End::new(cluster.lala(), path.clone());
     kiki.send("lala", "one");
@@ -273,26 +274,26 @@ async fn heartbeats_cross_a_disk_both_ways_and_a_torn_block_costs_one_poll() {
     assert_eq!(kiki.next().await, "lala two");
 
     // A torn block: half of kiki's is from another write.
-    let file = File::options().write(true).open(&place).unwrap();
+    let file = File::options().write(true).open(&device_path).unwrap();
     file.write_all_at(&[0xaa; 512], 4096 + 30).unwrap();
     file.sync_all().unwrap();
-    until("the torn block was read", || lala.aside.counts().malformed > 0).await;
+    until("the torn block was read", || lala.out_of_band.counts().malformed > 0).await;
     kiki.send("lala", "three");
     assert_eq!(lala.next().await, "kiki three");
     // An unchanged block is delivered only once.
     assert!(lala.incoming.try_recv().is_err());
-    assert_eq!(lala.aside.counts().received, 2);
+    assert_eq!(lala.out_of_band.counts().received, 2);
 }
 
 #[tokio::test]
 async fn a_disk_that_holds_something_else_is_left_alone() {
     let cluster = Cluster::new();
-    let folder = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
     let mut content = vec![0; 1 << 20];
     content[5000..5011].copy_from_slice(b"my database");
-    let place = disk(folder.path(), &content);
-    let kiki = End::new(cluster.kiki(), HeartbeatPath::Disk { device: place.clone() });
+    let device_path = disk(dir.path(), &content);
+    let kiki = End::new(cluster.kiki(), HeartbeatPath::Disk { device: device_path.clone() });
     kiki.send("lala", "one");
-    until("it has been tried twice", || kiki.aside.counts().not_sent >= 2).await;
-    assert_eq!(fs::read(&place).unwrap(), content);
+    until("it has been tried twice", || kiki.out_of_band.counts().not_sent >= 2).await;
+    assert_eq!(fs::read(&device_path).unwrap(), content);
 }

@@ -20,8 +20,8 @@ async fn twenty_megabytes_arrive_whole() {
     let kiki = Running::start(cluster.kiki(), &["127.0.0.1"], Cuts::none()).await;
     let (peers, to) = (peers_of(cluster.lala()), peer("kiki", &["127.0.0.1"], kiki.address.port()));
     let body = large();
-    let patience = Duration::from_secs(60);
-    let answer = peers.call(&to, PeerMethod::Snapshot, body.clone(), patience).await.unwrap();
+    let ttl = Duration::from_secs(60);
+    let answer = peers.call(&to, PeerMethod::Snapshot, body.clone(), ttl).await.unwrap();
     assert_eq!(answer, format!("lala Snapshot {}", body.len()));
     let (_, _, arrived) = kiki.echo.last.lock().unwrap().clone().unwrap();
     assert!(arrived == body);
@@ -35,8 +35,8 @@ async fn a_snapshot_that_stalls_goes_over_the_next_path() {
     let cluster = Cluster::new();
     let addresses = ["127.0.0.2", "127.0.0.1"];
     let kiki = Running::start(cluster.kiki(), &addresses, Cuts::none()).await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cuts");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cuts");
     std::fs::write(&file, "kiki public\n").unwrap();
     let cuts = Cuts::from_file(file);
     cuts.set_addresses([("127.0.0.2".parse().unwrap(), "public".into())]);

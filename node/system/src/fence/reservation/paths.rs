@@ -61,8 +61,8 @@ mod tests {
     fn machine() -> tempfile::TempDir {
         let sys = tempfile::tempdir().unwrap();
         let at = |path: &str| sys.path().join(path);
-        for folder in ["dev/block", "block"] {
-            fs::create_dir_all(at(folder)).unwrap();
+        for dir in ["dev/block", "block"] {
+            fs::create_dir_all(at(dir)).unwrap();
         }
         let device = |name: &str, number: &str| {
             fs::create_dir_all(at(&format!("devices/{name}"))).unwrap();
@@ -86,8 +86,8 @@ mod tests {
             ("dm-2", "253:2", "LVM-x", &["sdc"]),
         ] {
             device(name, number);
-            for folder in ["dm", "slaves"] {
-                fs::create_dir_all(at(&format!("devices/{name}/{folder}"))).unwrap();
+            for dir in ["dm", "slaves"] {
+                fs::create_dir_all(at(&format!("devices/{name}/{dir}"))).unwrap();
             }
             fs::write(at(&format!("devices/{name}/dm/uuid")), uuid).unwrap();
             for one in below {

@@ -108,8 +108,8 @@ impl Disk for Path<'_> {
 /// Kiki and lala are registered; kiki, the first, holds the reservation.
 fn both() -> Shared {
     let mut disk = Shared::default();
-    let_in(&mut Path(&mut disk, "kiki"), KIKI).unwrap();
-    let_in(&mut Path(&mut disk, "lala"), LALA).unwrap();
+    register_and_reserve(&mut Path(&mut disk, "kiki"), KIKI).unwrap();
+    register_and_reserve(&mut Path(&mut disk, "lala"), LALA).unwrap();
     assert!(disk.may_write("kiki") && disk.may_write("lala") && !disk.may_write("momo"));
     disk
 }
@@ -117,7 +117,7 @@ fn both() -> Shared {
 #[test]
 fn r37_a_server_that_was_cut_off_cannot_write_and_the_others_can() {
     let mut disk = both();
-    shut_out(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap();
+    preempt(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap();
     assert!(!disk.may_write("kiki") && disk.may_write("lala"));
     assert_eq!(disk.held.unwrap().key, LALA, "the reservation did not end with its holder");
 }
@@ -135,7 +135,7 @@ impl Disk for Over<'_> {
     }
 }
 
-fn ways<'a>(
+fn disk_paths<'a>(
     disk: &'a std::cell::RefCell<Shared>,
     up: &[&'static str],
     down: &[&'static str],
@@ -148,29 +148,30 @@ fn ways<'a>(
 #[test]
 fn a_server_writes_over_all_its_paths_and_over_one_that_returns() {
     let disk = std::cell::RefCell::new(both());
-    on_all(&mut ways(&disk, &["kiki"], &["kiki-2"]), |disk| let_in(disk, KIKI)).unwrap();
-    look(&mut ways(&disk, &["kiki"], &["kiki-2"]), KIKI).unwrap();
+    on_all_paths(&mut disk_paths(&disk, &["kiki"], &["kiki-2"]), |disk| register_and_reserve(disk, KIKI))
+        .unwrap();
+    check_registration(&mut disk_paths(&disk, &["kiki"], &["kiki-2"]), KIKI).unwrap();
     assert!(!disk.borrow().may_write("kiki-2"));
 
-    let both_ways = || ways(&disk, &["kiki", "kiki-2"], &[]);
-    let error = look(&mut both_ways(), KIKI).unwrap_err();
+    let both_paths = || disk_paths(&disk, &["kiki", "kiki-2"], &[]);
+    let error = check_registration(&mut both_paths(), KIKI).unwrap_err();
     assert_eq!(error, "this server is registered over 1 of its 2 paths");
-    complete(&mut both_ways(), KIKI).unwrap();
+    register_missing_paths(&mut both_paths(), KIKI).unwrap();
     assert!(disk.borrow().may_write("kiki") && disk.borrow().may_write("kiki-2"));
-    look(&mut both_ways(), KIKI).unwrap();
+    check_registration(&mut both_paths(), KIKI).unwrap();
 }
 
 #[test]
 fn r37_a_server_with_two_paths_is_cut_off_over_both_and_does_not_let_itself_in() {
     let disk = std::cell::RefCell::new(both());
-    let both_ways = || ways(&disk, &["kiki", "kiki-2"], &[]);
-    on_all(&mut both_ways(), |disk| let_in(disk, KIKI)).unwrap();
+    let both_paths = || disk_paths(&disk, &["kiki", "kiki-2"], &[]);
+    on_all_paths(&mut both_paths(), |disk| register_and_reserve(disk, KIKI)).unwrap();
     // Lala is registered over its first path, and reaches the disk over the second one only.
-    on_one(&mut ways(&disk, &["lala-2"], &["lala"]), |disk| shut_out(disk, LALA, KIKI)).unwrap();
+    on_any_path(&mut disk_paths(&disk, &["lala-2"], &["lala"]), |disk| preempt(disk, LALA, KIKI)).unwrap();
     for path in ["kiki", "kiki-2"] {
         assert!(!disk.borrow().may_write(path), "{path}");
     }
-    complete(&mut both_ways(), KIKI).unwrap();
+    register_missing_paths(&mut both_paths(), KIKI).unwrap();
     for path in ["kiki", "kiki-2"] {
         assert!(!disk.borrow().may_write(path), "{path} after a look");
     }
@@ -179,25 +180,28 @@ fn r37_a_server_with_two_paths_is_cut_off_over_both_and_does_not_let_itself_in()
 #[test]
 fn a_disk_that_no_path_reaches_is_an_error() {
     let disk = std::cell::RefCell::new(both());
-    let error = on_all(&mut ways(&disk, &[], &["kiki", "kiki-2"]), |disk| let_in(disk, KIKI)).unwrap_err();
+    let error = on_all_paths(&mut disk_paths(&disk, &[], &["kiki", "kiki-2"]), |disk| {
+        register_and_reserve(disk, KIKI)
+    })
+    .unwrap_err();
     assert_eq!(error, "it is away");
-    assert!(on_one(&mut ways(&disk, &[], &["kiki"]), |disk| shut_out(disk, KIKI, LALA)).is_err());
+    assert!(on_any_path(&mut disk_paths(&disk, &[], &["kiki"]), |disk| preempt(disk, KIKI, LALA)).is_err());
 }
 
 #[test]
 fn cutting_off_what_is_off_already_is_confirmed() {
     let mut disk = both();
     for _ in 0..2 {
-        shut_out(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap();
+        preempt(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap();
     }
-    shut_out(&mut Path(&mut disk, "lala"), LALA, MOMO).unwrap();
+    preempt(&mut Path(&mut disk, "lala"), LALA, MOMO).unwrap();
 }
 
 #[test]
 fn a_server_that_lost_its_own_registration_registers_before_it_cuts_off() {
     let mut disk = both();
     disk.keys.retain(|(who, _)| *who != "lala");
-    shut_out(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap();
+    preempt(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap();
     assert!(!disk.may_write("kiki") && disk.may_write("lala"));
 }
 
@@ -205,7 +209,7 @@ fn a_server_that_lost_its_own_registration_registers_before_it_cuts_off() {
 fn without_a_reservation_nothing_is_confirmed_before_there_is_one() {
     let mut disk = Shared { keys: vec![("kiki", KIKI), ("lala", LALA)], ..Shared::default() };
     assert!(disk.may_write("momo"));
-    shut_out(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap();
+    preempt(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap();
     assert!(!disk.may_write("momo") && !disk.may_write("kiki"));
 }
 
@@ -213,21 +217,21 @@ fn without_a_reservation_nothing_is_confirmed_before_there_is_one() {
 fn a_reservation_of_another_kind_is_no_protection() {
     let mut disk = both();
     disk.held = Some(DiskReservation { key: MOMO, kind: 1 });
-    let error = shut_out(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap_err();
+    let error = preempt(&mut Path(&mut disk, "lala"), LALA, KIKI).unwrap_err();
     assert!(error.contains("type 0x1"), "{error}");
 }
 
 #[test]
 fn a_disk_that_interrupts_or_forgets_is_served_all_the_same() {
     let mut disk = Shared { attention: true, forgets_at_power_loss: true, ..both() };
-    let_in(&mut Path(&mut disk, "momo"), MOMO).unwrap();
+    register_and_reserve(&mut Path(&mut disk, "momo"), MOMO).unwrap();
     assert!(disk.may_write("momo"));
 }
 
 #[test]
 fn a_disk_without_reservations_is_reported() {
     let mut disk = Shared { deaf: true, ..Shared::default() };
-    let error = let_in(&mut Path(&mut disk, "kiki"), KIKI).unwrap_err();
+    let error = register_and_reserve(&mut Path(&mut disk, "kiki"), KIKI).unwrap_err();
     assert!(error.contains("it has no persistent reservations"), "{error}");
 }
 

@@ -17,16 +17,16 @@ const LIMIT: Duration = Duration::from_secs(5);
 
 /// A program in its own directory, where it also keeps its state.
 struct Device {
-    folder: TempDir,
+    dir: TempDir,
     program: PathBuf,
     parameters: BTreeMap<String, String>,
 }
 
 impl Device {
     fn new(text: &str) -> Self {
-        let folder = TempDir::new().unwrap();
-        let program = folder.path().join("device");
-        let text = format!("#!/bin/sh\ncd {}\n{text}\n", folder.path().display());
+        let dir = TempDir::new().unwrap();
+        let program = dir.path().join("device");
+        let text = format!("#!/bin/sh\ncd {}\n{text}\n", dir.path().display());
         // Written by another process. A file that is open for writing cannot be executed, and a child that
         // another test spawns at that moment could inherit our descriptor.
         let wrote = std::process::Command::new("/bin/sh")
@@ -38,7 +38,7 @@ impl Device {
         assert_eq!(program.metadata().unwrap().permissions().mode() & 0o777, 0o755);
         let parameters = [("ip", "10.0.0.9"), ("passwd", "hunter2")];
         let parameters = parameters.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        Self { folder, program, parameters: parameters.into() }
+        Self { dir, program, parameters: parameters.into() }
     }
 
     /// A fence agent that records its input, then runs `text` with `$action` set.
@@ -58,7 +58,7 @@ impl Device {
     }
 
     fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.folder.path().join(file)).unwrap_or_default()
+        fs::read_to_string(self.dir.path().join(file)).unwrap_or_default()
     }
 }
 
@@ -74,9 +74,9 @@ async fn an_agent_gets_its_parameters_on_stdin_and_is_read_back() {
     let device = Device::agent(OUTLET);
     device.as_agent().off(LIMIT).await.unwrap();
     let wanted = "ip=10.0.0.9\npasswd=hunter2\naction=off\nnodename=kiki\nplug=plug-3\nport=plug-3\n";
-    let told = device.read("all");
-    assert!(told.starts_with(wanted), "{told}");
-    assert!(told.contains("action=status"), "read back: {told}");
+    let input = device.read("all");
+    assert!(input.starts_with(wanted), "{input}");
+    assert!(input.contains("action=status"), "read back: {input}");
     assert_eq!(device.read("power"), "off\n");
     device.as_agent().monitor(LIMIT).await.unwrap();
     device.as_agent().on(LIMIT).await.unwrap();

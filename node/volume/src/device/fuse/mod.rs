@@ -21,7 +21,7 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
 };
 
-pub(super) use mount::open_kernel;
+pub(super) use mount::open_dev_fuse;
 
 use self::server::{OneFile, Stage, serve};
 use super::loop_device::{self, LoopDevice};
@@ -43,17 +43,17 @@ pub(super) struct FileDevice {
 impl FileDevice {
     /// Creates both. `record` is called with the device node before it is claimed.
     pub(super) async fn attach(
-        door: VolumeHandle,
+        handle: VolumeHandle,
         name: &str,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
-        let kernel = open_kernel()?;
+        let kernel = open_dev_fuse()?;
         let mount = mount::mount(kernel.as_fd())?;
-        let file = Arc::new(OneFile::of(door.size.clone()));
+        let file = Arc::new(OneFile::new(handle.size.clone()));
         // Use the backing disk's block size, so that a file system created there still fits.
-        let block = door.block.clamp(512, 4096).next_power_of_two();
-        let (told, stage) = watch::channel(Stage::Serving);
-        let server = tokio::spawn(serve(kernel, door, file.clone(), told));
+        let block = handle.block.clamp(512, 4096).next_power_of_two();
+        let (stage_tx, stage) = watch::channel(Stage::Serving);
+        let server = tokio::spawn(serve(kernel, handle, file.clone(), stage_tx));
         let name = loop_device::name_of(name);
         let made = spawn_blocking(move || {
             let opened = mount::open_file(mount.as_fd())?;
@@ -77,7 +77,7 @@ impl FileDevice {
     }
 
     /// Waits until the device is gone, and returns the reason.
-    pub(super) async fn gone(&self) -> String {
+    pub(super) async fn wait_gone(&self) -> String {
         let mut stage = self.stage.clone();
         match stage.wait_for(|stage| *stage != Stage::Serving).await.as_deref() {
             Ok(Stage::Ended(why)) => why.clone(),
@@ -90,14 +90,14 @@ impl FileDevice {
     pub(super) async fn resize(&self, size: u64) -> io::Result<()> {
         self.file.size.set(size);
         let Some(device) = self.device.clone() else { return Ok(()) };
-        spawn_blocking(move || device.read_size()).await.map_err(io::Error::other)?
+        spawn_blocking(move || device.refresh_size()).await.map_err(io::Error::other)?
     }
 
     /// Syncs and detaches. `Ok(false)` means that it was opened again meanwhile: it disappears with its last
     /// user, and another call waits for that.
     pub(super) async fn detach(&mut self) -> io::Result<bool> {
         if let Some(device) = self.device.take() {
-            spawn_blocking(move || device.let_go()).await.map_err(io::Error::other)??;
+            spawn_blocking(move || device.sync_and_detach()).await.map_err(io::Error::other)??;
         }
         let mut stage = self.stage.clone();
         let released = stage.wait_for(|stage| *stage != Stage::Serving);
@@ -105,7 +105,7 @@ impl FileDevice {
     }
 
     /// Stops serving the file first, so that pending I/O fails.
-    pub(super) async fn cut(&mut self) -> io::Result<()> {
+    pub(super) async fn force_detach(&mut self) -> io::Result<()> {
         self.server.abort();
         // It was aborted, so its result does not matter.
         let _ended = (&mut self.server).await;

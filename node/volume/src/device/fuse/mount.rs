@@ -17,7 +17,7 @@ use rustix::{
 use super::protocol::LONGEST;
 
 /// Opens `/dev/fuse`, non-blocking.
-pub(crate) fn open_kernel() -> io::Result<OwnedFd> {
+pub(crate) fn open_dev_fuse() -> io::Result<OwnedFd> {
     let flags = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NONBLOCK;
     Ok(rustix::fs::open("/dev/fuse", flags, Mode::empty())?)
 }

@@ -8,7 +8,7 @@ pub(super) const WRITE_HEADER: usize = 40;
 /// The longest read or write, in bytes.
 pub(super) const LONGEST: usize = 1024 * 1024;
 /// Maximum reads and writes in flight.
-const UNDER_WAY: u16 = 128;
+const MAX_IN_FLIGHT: u16 = 128;
 
 /// A request from the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub(super) const ZERO_RANGE: u32 = 0x10;
 pub(super) const KEEP_SIZE: u32 = 0x01;
 
 /// Parses a request into its id and content. `None` if it is truncated.
-pub(super) fn read(bytes: &[u8]) -> Option<(u64, FuseRequest)> {
+pub(super) fn parse_request(bytes: &[u8]) -> Option<(u64, FuseRequest)> {
     let word = |at: usize| Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
     let long = |at: usize| Some(u64::from_ne_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
     if word(0)? as usize != bytes.len() {
@@ -89,7 +89,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<(u64, FuseRequest)> {
 }
 
 /// The header of a reply with `behind` bytes of body. `error` is zero or an errno.
-pub(super) fn head(number: u64, error: i32, behind: usize) -> [u8; 16] {
+pub(super) fn reply_header(number: u64, error: i32, behind: usize) -> [u8; 16] {
     let mut bytes = [0; 16];
     bytes[0..4].copy_from_slice(&(16 + behind as u32).to_ne_bytes());
     bytes[4..8].copy_from_slice(&(-error).to_ne_bytes());
@@ -98,7 +98,7 @@ pub(super) fn head(number: u64, error: i32, behind: usize) -> [u8; 16] {
 }
 
 /// The reply to `Init`: version 7.31, and the offered flags that large concurrent I/O needs.
-pub(super) fn init(offered: u32) -> Vec<u8> {
+pub(super) fn init_reply(offered: u32) -> Vec<u8> {
     const ASYNC_READ: u32 = 1;
     const BIG_WRITES: u32 = 1 << 5;
     const ASYNC_DIRECT_IO: u32 = 1 << 15;
@@ -108,8 +108,8 @@ pub(super) fn init(offered: u32) -> Vec<u8> {
     for word in [7, 31, LONGEST as u32, flags] {
         out.extend_from_slice(&u32::to_ne_bytes(word));
     }
-    out.extend_from_slice(&UNDER_WAY.to_ne_bytes());
-    out.extend_from_slice(&(UNDER_WAY / 4 * 3).to_ne_bytes());
+    out.extend_from_slice(&MAX_IN_FLIGHT.to_ne_bytes());
+    out.extend_from_slice(&(MAX_IN_FLIGHT / 4 * 3).to_ne_bytes());
     out.extend_from_slice(&(LONGEST as u32).to_ne_bytes());
     out.extend_from_slice(&1_u32.to_ne_bytes());
     out.extend_from_slice(&((LONGEST / 4096) as u16).to_ne_bytes());
@@ -118,7 +118,7 @@ pub(super) fn init(offered: u32) -> Vec<u8> {
 }
 
 /// The attributes of a regular file of this size, with mode 0600 for root.
-pub(super) fn attributes(size: u64) -> Vec<u8> {
+pub(super) fn attr_reply(size: u64) -> Vec<u8> {
     let mut out = Vec::with_capacity(104);
     // Validity zero: the size must not be cached, because of resizes.
     out.extend_from_slice(&[0; 16]);
@@ -133,7 +133,7 @@ pub(super) fn attributes(size: u64) -> Vec<u8> {
 
 /// The reply to `Open`: direct I/O, parallel writes, and no FLUSH on close. A killed process closes the file
 /// before `/dev/fuse`, and would wait for its own reply.
-pub(super) fn opened() -> Vec<u8> {
+pub(super) fn open_reply() -> Vec<u8> {
     const DIRECT_IO: u32 = 1;
     const NO_FLUSH: u32 = 1 << 5;
     const PARALLEL_DIRECT_WRITES: u32 = 1 << 6;
@@ -143,14 +143,14 @@ pub(super) fn opened() -> Vec<u8> {
 }
 
 /// The reply to `Write`.
-pub(super) fn written(length: u32) -> Vec<u8> {
+pub(super) fn write_reply(length: u32) -> Vec<u8> {
     let mut out = vec![0; 8];
     out[0..4].copy_from_slice(&length.to_ne_bytes());
     out
 }
 
 /// The reply to STATFS. Its block size is the loop device's discard granularity.
-pub(super) fn file_system(size: u64) -> Vec<u8> {
+pub(super) fn statfs_reply(size: u64) -> Vec<u8> {
     let mut out = Vec::with_capacity(80);
     for long in [size / 4096, 0, 0, 1, 0] {
         out.extend_from_slice(&u64::to_ne_bytes(long));
@@ -183,26 +183,29 @@ mod tests {
         body[8..16].copy_from_slice(&8192_u64.to_ne_bytes());
         body[16..20].copy_from_slice(&3_u32.to_ne_bytes());
         body.extend_from_slice(b"abc");
-        assert_eq!(read(&request(16, &body)), Some((77, FuseRequest::Write { offset: 8192, length: 3 })));
+        assert_eq!(
+            parse_request(&request(16, &body)),
+            Some((77, FuseRequest::Write { offset: 8192, length: 3 }))
+        );
         body.pop();
-        assert_eq!(read(&request(16, &body)), None, "data are missing");
+        assert_eq!(parse_request(&request(16, &body)), None, "data are missing");
     }
 
     #[test]
     fn answers_are_as_long_as_the_kernel_expects() {
-        assert_eq!(init(u32::MAX).len(), 64);
-        assert_eq!(attributes(1).len(), 104);
-        assert_eq!(opened().len(), 16);
-        assert_eq!(written(1).len(), 8);
-        assert_eq!(file_system(1).len(), 80);
+        assert_eq!(init_reply(u32::MAX).len(), 64);
+        assert_eq!(attr_reply(1).len(), 104);
+        assert_eq!(open_reply().len(), 16);
+        assert_eq!(write_reply(1).len(), 8);
+        assert_eq!(statfs_reply(1).len(), 80);
     }
 
     proptest! {
         #[test]
         fn garbage_is_no_reason_to_fall(bytes in proptest::collection::vec(any::<u8>(), 0..200), opcode in 0_u32..60) {
-            let _whatever = read(&bytes);
+            let _whatever = parse_request(&bytes);
             let request = request(opcode, &bytes);
-            if let Some((number, _)) = read(&request) {
+            if let Some((number, _)) = parse_request(&request) {
                 prop_assert_eq!(number, 77);
             }
         }

@@ -54,7 +54,7 @@ pub(crate) struct OneFile {
 }
 
 impl OneFile {
-    pub(crate) fn of(size: Size) -> Self {
+    pub(crate) fn new(size: Size) -> Self {
         Self { size, opened: AtomicU64::new(0), released: AtomicU64::new(0) }
     }
 }
@@ -63,21 +63,21 @@ impl OneFile {
 /// requests fail.
 pub(crate) async fn serve(
     kernel: OwnedFd,
-    door: VolumeHandle,
+    handle: VolumeHandle,
     file: Arc<OneFile>,
     stage: watch::Sender<Stage>,
 ) {
-    flusher::this_thread_writes_back();
-    let why = match polled::readable(kernel) {
-        Ok(kernel) => answer_all(Arc::new(kernel), &door, &file, &stage).await,
+    flusher::set_io_flusher();
+    let why = match polled::register(kernel) {
+        Ok(kernel) => serve_requests(Arc::new(kernel), &handle, &file, &stage).await,
         Err(error) => error.to_string(),
     };
     stage.send_replace(Stage::Ended(why));
 }
 
-async fn answer_all(
+async fn serve_requests(
     kernel: Arc<AsyncFd<OwnedFd>>,
-    door: &VolumeHandle,
+    handle: &VolumeHandle,
     file: &OneFile,
     stage: &watch::Sender<Stage>,
 ) -> String {
@@ -85,12 +85,12 @@ async fn answer_all(
     let mut buffer = buffers.take();
     let mut tasks = JoinSet::new();
     loop {
-        let mut ready = match kernel.ready(polled::NEWS).await {
+        let mut ready = match kernel.ready(polled::READABLE_OR_ERROR).await {
             Ok(ready) => ready,
             Err(error) => return error.to_string(),
         };
         for _ in 0..TURN {
-            let start = begin(&mut buffer);
+            let start = align_buffer(&mut buffer);
             match rustix::io::read(kernel.get_ref(), spare_capacity(&mut buffer)) {
                 Ok(_) => {}
                 Err(Errno::AGAIN) => {
@@ -102,14 +102,14 @@ async fn answer_all(
                 Err(Errno::NODEV) => return "its FUSE connection was closed".to_owned(),
                 Err(error) => return io::Error::from(error).to_string(),
             }
-            let Some((number, asked)) = protocol::read(&buffer[start..]) else {
+            let Some((number, asked)) = protocol::parse_request(&buffer[start..]) else {
                 return "malformed FUSE request".to_owned();
             };
             if let Some(ask) = translate(asked, &mut buffer, start, &buffers, file) {
-                let (kernel, door) = (kernel.clone(), door.clone());
-                tasks.spawn(async move { perform(&kernel, &door, number, asked, ask).await });
+                let (kernel, handle) = (kernel.clone(), handle.clone());
+                tasks.spawn(async move { perform(&kernel, &handle, number, asked, ask).await });
             } else {
-                answer_at_once(kernel.get_ref(), number, asked, file, stage);
+                reply_inline(kernel.get_ref(), number, asked, file, stage);
             }
         }
         while tasks.try_join_next().is_some() {}
@@ -119,7 +119,7 @@ async fn answer_all(
 
 /// Clears and pads the buffer, so that a write's data will be page-aligned. Returns the offset of the
 /// request.
-fn begin(buffer: &mut Vec<u8>) -> usize {
+fn align_buffer(buffer: &mut Vec<u8>) -> usize {
     let head = IN_HEADER + WRITE_HEADER;
     let start = (PAGE - (buffer.as_ptr() as usize + head) % PAGE) % PAGE;
     buffer.clear();
@@ -147,7 +147,7 @@ fn translate(
                 Bytes::copy_from_slice(&buffer[at..])
             } else {
                 let full = std::mem::replace(buffer, buffers.take());
-                Bytes::from_owner(PooledBuffer { full, home: buffers.clone() }).slice(at..)
+                Bytes::from_owner(PooledBuffer { buffer: full, pool: buffers.clone() }).slice(at..)
             };
             Some(BlockOp::Write { offset, data, durable: false })
         }
@@ -168,18 +168,18 @@ fn translate(
 /// Forwards a request to the volume, and replies to the kernel.
 async fn perform(
     kernel: &AsyncFd<OwnedFd>,
-    door: &VolumeHandle,
+    handle: &VolumeHandle,
     number: u64,
     asked: FuseRequest,
     what: BlockOp,
 ) {
-    match submit_op(door, what).await {
+    match submit_op(handle, what).await {
         Ok(data) => {
             let behind = match asked {
-                FuseRequest::Write { length, .. } => Bytes::from(protocol::written(length)),
+                FuseRequest::Write { length, .. } => Bytes::from(protocol::write_reply(length)),
                 _ => data,
             };
-            answer(kernel.get_ref(), number, 0, &behind);
+            reply(kernel.get_ref(), number, 0, &behind);
         }
         Err(error) => {
             let errno = match error {
@@ -187,12 +187,12 @@ async fn perform(
                 BlockError::Invalid => Errno::INVAL,
                 BlockError::Io | BlockError::Closing => Errno::IO,
             };
-            answer(kernel.get_ref(), number, errno.raw_os_error(), &[]);
+            reply(kernel.get_ref(), number, errno.raw_os_error(), &[]);
         }
     }
 }
 
-fn answer_at_once(
+fn reply_inline(
     kernel: &OwnedFd,
     number: u64,
     asked: FuseRequest,
@@ -200,16 +200,16 @@ fn answer_at_once(
     stage: &watch::Sender<Stage>,
 ) {
     let size = file.size.get();
-    let good = |behind: &[u8]| answer(kernel, number, 0, behind);
+    let good = |behind: &[u8]| reply(kernel, number, 0, behind);
     match asked {
-        FuseRequest::Init { major: 7, minor, flags } if minor >= 31 => good(&protocol::init(flags)),
-        FuseRequest::Init { .. } => answer(kernel, number, Errno::PROTO.raw_os_error(), &[]),
-        FuseRequest::Attributes => good(&protocol::attributes(size)),
+        FuseRequest::Init { major: 7, minor, flags } if minor >= 31 => good(&protocol::init_reply(flags)),
+        FuseRequest::Init { .. } => reply(kernel, number, Errno::PROTO.raw_os_error(), &[]),
+        FuseRequest::Attributes => good(&protocol::attr_reply(size)),
         FuseRequest::Open => {
             file.opened.fetch_add(1, Ordering::Relaxed);
-            good(&protocol::opened());
+            good(&protocol::open_reply());
         }
-        FuseRequest::FileSystem => good(&protocol::file_system(size)),
+        FuseRequest::FileSystem => good(&protocol::statfs_reply(size)),
         FuseRequest::Release => {
             good(&[]);
             let released = file.released.fetch_add(1, Ordering::Relaxed) + 1;
@@ -222,16 +222,16 @@ fn answer_at_once(
         FuseRequest::Nothing => {}
         FuseRequest::Read { offset, .. } if offset >= size => good(&[]),
         FuseRequest::Read { .. } | FuseRequest::Write { .. } => {
-            answer(kernel, number, Errno::INVAL.raw_os_error(), &[]);
+            reply(kernel, number, Errno::INVAL.raw_os_error(), &[]);
         }
-        FuseRequest::Allocate { .. } => answer(kernel, number, Errno::OPNOTSUPP.raw_os_error(), &[]),
-        FuseRequest::Sync | FuseRequest::Unknown => answer(kernel, number, Errno::NOSYS.raw_os_error(), &[]),
+        FuseRequest::Allocate { .. } => reply(kernel, number, Errno::OPNOTSUPP.raw_os_error(), &[]),
+        FuseRequest::Sync | FuseRequest::Unknown => reply(kernel, number, Errno::NOSYS.raw_os_error(), &[]),
     }
 }
 
 /// Never blocks: the kernel takes a reply whole.
-fn answer(kernel: &OwnedFd, number: u64, error: i32, behind: &[u8]) {
-    let head = protocol::head(number, error, behind.len());
+fn reply(kernel: &OwnedFd, number: u64, error: i32, behind: &[u8]) {
+    let head = protocol::reply_header(number, error, behind.len());
     match rustix::io::writev(kernel.as_fd(), &[IoSlice::new(&head), IoSlice::new(behind)]) {
         // The request was interrupted meanwhile, or the file system is gone.
         Ok(_) | Err(Errno::NOENT | Errno::NODEV | Errno::PERM) => {}
@@ -259,18 +259,18 @@ impl Buffers {
 
 /// A buffer that returns to its pool on drop.
 struct PooledBuffer {
-    full: Vec<u8>,
-    home: Arc<Buffers>,
+    buffer: Vec<u8>,
+    pool: Arc<Buffers>,
 }
 
 impl AsRef<[u8]> for PooledBuffer {
     fn as_ref(&self) -> &[u8] {
-        &self.full
+        &self.buffer
     }
 }
 
 impl Drop for PooledBuffer {
     fn drop(&mut self) {
-        self.home.give_back(std::mem::take(&mut self.full));
+        self.pool.give_back(std::mem::take(&mut self.buffer));
     }
 }

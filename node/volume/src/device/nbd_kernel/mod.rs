@@ -47,7 +47,7 @@ pub(super) struct NbdDevice {
 impl NbdDevice {
     /// Connects a device, or reconnects the one that an earlier process left.
     pub(super) async fn attach(
-        door: VolumeHandle,
+        handle: VolumeHandle,
         name: &str,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
@@ -56,10 +56,10 @@ impl NbdDevice {
         let (ours, kernels) = StdStream::pair()?;
         ours.set_nonblocking(true)?;
         let ours = UnixStream::from_std(ours)?;
-        let (shared, size) = (door.size.clone(), door.size.get());
-        let block = u64::from(door.block.clamp(512, 4096).next_power_of_two());
-        let (told, ended) = watch::channel(false);
-        let server = tokio::spawn(serve(ours, door, told));
+        let (shared, size) = (handle.size.clone(), handle.size.get());
+        let block = u64::from(handle.block.clamp(512, 4096).next_power_of_two());
+        let (ended_tx, ended) = watch::channel(false);
+        let server = tokio::spawn(serve(ours, handle, ended_tx));
         let name = name_of(name);
         let made = spawn_blocking(move || {
             let index = connect(&name, &kernels, size, block)?;
@@ -84,7 +84,7 @@ impl NbdDevice {
     }
 
     /// Waits until the device is gone, and returns the reason.
-    pub(super) async fn gone(&self) -> String {
+    pub(super) async fn wait_gone(&self) -> String {
         let mut ended = self.ended.clone();
         // A dropped sender means the same.
         let _ended = ended.wait_for(|ended| *ended).await;
@@ -95,12 +95,12 @@ impl NbdDevice {
         // The kernel may access the new range as soon as it knows the size.
         self.size.set(size);
         let index = self.index;
-        let words = move || {
+        let reconfigure = move || {
             Netlink::open()?
                 .command(Command::Reconfigure, &[NbdAttribute::Index(index), NbdAttribute::Size(size)])
                 .map(drop)
         };
-        spawn_blocking(words).await.map_err(io::Error::other)?
+        spawn_blocking(reconfigure).await.map_err(io::Error::other)?
     }
 
     /// Syncs and disconnects.
@@ -119,7 +119,7 @@ impl NbdDevice {
     }
 
     /// Closes the connection first, so that pending I/O fails.
-    pub(super) async fn cut(&mut self) -> io::Result<()> {
+    pub(super) async fn force_detach(&mut self) -> io::Result<()> {
         self.server.abort();
         let index = self.index;
         spawn_blocking(move || disconnect(index)).await.map_err(io::Error::other)?
@@ -132,13 +132,13 @@ impl Drop for NbdDevice {
     }
 }
 
-async fn serve(ours: UnixStream, door: VolumeHandle, told: watch::Sender<bool>) {
-    flusher::this_thread_writes_back();
+async fn serve(ours: UnixStream, handle: VolumeHandle, ended_tx: watch::Sender<bool>) {
+    flusher::set_io_flusher();
     let (_never, closing) = watch::channel(false);
-    if let Err(error) = transmit(ours, BytesMut::new(), door, false, closing).await {
+    if let Err(error) = transmit(ours, BytesMut::new(), handle, false, closing).await {
         tracing::debug!(%error, "the kernel's NBD client was disconnected");
     }
-    told.send_replace(true);
+    ended_tx.send_replace(true);
 }
 
 fn connect(name: &str, socket: &StdStream, size: u64, block: u64) -> io::Result<u32> {
@@ -156,7 +156,7 @@ fn connect(name: &str, socket: &StdStream, size: u64, block: u64) -> io::Result<
             }
         }
     }
-    let words = [
+    let attributes = [
         NbdAttribute::Size(size),
         NbdAttribute::Block(block),
         NbdAttribute::ServerFlags(u64::from(transmission::OURS)),
@@ -164,7 +164,9 @@ fn connect(name: &str, socket: &StdStream, size: u64, block: u64) -> io::Result<
         NbdAttribute::Identifier(name),
         socket,
     ];
-    netlink.command(Command::Connect, &words)?.ok_or_else(|| io::Error::other("the kernel named no device"))
+    netlink
+        .command(Command::Connect, &attributes)?
+        .ok_or_else(|| io::Error::other("the kernel named no device"))
 }
 
 fn disconnect(index: u32) -> io::Result<()> {
@@ -185,7 +187,7 @@ fn find(name: &str) -> Option<u32> {
 }
 
 /// Disconnects the device that an earlier process left. Returns whether there was one.
-pub(super) fn disconnect_left(volume: &str) -> io::Result<bool> {
+pub(super) fn disconnect_leftover(volume: &str) -> io::Result<bool> {
     match find(&name_of(volume)) {
         Some(index) => disconnect(index).map(|()| true),
         None => Ok(false),

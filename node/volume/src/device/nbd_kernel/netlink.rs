@@ -56,9 +56,9 @@ impl Netlink {
         let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;
         let mut netlink = Self { socket, family: CONTROL };
         let mut body = vec![GET_FAMILY, 1, 0, 0];
-        attribute(&mut body, FAMILY_NAME, b"nbd\0");
-        let answer = netlink.ask(CONTROL, &body)?;
-        let number = find(&answer, FAMILY_ID).and_then(|value| value.try_into().ok());
+        push_attribute(&mut body, FAMILY_NAME, b"nbd\0");
+        let answer = netlink.request(CONTROL, &body)?;
+        let number = find_attribute(&answer, FAMILY_ID).and_then(|value| value.try_into().ok());
         netlink.family = u16::from_ne_bytes(
             number.ok_or_else(|| io::Error::other("the NBD driver has no netlink family ID"))?,
         );
@@ -66,32 +66,34 @@ impl Netlink {
     }
 
     /// Sends a command. Returns the device's index, if the kernel reports one.
-    pub(super) fn command(&self, command: Command, words: &[NbdAttribute<'_>]) -> io::Result<Option<u32>> {
+    pub(super) fn command(&self, command: Command, attrs: &[NbdAttribute<'_>]) -> io::Result<Option<u32>> {
         let mut body = vec![command as u8, 1, 0, 0];
-        for word in words {
-            match *word {
-                NbdAttribute::Index(index) => attribute(&mut body, 1, &index.to_ne_bytes()),
-                NbdAttribute::Size(size) => attribute(&mut body, 2, &size.to_ne_bytes()),
-                NbdAttribute::Block(block) => attribute(&mut body, 3, &block.to_ne_bytes()),
-                NbdAttribute::ServerFlags(flags) => attribute(&mut body, 5, &flags.to_ne_bytes()),
-                NbdAttribute::WaitForConnection(seconds) => attribute(&mut body, 8, &seconds.to_ne_bytes()),
+        for attr in attrs {
+            match *attr {
+                NbdAttribute::Index(index) => push_attribute(&mut body, 1, &index.to_ne_bytes()),
+                NbdAttribute::Size(size) => push_attribute(&mut body, 2, &size.to_ne_bytes()),
+                NbdAttribute::Block(block) => push_attribute(&mut body, 3, &block.to_ne_bytes()),
+                NbdAttribute::ServerFlags(flags) => push_attribute(&mut body, 5, &flags.to_ne_bytes()),
+                NbdAttribute::WaitForConnection(seconds) => {
+                    push_attribute(&mut body, 8, &seconds.to_ne_bytes())
+                }
                 NbdAttribute::Identifier(name) => {
-                    attribute(&mut body, 10, &[name.as_bytes(), b"\0"].concat())
+                    push_attribute(&mut body, 10, &[name.as_bytes(), b"\0"].concat())
                 }
                 NbdAttribute::Socket(socket) => {
                     let (mut item, mut list) = (Vec::new(), Vec::new());
-                    attribute(&mut item, 1, &(socket.as_raw_fd() as u32).to_ne_bytes());
-                    attribute(&mut list, 1 | NESTED, &item);
-                    attribute(&mut body, 7 | NESTED, &list);
+                    push_attribute(&mut item, 1, &(socket.as_raw_fd() as u32).to_ne_bytes());
+                    push_attribute(&mut list, 1 | NESTED, &item);
+                    push_attribute(&mut body, 7 | NESTED, &list);
                 }
             }
         }
-        let answer = self.ask(self.family, &body)?;
-        Ok(find(&answer, 1).and_then(|value| value.try_into().ok()).map(u32::from_ne_bytes))
+        let answer = self.request(self.family, &body)?;
+        Ok(find_attribute(&answer, 1).and_then(|value| value.try_into().ok()).map(u32::from_ne_bytes))
     }
 
     /// Sends a message and waits for its acknowledgement. Returns the preceding reply, without its headers.
-    fn ask(&self, kind: u16, body: &[u8]) -> io::Result<Vec<u8>> {
+    fn request(&self, kind: u16, body: &[u8]) -> io::Result<Vec<u8>> {
         let mut message = Vec::with_capacity(16 + body.len());
         message.extend_from_slice(&(16 + body.len() as u32).to_ne_bytes());
         message.extend_from_slice(&kind.to_ne_bytes());
@@ -131,7 +133,7 @@ fn messages(mut bytes: &[u8]) -> Vec<(u16, &[u8])> {
     all
 }
 
-fn attribute(to: &mut Vec<u8>, kind: u16, value: &[u8]) {
+fn push_attribute(to: &mut Vec<u8>, kind: u16, value: &[u8]) {
     to.extend_from_slice(&(4 + value.len() as u16).to_ne_bytes());
     to.extend_from_slice(&kind.to_ne_bytes());
     to.extend_from_slice(value);
@@ -139,7 +141,7 @@ fn attribute(to: &mut Vec<u8>, kind: u16, value: &[u8]) {
 }
 
 /// An attribute's value.
-fn find(mut bytes: &[u8], wanted: u16) -> Option<&[u8]> {
+fn find_attribute(mut bytes: &[u8], wanted: u16) -> Option<&[u8]> {
     while bytes.len() >= 4 {
         let length = usize::from(u16::from_ne_bytes([bytes[0], bytes[1]]));
         let value = bytes.get(4..length)?;
@@ -158,14 +160,14 @@ mod tests {
     #[test]
     fn attributes_are_found_behind_others_of_odd_length() {
         let mut body = Vec::new();
-        attribute(&mut body, 10, b"abc");
-        attribute(&mut body, 7 | NESTED, b"12345");
-        attribute(&mut body, 1, &9_u32.to_ne_bytes());
-        assert_eq!(find(&body, 10), Some(&b"abc"[..]));
-        assert_eq!(find(&body, 7), Some(&b"12345"[..]));
-        assert_eq!(find(&body, 1), Some(&9_u32.to_ne_bytes()[..]));
-        assert_eq!(find(&body, 2), None);
-        assert_eq!(find(&body[..body.len() - 1], 1), None, "cut off");
+        push_attribute(&mut body, 10, b"abc");
+        push_attribute(&mut body, 7 | NESTED, b"12345");
+        push_attribute(&mut body, 1, &9_u32.to_ne_bytes());
+        assert_eq!(find_attribute(&body, 10), Some(&b"abc"[..]));
+        assert_eq!(find_attribute(&body, 7), Some(&b"12345"[..]));
+        assert_eq!(find_attribute(&body, 1), Some(&9_u32.to_ne_bytes()[..]));
+        assert_eq!(find_attribute(&body, 2), None);
+        assert_eq!(find_attribute(&body[..body.len() - 1], 1), None, "cut off");
     }
 
     #[test]

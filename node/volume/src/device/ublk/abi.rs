@@ -54,7 +54,7 @@ pub(super) struct Control {
 }
 
 impl Control {
-    pub(super) fn of(device: u32) -> Self {
+    pub(super) fn for_device(device: u32) -> Self {
         Self { device, ..Self::default() }
     }
 
@@ -75,9 +75,9 @@ pub(super) struct Info {
     /// The device's id.
     pub(super) device: u32,
     /// It is quiesced, waiting for a new server.
-    pub(super) waits: bool,
+    pub(super) quiesced: bool,
     /// The driver supports all of our flags.
-    pub(super) able: bool,
+    pub(super) supports_flags: bool,
     /// Our mark, which identifies the device.
     pub(super) mark: u64,
 }
@@ -104,8 +104,8 @@ impl Info {
         mark.copy_from_slice(&bytes[32..40]);
         Self {
             device: u32::from_ne_bytes([bytes[12], bytes[13], bytes[14], bytes[15]]),
-            waits: u16::from_ne_bytes([bytes[4], bytes[5]]) == 2,
-            able: u64::from_ne_bytes(flags) & FLAGS == FLAGS,
+            quiesced: u16::from_ne_bytes([bytes[4], bytes[5]]) == 2,
+            supports_flags: u64::from_ne_bytes(flags) & FLAGS == FLAGS,
             mark: u64::from_ne_bytes(mark),
         }
     }
@@ -194,11 +194,11 @@ mod tests {
     #[test]
     fn a_device_request_is_read_back_and_does_not_wait() {
         let mut wished = Info::new_device_request(0x1234_5678_9abc);
-        let info = Info { device: u32::MAX, waits: false, able: true, mark: 0x1234_5678_9abc };
+        let info = Info { device: u32::MAX, quiesced: false, supports_flags: true, mark: 0x1234_5678_9abc };
         assert_eq!(Info::read(&wished), info);
         // A driver that cannot copy data by reads and writes clears that flag.
         wished[24] &= !128;
-        assert!(!Info::read(&wished).able);
+        assert!(!Info::read(&wished).supports_flags);
     }
 
     #[test]

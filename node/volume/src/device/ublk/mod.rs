@@ -29,7 +29,7 @@ use crate::block::VolumeHandle;
 /// How long the kernel may take to notice that a server is gone, and to show or hide a node.
 const NOTICING: Duration = Duration::from_secs(15);
 /// Retry interval during that time.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A ublk device.
 #[derive(Debug)]
@@ -43,33 +43,36 @@ pub(super) struct UblkDevice {
 impl UblkDevice {
     /// Creates a device, or recovers `left`, the node that an earlier process recorded.
     pub(super) async fn attach(
-        door: VolumeHandle,
+        handle: VolumeHandle,
         name: &str,
         left: Option<PathBuf>,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let mark = mark_of(name);
-        let (size, block) = (door.size.get(), door.block.clamp(512, 4096).next_power_of_two());
+        let (size, block) = (handle.size.get(), handle.block.clamp(512, 4096).next_power_of_two());
         let prepared = spawn_blocking(move || prepare(mark, left.as_deref(), size, block, record));
         let PreparedDevice { number, recovers, node, device } =
             prepared.await.map_err(io::Error::other)??;
-        let (told_ready, mut ready) = watch::channel(false);
-        let (told_ended, ended) = watch::channel(None);
-        let server = start(queue::serve(Arc::new(device), door, told_ready, told_ended));
+        let (ready_tx, mut ready) = watch::channel(false);
+        let (ended_tx, ended) = watch::channel(None);
+        let server = spawn_pinned(queue::serve(Arc::new(device), handle, ready_tx, ended_tx));
         let mut device = Self { number, node, server, ended };
         if ready.wait_for(|ready| *ready).await.is_err() {
-            let why = device.gone().await;
+            let why = device.wait_gone().await;
             return Err(io::Error::other(why));
         }
         // Reads the device's first blocks, so it must not run on the serving thread.
         let begun = spawn_blocking(move || {
             let command = if recovers { control::END_RECOVERY } else { control::START_DEVICE };
-            order_apart(command, Control { data: u64::from(std::process::id()), ..Control::of(number) })
+            send_control_isolated(
+                command,
+                Control { data: u64::from(std::process::id()), ..Control::for_device(number) },
+            )
         });
         match begun.await.map_err(io::Error::other).and_then(|begun| begun) {
             Ok(()) => Ok(device),
             Err(error) => {
-                device.cut().await?;
+                device.force_detach().await?;
                 Err(error)
             }
         }
@@ -80,7 +83,7 @@ impl UblkDevice {
     }
 
     /// Waits until the device is gone, and returns the reason.
-    pub(super) async fn gone(&self) -> String {
+    pub(super) async fn wait_gone(&self) -> String {
         let mut ended = self.ended.clone();
         match ended.wait_for(Option::is_some).await.as_deref() {
             Ok(Some(why)) => why.clone(),
@@ -90,8 +93,8 @@ impl UblkDevice {
 
     /// Needs Linux 6.16.
     pub(super) async fn resize(&self, size: u64) -> io::Result<()> {
-        let words = Control { data: size >> 9, ..Control::of(self.number) };
-        let done = spawn_blocking(move || order(control::UPDATE_SIZE, words, &mut []));
+        let ctrl_cmd = Control { data: size >> 9, ..Control::for_device(self.number) };
+        let done = spawn_blocking(move || send_control(control::UPDATE_SIZE, ctrl_cmd, &mut []));
         done.await.map_err(io::Error::other)?
     }
 
@@ -104,7 +107,7 @@ impl UblkDevice {
     }
 
     /// Stops serving first, so that pending I/O fails when the device is stopped.
-    pub(super) async fn cut(&mut self) -> io::Result<()> {
+    pub(super) async fn force_detach(&mut self) -> io::Result<()> {
         self.server.abort();
         let number = self.number;
         spawn_blocking(move || stop(number)).await.map_err(io::Error::other)??;
@@ -113,7 +116,7 @@ impl UblkDevice {
 
     /// Deletes the device once its serving task has ended.
     async fn delete(&mut self) -> io::Result<()> {
-        self.gone().await;
+        self.wait_gone().await;
         let number = self.number;
         spawn_blocking(move || delete(number)).await.map_err(io::Error::other)?
     }
@@ -126,12 +129,12 @@ impl Drop for UblkDevice {
 }
 
 /// Checks that io_uring, the driver's only interface, is permitted.
-pub(super) fn can_ask() -> io::Result<()> {
+pub(super) fn check_io_uring() -> io::Result<()> {
     ring::Ring::new(1).map(drop)
 }
 
 /// A queue must stay on one thread: this one in a single-threaded runtime, otherwise a new one.
-fn start(server: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+fn spawn_pinned(server: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         return tokio::spawn(server);
     }
@@ -179,11 +182,11 @@ fn prepare(
         Some(number) => number,
         None => {
             if let Some(number) = left {
-                remove_left(number, mark)?;
+                remove_leftover(number, mark)?;
             }
             let mut info = Info::new_device_request(mark);
-            order(control::ADD_DEVICE, Control::of(u32::MAX), &mut info)?;
-            let Info { device, able, .. } = Info::read(&info);
+            send_control(control::ADD_DEVICE, Control::for_device(u32::MAX), &mut info)?;
+            let Info { device, supports_flags: able, .. } = Info::read(&info);
             if !able {
                 delete(device)?;
                 return Err(io::Error::new(io::ErrorKind::Unsupported, "this kernel's driver is too old"));
@@ -195,10 +198,10 @@ fn prepare(
     let prepared = (|| {
         record(&node)?;
         if !recovers {
-            order(control::SET_PARAMETERS, Control::of(number), &mut parameters(size, block))?;
+            send_control(control::SET_PARAMETERS, Control::for_device(number), &mut parameters(size, block))?;
         }
         // A new device's node appears with a delay, and so does the old server's exit.
-        patiently(|| OpenOptions::new().read(true).write(true).open(format!("/dev/ublkc{number}")))
+        retry_transient(|| OpenOptions::new().read(true).write(true).open(format!("/dev/ublkc{number}")))
     })();
     match prepared {
         Ok(device) => Ok(PreparedDevice { number, recovers, node, device }),
@@ -216,12 +219,13 @@ fn recover(number: u32, mark: u64) -> io::Result<bool> {
     if info(number)?.is_none_or(|info| info.mark != mark) {
         return Ok(false);
     }
-    patiently(|| order(control::START_RECOVERY, Control::of(number), &mut [])).map(|()| true)
+    retry_transient(|| send_control(control::START_RECOVERY, Control::for_device(number), &mut []))
+        .map(|()| true)
 }
 
 fn info(number: u32) -> io::Result<Option<Info>> {
     let mut bytes = [0; INFO];
-    match order(control::GET_DEVICE_INFO, Control::of(number), &mut bytes) {
+    match send_control(control::GET_DEVICE_INFO, Control::for_device(number), &mut bytes) {
         Ok(()) => Ok(Some(Info::read(&bytes))),
         Err(error) if error.raw_os_error() == Some(nix::libc::ENODEV) => Ok(None),
         Err(error) => Err(error),
@@ -231,11 +235,12 @@ fn info(number: u32) -> io::Result<Option<Info>> {
 /// Deletes a stopped device, without waiting. If a file system is still mounted, that takes effect after the
 /// unmount.
 fn delete(number: u32) -> io::Result<()> {
-    match order(control::DELETE_DEVICE_LATER, Control::of(number), &mut []) {
+    match send_control(control::DELETE_DEVICE_LATER, Control::for_device(number), &mut []) {
         // Drivers before Linux 6.9 have only a blocking delete, so use a thread.
         Err(error) if matches!(error.raw_os_error(), Some(nix::libc::EOPNOTSUPP | nix::libc::EINVAL)) => {
             thread::spawn(move || {
-                if let Err(error) = order(control::DELETE_DEVICE, Control::of(number), &mut []) {
+                if let Err(error) = send_control(control::DELETE_DEVICE, Control::for_device(number), &mut [])
+                {
                     tracing::warn!(number, %error, "cannot delete a ublk device");
                 }
             });
@@ -246,10 +251,10 @@ fn delete(number: u32) -> io::Result<()> {
 }
 
 fn stop(number: u32) -> io::Result<()> {
-    order_apart(control::STOP_DEVICE, Control::of(number))
+    send_control_isolated(control::STOP_DEVICE, Control::for_device(number))
 }
 
-fn remove_left(number: u32, mark: u64) -> io::Result<bool> {
+fn remove_leftover(number: u32, mark: u64) -> io::Result<bool> {
     if info(number)?.is_none_or(|info| info.mark != mark) {
         return Ok(false);
     }
@@ -260,19 +265,19 @@ fn remove_left(number: u32, mark: u64) -> io::Result<bool> {
 /// Removes the device that an earlier process left, if it is ours. Returns whether it existed.
 pub(super) fn remove_recorded(node: &Path, volume: &str) -> io::Result<bool> {
     match number_of(node) {
-        Some(number) => remove_left(number, mark_of(volume)),
+        Some(number) => remove_leftover(number, mark_of(volume)),
         None => Ok(false),
     }
 }
 
-fn order(command: u32, words: Control, buffer: &mut [u8]) -> io::Result<()> {
+fn send_control(command: u32, ctrl_cmd: Control, buffer: &mut [u8]) -> io::Result<()> {
     let file = OpenOptions::new().read(true).write(true).open("/dev/ublk-control")?;
-    ring::control(&file, command, words, buffer)
+    ring::control(&file, command, ctrl_cmd, buffer)
 }
 
 /// For a command that does I/O on the device, which this process serves.
-fn order_apart(command: u32, words: Control) -> io::Result<()> {
-    run_isolated(&[], move || order(command, words, &mut [])).and_then(|done| done)
+fn send_control_isolated(command: u32, ctrl_cmd: Control) -> io::Result<()> {
+    run_isolated(&[], move || send_control(command, ctrl_cmd, &mut [])).and_then(|done| done)
 }
 
 fn number_of(node: &Path) -> Option<u32> {
@@ -284,16 +289,16 @@ fn mark_of(volume: &str) -> u64 {
     u64::from(u32::from_be_bytes(*b"TSUK")) << 32 | u64::from(crc32fast::hash(volume.as_bytes()))
 }
 
-fn patiently<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn retry_transient<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let end = Instant::now() + NOTICING;
     loop {
         match attempt() {
-            Err(error) if Instant::now() < end && is_early(&error) => thread::sleep(LOOK_AGAIN),
+            Err(error) if Instant::now() < end && is_transient(&error) => thread::sleep(RETRY_INTERVAL),
             done => return done,
         }
     }
 }
 
-fn is_early(error: &io::Error) -> bool {
+fn is_transient(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(nix::libc::EBUSY | nix::libc::ENOENT | nix::libc::ENODEV))
 }

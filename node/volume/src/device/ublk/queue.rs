@@ -24,21 +24,25 @@ use crate::{
 /// and `ended` receives the reason for the end.
 pub(super) async fn serve(
     device: Arc<File>,
-    door: VolumeHandle,
+    handle: VolumeHandle,
     ready: watch::Sender<bool>,
     ended: watch::Sender<Option<String>>,
 ) {
-    flusher::this_thread_writes_back();
-    let why = match answer_all(device, door, &ready).await {
+    flusher::set_io_flusher();
+    let why = match serve_requests(device, handle, &ready).await {
         Ok(()) => "it was stopped".to_owned(),
         Err(error) => error.to_string(),
     };
     ended.send_replace(Some(why));
 }
 
-async fn answer_all(device: Arc<File>, door: VolumeHandle, ready: &watch::Sender<bool>) -> io::Result<()> {
+async fn serve_requests(
+    device: Arc<File>,
+    handle: VolumeHandle,
+    ready: &watch::Sender<bool>,
+) -> io::Result<()> {
     let mut ring = Ring::new(u32::from(DEPTH) * 2)?;
-    let news = polled::readable(ring.waitable()?)?;
+    let ring_fd = polled::register(ring.poll_fd()?)?;
     let descriptors = Descriptors::map(&device, DEPTH)?;
     for tag in 0..DEPTH {
         ring.push(&device, FETCH, command(tag, 0), u64::from(tag))?;
@@ -51,7 +55,7 @@ async fn answer_all(device: Arc<File>, door: VolumeHandle, ready: &watch::Sender
     let mut waiting = Vec::new();
     while fetching > 0 || !tasks.is_empty() {
         tokio::select! {
-            there = news.ready(polled::NEWS) => there?.clear_ready(),
+            there = ring_fd.ready(polled::READABLE_OR_ERROR) => there?.clear_ready(),
             _ = answers.recv_many(&mut waiting, usize::from(DEPTH)) => {
                 for (tag, result) in waiting.drain(..) {
                     ring.push(&device, COMMIT_AND_FETCH, command(tag, result), u64::from(tag))?;
@@ -60,7 +64,7 @@ async fn answer_all(device: Arc<File>, door: VolumeHandle, ready: &watch::Sender
                 ring.submit()?;
             }
         }
-        for (number, result) in ring.done() {
+        for (number, result) in ring.completions() {
             fetching -= 1;
             // A non-zero result means that this tag gets no more requests.
             if result != 0 {
@@ -68,9 +72,9 @@ async fn answer_all(device: Arc<File>, door: VolumeHandle, ready: &watch::Sender
             }
             let tag = u16::try_from(number).map_err(io::Error::other)?;
             let Some(described) = descriptors.read(tag) else { continue };
-            let (device, door, done) = (device.clone(), door.clone(), done.clone());
+            let (device, handle, done) = (device.clone(), handle.clone(), done.clone());
             tasks.spawn(async move {
-                let result = perform(&device, &door, tag, described).await;
+                let result = perform(&device, &handle, tag, described).await;
                 // If the receiver is gone, so is the device.
                 let _gone = done.send((tag, result));
             });
@@ -81,12 +85,12 @@ async fn answer_all(device: Arc<File>, door: VolumeHandle, ready: &watch::Sender
 }
 
 /// Forwards a request to the volume. Returns the result in the kernel's form.
-async fn perform(device: &File, door: &VolumeHandle, tag: u16, described: IoDescriptor) -> i32 {
+async fn perform(device: &File, handle: &VolumeHandle, tag: u16, described: IoDescriptor) -> i32 {
     let IoDescriptor { operation, durable, keeps_space, offset, length } = described;
     let short = u32::try_from(length);
     let what = match (operation, short) {
         (IoDescriptor::READ, Ok(length)) => BlockOp::Read { offset, length },
-        (IoDescriptor::WRITE, Ok(length)) => match take(device, tag, length as usize) {
+        (IoDescriptor::WRITE, Ok(length)) => match copy_from_kernel(device, tag, length as usize) {
             Ok(data) => BlockOp::Write { offset, data, durable },
             Err(error) => return -error.raw_os_error(),
         },
@@ -95,8 +99,8 @@ async fn perform(device: &File, door: &VolumeHandle, tag: u16, described: IoDesc
         (IoDescriptor::WRITE_ZEROES, _) => BlockOp::Zero { offset, length, may_trim: !keeps_space, durable },
         _ => return -Errno::OPNOTSUPP.raw_os_error(),
     };
-    match submit_op(door, what).await {
-        Ok(data) if operation == IoDescriptor::READ => match give(device, tag, &data) {
+    match submit_op(handle, what).await {
+        Ok(data) if operation == IoDescriptor::READ => match copy_to_kernel(device, tag, &data) {
             Ok(()) => data.len() as i32,
             Err(error) => -error.raw_os_error(),
         },
@@ -109,7 +113,7 @@ async fn perform(device: &File, door: &VolumeHandle, tag: u16, described: IoDesc
 }
 
 /// Copies a write's data out of the kernel.
-fn take(device: &File, tag: u16, length: usize) -> Result<Bytes, Errno> {
+fn copy_from_kernel(device: &File, tag: u16, length: usize) -> Result<Bytes, Errno> {
     let mut data = Vec::with_capacity(length);
     while data.len() < length {
         let at = data_at(tag) + data.len() as u64;
@@ -122,7 +126,7 @@ fn take(device: &File, tag: u16, length: usize) -> Result<Bytes, Errno> {
 }
 
 /// Copies a read's data into the kernel.
-fn give(device: &File, tag: u16, data: &[u8]) -> Result<(), Errno> {
+fn copy_to_kernel(device: &File, tag: u16, data: &[u8]) -> Result<(), Errno> {
     let mut given = 0;
     while given < data.len() {
         match rustix::io::pwrite(device, &data[given..], data_at(tag) + given as u64)? {

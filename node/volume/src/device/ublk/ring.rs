@@ -26,20 +26,26 @@ impl Ring {
     }
 
     /// A descriptor to poll for completions.
-    pub(super) fn waitable(&self) -> io::Result<OwnedFd> {
+    pub(super) fn poll_fd(&self) -> io::Result<OwnedFd> {
         // SAFETY: the ring is open for as long as this borrow lives.
         unsafe { BorrowedFd::borrow_raw(self.0.as_raw_fd()) }.try_clone_to_owned()
     }
 
     /// Queues an I/O command, whose payload is inline in the entry.
-    pub(super) fn push(&mut self, file: &File, command: u32, words: [u8; 16], number: u64) -> io::Result<()> {
+    pub(super) fn push(
+        &mut self,
+        file: &File,
+        command: u32,
+        payload: [u8; 16],
+        number: u64,
+    ) -> io::Result<()> {
         let mut all = [0; 80];
-        all[..16].copy_from_slice(&words);
-        self.push_all(file, command, all, number)
+        all[..16].copy_from_slice(&payload);
+        self.push_cmd80(file, command, all, number)
     }
 
-    fn push_all(&mut self, file: &File, command: u32, words: [u8; 80], number: u64) -> io::Result<()> {
-        let entry = UringCmd80::new(Fd(file.as_raw_fd()), command).cmd(words).build().user_data(number);
+    fn push_cmd80(&mut self, file: &File, command: u32, payload: [u8; 80], number: u64) -> io::Result<()> {
+        let entry = UringCmd80::new(Fd(file.as_raw_fd()), command).cmd(payload).build().user_data(number);
         // SAFETY: a command's bytes are copied with its entry. The memory that a control command points to
         // outlives it: `control` waits for its completion. I/O commands point to nothing.
         let pushed = unsafe { self.0.submission().push(&entry) };
@@ -55,19 +61,19 @@ impl Ring {
     }
 
     /// The completions: user data and result.
-    pub(super) fn done(&mut self) -> Vec<(u64, i32)> {
+    pub(super) fn completions(&mut self) -> Vec<(u64, i32)> {
         self.0.completion().map(|entry| (entry.user_data(), entry.result())).collect()
     }
 }
 
 /// One control command, with a buffer that the kernel reads or writes.
-pub(super) fn control(file: &File, command: u32, mut words: Control, buffer: &mut [u8]) -> io::Result<()> {
+pub(super) fn control(file: &File, command: u32, mut ctrl_cmd: Control, buffer: &mut [u8]) -> io::Result<()> {
     let mut ring = Ring::new(4)?;
-    words.length = u16::try_from(buffer.len()).map_err(io::Error::other)?;
-    words.address = if buffer.is_empty() { 0 } else { buffer.as_mut_ptr() as u64 };
+    ctrl_cmd.length = u16::try_from(buffer.len()).map_err(io::Error::other)?;
+    ctrl_cmd.address = if buffer.is_empty() { 0 } else { buffer.as_mut_ptr() as u64 };
     let mut all = [0; 80];
-    all[..32].copy_from_slice(&words.bytes());
-    ring.push_all(file, command, all, 0)?;
+    all[..32].copy_from_slice(&ctrl_cmd.bytes());
+    ring.push_cmd80(file, command, all, 0)?;
     // `buffer` is borrowed until the kernel has answered.
     loop {
         match ring.0.submit_and_wait(1) {
@@ -75,7 +81,7 @@ pub(super) fn control(file: &File, command: u32, mut words: Control, buffer: &mu
             other => break other.map(drop)?,
         }
     }
-    match ring.done().first() {
+    match ring.completions().first() {
         Some((_, result)) if *result < 0 => Err(io::Error::from_raw_os_error(-result)),
         Some(_) => Ok(()),
         None => Err(io::Error::other("the ublk command returned no completion")),
@@ -84,7 +90,7 @@ pub(super) fn control(file: &File, command: u32, mut words: Control, buffer: &mu
 
 /// The shared page of request descriptors, one per tag.
 pub(super) struct Descriptors {
-    at: *mut u8,
+    base: *mut u8,
     length: usize,
     tags: u16,
 }
@@ -106,7 +112,7 @@ impl Descriptors {
                 0,
             )
         }?;
-        Ok(Self { at: at.cast(), length, tags })
+        Ok(Self { base: at.cast(), length, tags })
     }
 
     /// The request under a tag. Read it only after the kernel has completed the fetch.
@@ -119,7 +125,7 @@ impl Descriptors {
         // request and our reply.
         unsafe {
             ptr::copy_nonoverlapping(
-                self.at.add(usize::from(tag) * DESCRIPTOR),
+                self.base.add(usize::from(tag) * DESCRIPTOR),
                 bytes.as_mut_ptr(),
                 DESCRIPTOR,
             )
@@ -131,7 +137,7 @@ impl Descriptors {
 impl Drop for Descriptors {
     fn drop(&mut self) {
         // SAFETY: mapped by us with this length, and no longer read.
-        if let Err(error) = unsafe { munmap(self.at.cast(), self.length) } {
+        if let Err(error) = unsafe { munmap(self.base.cast(), self.length) } {
             tracing::warn!(%error, "cannot unmap the ublk descriptors");
         }
     }

@@ -18,10 +18,10 @@ impl ReplicaStore {
     pub async fn resize(self: &Arc<Self>, geometry: Geometry) -> Result<(), DiskError> {
         // In its own task, so that it completes even if the caller is cancelled.
         let copy = self.clone();
-        tokio::spawn(async move { copy.resize_here(geometry).await }).await?
+        tokio::spawn(async move { copy.resize_inner(geometry).await }).await?
     }
 
-    async fn resize_here(&self, geometry: Geometry) -> Result<(), DiskError> {
+    async fn resize_inner(&self, geometry: Geometry) -> Result<(), DiskError> {
         let before = self.geometry();
         if before == geometry {
             return Ok(());
@@ -42,15 +42,16 @@ impl ReplicaStore {
                 return Err(DiskError { why, full: true });
             }
         }
-        let _no_log = self.logging.lock().await;
-        let _no_pages = self.mapping.lock().await;
+        let _no_log = self.log_lock.lock().await;
+        let _no_pages = self.map_lock.lock().await;
         let maps = {
             let journal = self.journal();
             let legs = journal.legs.iter();
-            let words = legs.map(|leg| (leg.server.clone(), words(&converted(&leg.map, before, geometry))));
+            let words =
+                legs.map(|leg| (leg.server.clone(), map_words(&converted(&leg.map, before, geometry))));
             words.collect::<BTreeMap<_, _>>()
         };
-        self.manage(move |it| it.resize(geometry, &maps)).await?;
+        self.with_management(move |it| it.resize(geometry, &maps)).await?;
         let mut journal = self.journal();
         for leg in &mut journal.legs {
             leg.map = converted(&leg.map, before, geometry);
@@ -75,7 +76,7 @@ fn converted(map: &DirtyMap, before: Geometry, geometry: Geometry) -> DirtyMap {
     converted
 }
 
-fn words(map: &DirtyMap) -> Vec<u64> {
+fn map_words(map: &DirtyMap) -> Vec<u64> {
     let pages = map.extents().div_ceil(tasuki_core::mirror::geometry::MAP_PAGE_BITS);
     (0..u32::try_from(pages).unwrap_or(u32::MAX)).flat_map(|page| map.page(page).iter().copied()).collect()
 }
@@ -99,6 +100,6 @@ mod tests {
         assert!(grown.contains((32 << 30) / 8192 - 1) && !grown.contains((32 << 30) / 8192));
         let back = converted(&grown, large, Geometry::of(20 * 4096));
         assert_eq!((back.extents(), back.count()), (20, 6));
-        assert_eq!(DirtyMap::from_words(large.extents(), &words(&grown)).count(), grown.count());
+        assert_eq!(DirtyMap::from_words(large.extents(), &map_words(&grown)).count(), grown.count());
     }
 }

@@ -107,10 +107,10 @@ fn every_frame_has_the_bytes_that_programs_in_use_read() {
     let mut forms = String::new();
     for body in all() {
         let text = format!("{body:?}");
-        let word = text.split(|letter: char| !letter.is_alphanumeric()).next().unwrap_or_default();
+        let variant = text.split(|letter: char| !letter.is_alphanumeric()).next().unwrap_or_default();
         let bytes = postcard::to_stdvec(&body).unwrap();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        writeln!(forms, "{word} {hex}").unwrap();
+        writeln!(forms, "{variant} {hex}").unwrap();
         assert_eq!(postcard::from_bytes::<Body>(&bytes).unwrap(), body);
         assert!(body.since() <= WireVersions::OURS.newest);
     }
@@ -150,8 +150,8 @@ mod first {
 }
 
 /// Decodes one version's message as the other version does.
-fn read<T: DeserializeOwned>(said: &impl Serialize) -> T {
-    postcard::from_bytes(&postcard::to_stdvec(said).unwrap()).unwrap()
+fn transcode<T: DeserializeOwned>(message: &impl Serialize) -> T {
+    postcard::from_bytes(&postcard::to_stdvec(message).unwrap()).unwrap()
 }
 
 fn first_hello(wire: u32) -> first::Hello {
@@ -162,29 +162,29 @@ fn first_hello(wire: u32) -> first::Hello {
 #[test]
 fn a_program_of_the_first_version_reads_a_newer_ones_greeting_as_its_oldest_version() {
     for newest in [1, 2, 300] {
-        let read: first::Hello = read(&hello(WireVersions { oldest: 1, newest }));
+        let read: first::Hello = transcode(&hello(WireVersions { oldest: 1, newest }));
         assert_eq!(read, first_hello(1), "it compares just this number, and lets it in");
     }
     let Welcome { server, copy, differing, .. } = welcome(1);
-    assert_eq!(read::<first::Welcome>(&welcome(1)), first::Welcome { server, copy, differing });
+    assert_eq!(transcode::<first::Welcome>(&welcome(1)), first::Welcome { server, copy, differing });
 }
 
 #[test]
 fn fields_omitted_by_the_first_version_are_handled() {
-    assert_eq!(read::<Hello>(&first_hello(1)), hello(WireVersions::only(1)));
+    assert_eq!(transcode::<Hello>(&first_hello(1)), hello(WireVersions::only(1)));
     let Welcome { server, copy, differing, .. } = welcome(1);
-    assert_eq!(read::<Welcome>(&first::Welcome { server, copy, differing }), welcome(1));
+    assert_eq!(transcode::<Welcome>(&first::Welcome { server, copy, differing }), welcome(1));
 }
 
 #[test]
 fn both_understand_the_others_refusal() {
     let (own, theirs) = (WireVersions { oldest: 2, newest: 3 }, WireVersions::only(1));
     let refusal = HandshakeRefusal::OtherWire(VersionMismatch { own, theirs });
-    assert_eq!(read::<HandshakeRefusal>(&refusal), refusal);
-    assert_eq!(read::<first::Unwelcome>(&refusal), first::Unwelcome::OtherWire { own: 2, theirs: 1 });
+    assert_eq!(transcode::<HandshakeRefusal>(&refusal), refusal);
+    assert_eq!(transcode::<first::Unwelcome>(&refusal), first::Unwelcome::OtherWire { own: 2, theirs: 1 });
     let refusal = HandshakeRefusal::OtherWire(VersionMismatch {
         own: WireVersions::only(1),
         theirs: WireVersions::only(2),
     });
-    assert_eq!(read::<HandshakeRefusal>(&first::Unwelcome::OtherWire { own: 1, theirs: 2 }), refusal);
+    assert_eq!(transcode::<HandshakeRefusal>(&first::Unwelcome::OtherWire { own: 1, theirs: 2 }), refusal);
 }

@@ -18,8 +18,8 @@ impl Engine {
     /// Routes reads and writes through this peer. First records there the extents that the local disk may
     /// have lost, including writes in flight.
     pub async fn go_diskless(self: &Rc<Self>, slot: usize) -> Result<(), String> {
-        if self.through.get() == IoRoute::Own {
-            self.through.set(IoRoute::Nowhere);
+        if self.route.get() == IoRoute::Own {
+            self.route.set(IoRoute::Nowhere);
             self.changed();
         }
         // No write starts until this function ends.
@@ -33,7 +33,7 @@ impl Engine {
                 break;
             }
         }
-        self.through.set(IoRoute::Peer(slot));
+        self.route.set(IoRoute::Peer(slot));
         self.land_all();
         self.changed();
         Ok(())
@@ -42,20 +42,20 @@ impl Engine {
     /// Starts a new generation. A diskless primary keeps it only in memory, and peers that are in sync adopt
     /// it.
     pub async fn store_step(&self, generation: Generation, by: ServerName) -> Result<(), DiskError> {
-        if self.through.get() == IoRoute::Own {
+        if self.route.get() == IoRoute::Own {
             return self.copy.store_step(generation, by).await;
         }
         let mut history = self.history();
         if history.generation() < generation {
             history.step(generation, &by);
         }
-        *self.noted.borrow_mut() = Some(history);
+        *self.diskless_history.borrow_mut() = Some(history);
         Ok(())
     }
 
     /// The history of the data that this primary serves.
     pub fn history(&self) -> History {
-        let noted = self.noted.borrow().clone();
+        let noted = self.diskless_history.borrow().clone();
         noted.unwrap_or_else(|| self.copy.local().history)
     }
 }

@@ -42,7 +42,7 @@ impl Engine {
     /// Registers a write, and acknowledges it if it is complete already.
     pub fn fly(&self, number: u64, flight: Flight) {
         self.flights.borrow_mut().insert(number, flight);
-        self.land(number);
+        self.ack_if_done(number);
     }
 
     /// Records the result of the local leg.
@@ -53,22 +53,22 @@ impl Engine {
             flight.own = own;
         }
         if let Err(why) = result {
-            if why.full && self.is_alone(number) {
+            if why.full && self.is_local_only(number) {
                 // No replica has it, so the client gets the error and the replica stays healthy. The range's
                 // content is undefined, and returning peers get it as it is.
                 let flight = self.flights.borrow_mut().remove(&number);
                 if let Some(flight) = flight {
-                    self.landed(flight, Err(BlockError::NoSpace));
+                    self.finish_write(flight, Err(BlockError::NoSpace));
                 }
                 return;
             }
             self.disk_failed(&why);
         }
-        self.land(number);
+        self.ack_if_done(number);
     }
 
     /// Whether no peer has this write, or will get it.
-    fn is_alone(&self, number: u64) -> bool {
+    fn is_local_only(&self, number: u64) -> bool {
         let flights = self.flights.borrow();
         let alone = |flight: &Flight| flight.peers.iter().all(|leg| *leg == PeerLeg::Recorded);
         flights.get(&number).is_some_and(alone)
@@ -82,7 +82,7 @@ impl Engine {
         {
             *leg = PeerLeg::Done;
         }
-        self.land(number);
+        self.ack_if_done(number);
     }
 
     /// After a session has ended or gone out of use: its legs in flight are now in the peer's dirty map.
@@ -101,19 +101,19 @@ impl Engine {
     pub fn land_all(&self) {
         let numbers: Vec<u64> = self.flights.borrow().keys().copied().collect();
         for number in numbers {
-            self.land(number);
+            self.ack_if_done(number);
         }
     }
 
     /// Acknowledges a write if every required replica has it.
-    fn land(&self, number: u64) {
+    fn ack_if_done(&self, number: u64) {
         let ready = self.flights.borrow().get(&number).is_some_and(|flight| self.is_done(flight));
         if ready && let Some(flight) = self.flights.borrow_mut().remove(&number) {
-            self.landed(flight, Ok(()));
+            self.finish_write(flight, Ok(()));
         }
     }
 
-    fn landed(&self, flight: Flight, result: Result<(), BlockError>) {
+    fn finish_write(&self, flight: Flight, result: Result<(), BlockError>) {
         if let Some((first, end)) = flight.regions {
             self.copy.journal().activity.leave(first, end);
         }
@@ -121,7 +121,7 @@ impl Engine {
     }
 
     fn is_done(&self, flight: &Flight) -> bool {
-        let somewhere = match (flight.own, self.through.get()) {
+        let somewhere = match (flight.own, self.route.get()) {
             (OwnLeg::Done, IoRoute::Own) => true,
             // The local disk has failed, so its leg does not count (R27).
             (_, IoRoute::Peer(slot)) => flight.peers.get(slot) == Some(&PeerLeg::Done),
@@ -140,7 +140,7 @@ impl Engine {
     pub fn fail_flights(&self, error: BlockError) {
         let flights = std::mem::take(&mut *self.flights.borrow_mut());
         for flight in flights.into_values() {
-            self.landed(flight, Err(error));
+            self.finish_write(flight, Err(error));
         }
     }
 }

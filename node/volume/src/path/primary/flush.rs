@@ -23,34 +23,34 @@ impl Engine {
             if self.failing.get() {
                 return Err(BlockError::Io);
             }
-            if self.through.get() != IoRoute::Own || self.copy.journal().is_flushed(number) {
+            if self.route.get() != IoRoute::Own || self.copy.journal().is_flushed(number) {
                 break;
             }
-            match self.flush_own(number).await {
+            match self.flush_local(number).await {
                 // It covers all acknowledged writes. Those in flight need not be covered.
                 Ok(()) => break,
                 Err(why) => self.disk_failed(&why),
             }
         }
-        if !lacks!(self.shared.options, R32OwnOnly) && !self.is_flushed(number) {
-            self.until(|| self.failing.get() || self.is_flushed(number)).await;
+        if !lacks!(self.shared.options, R32OwnOnly) && !self.peers_have_flushed(number) {
+            self.until(|| self.failing.get() || self.peers_have_flushed(number)).await;
         }
         if self.failing.get() { Err(BlockError::Io) } else { Ok(()) }
     }
 
     /// Flushes the local disk: inline if this thread is otherwise idle, after the frames to peers have gone
     /// out.
-    async fn flush_own(&self, number: u64) -> Result<(), DiskError> {
+    async fn flush_local(&self, number: u64) -> Result<(), DiskError> {
         // A predicted flush may be running already.
         self.copy.flush_that_covers(number).await;
         if self.copy.journal().is_flushed(number) {
             return Ok(());
         }
-        if self.under_way.get() > 1 || !self.copy.is_quick() {
+        if self.requests_in_flight.get() > 1 || !self.copy.is_quick() {
             return self.copy.flush().await;
         }
         if self.has_peers() {
-            let_go_first().await;
+            yield_to_senders().await;
         }
         self.copy.flush_here().await
     }
@@ -59,9 +59,9 @@ impl Engine {
     /// Without one it starts after the write's reply has gone out.
     pub async fn flush_ahead(&self) {
         if !self.has_peers() {
-            let_go_first().await;
+            yield_to_senders().await;
         }
-        if self.habit.get().waits() {
+        if self.flush_predictor.get().waits() {
             let _it_fails_with_the_request = self.flush().await;
         }
     }
@@ -80,11 +80,11 @@ impl Engine {
     }
 
     /// Whether every peer that must has flushed all writes up to `number`. Ignores the local disk.
-    fn is_flushed(&self, number: u64) -> bool {
+    fn peers_have_flushed(&self, number: u64) -> bool {
         // A session that began meanwhile must flush too.
         self.flush_peers(number);
         let peers = self.peers.borrow();
-        let through = match self.through.get() {
+        let through = match self.route.get() {
             IoRoute::Own => None,
             IoRoute::Nowhere => return false,
             IoRoute::Peer(slot) => Some(slot),
@@ -112,7 +112,7 @@ impl Engine {
 }
 
 /// Yields, so that this thread's pending output is sent first.
-async fn let_go_first() {
+async fn yield_to_senders() {
     for _ in 0..HANDS {
         yield_now().await;
     }

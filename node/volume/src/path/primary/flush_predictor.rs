@@ -10,7 +10,7 @@ pub struct FlushPredictor {
     /// Writes since the last flush.
     writes: u32,
     /// Consecutive flushes that followed exactly one write.
-    row: u32,
+    streak: u32,
 }
 
 impl FlushPredictor {
@@ -19,21 +19,21 @@ impl FlushPredictor {
     #[must_use]
     pub fn wrote(self) -> (Self, bool) {
         let writes = self.writes.saturating_add(1);
-        let row = if writes == 1 { self.row } else { 0 };
-        (Self { writes, row }, row >= ROW)
+        let row = if writes == 1 { self.streak } else { 0 };
+        (Self { writes, streak: row }, row >= ROW)
     }
 
     /// Whether a flush was predicted after the last write, and nothing has come since.
     #[must_use]
     pub fn waits(self) -> bool {
-        self.writes == 1 && self.row >= ROW
+        self.writes == 1 && self.streak >= ROW
     }
 
     /// Records a flush.
     #[must_use]
     pub fn flushed(self) -> Self {
-        let row = if self.writes == 1 { self.row.saturating_add(1).min(ROW) } else { 0 };
-        Self { writes: 0, row }
+        let row = if self.writes == 1 { self.streak.saturating_add(1).min(ROW) } else { 0 };
+        Self { writes: 0, streak: row }
     }
 }
 
@@ -42,9 +42,10 @@ mod tests {
     use super::*;
 
     /// Capitalises the writes after which a flush is predicted: `w` is a write, `f` a flush.
-    fn expected(told: &str) -> String {
+    fn expected(pattern: &str) -> String {
         let mut habit = FlushPredictor::default();
-        told.chars()
+        pattern
+            .chars()
             .map(|what| match what {
                 'f' => {
                     habit = habit.flushed();

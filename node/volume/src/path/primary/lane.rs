@@ -65,51 +65,51 @@ pub struct Item {
 #[derive(Default)]
 struct Queue {
     /// Writes, flushes and requests.
-    first: VecDeque<Item>,
+    high_priority: VecDeque<Item>,
     /// Low priority: sent only when `first` is empty.
-    later: VecDeque<Item>,
+    low_priority: VecDeque<Item>,
 }
 
 /// The queues of one stream.
 pub struct Lane {
     epoch: Epoch,
-    speech: FrameEncoding,
+    encoding: FrameEncoding,
     queue: RefCell<Queue>,
     wake: Notify,
     /// Frames that await `Done`, in sequence order.
-    doing: RefCell<VecDeque<(u64, Instant, Waiter)>>,
-    flushing: RefCell<VecDeque<Barrier>>,
-    questions: RefCell<BTreeMap<u64, mpsc::UnboundedSender<PeerAnswer>>>,
+    awaiting_done: RefCell<VecDeque<(u64, Instant, Waiter)>>,
+    awaiting_flush: RefCell<VecDeque<Barrier>>,
+    awaiting_answer: RefCell<BTreeMap<u64, mpsc::UnboundedSender<PeerAnswer>>>,
 }
 
 impl Lane {
     pub fn new(epoch: Epoch, speech: FrameEncoding) -> Self {
         Self {
             epoch,
-            speech,
+            encoding: speech,
             queue: RefCell::default(),
             wake: Notify::new(),
-            doing: RefCell::default(),
-            flushing: RefCell::default(),
-            questions: RefCell::default(),
+            awaiting_done: RefCell::default(),
+            awaiting_flush: RefCell::default(),
+            awaiting_answer: RefCell::default(),
         }
     }
 
     /// Queues a frame.
     pub fn put(&self, item: Item) {
-        self.queue.borrow_mut().first.push_back(item);
+        self.queue.borrow_mut().high_priority.push_back(item);
         self.wake.notify_one();
     }
 
     /// Queues a frame at low priority.
     pub fn put_later(&self, item: Item) {
-        self.queue.borrow_mut().later.push_back(item);
+        self.queue.borrow_mut().low_priority.push_back(item);
         self.wake.notify_one();
     }
 
     /// Drops the queued low-priority frames.
     pub fn forget_later(&self) {
-        self.queue.borrow_mut().later.clear();
+        self.queue.borrow_mut().low_priority.clear();
     }
 
     /// Drops all queued frames.
@@ -120,14 +120,14 @@ impl Lane {
     /// Drops all queued frames and waiters.
     pub fn end(&self) {
         self.forget();
-        self.doing.borrow_mut().clear();
-        self.flushing.borrow_mut().clear();
-        self.questions.borrow_mut().clear();
+        self.awaiting_done.borrow_mut().clear();
+        self.awaiting_flush.borrow_mut().clear();
+        self.awaiting_answer.borrow_mut().clear();
     }
 
     /// Unlocks the ranges of the resync blocks in flight.
     pub fn release(&self) {
-        for (_, _, waiter) in self.doing.borrow_mut().iter_mut() {
+        for (_, _, waiter) in self.awaiting_done.borrow_mut().iter_mut() {
             if let Waiter::Block(_, held) = waiter {
                 held.take();
             }
@@ -137,8 +137,8 @@ impl Lane {
     /// The age of the oldest unacknowledged write, block or flush.
     pub fn owes(&self) -> Duration {
         let oldest = |since: Option<Instant>| since.map_or(Duration::ZERO, |since| since.elapsed());
-        let doing = oldest(self.doing.borrow().front().map(|(_, since, _)| *since));
-        doing.max(oldest(self.flushing.borrow().front().map(|it| it.since)))
+        let doing = oldest(self.awaiting_done.borrow().front().map(|(_, since, _)| *since));
+        doing.max(oldest(self.awaiting_flush.borrow().front().map(|it| it.since)))
     }
 
     /// Sends what is queued, until the stream ends.
@@ -165,7 +165,10 @@ impl Lane {
     /// The next frame to send, including low-priority ones if `also_later`.
     pub fn next(&self, also_later: bool) -> Option<Item> {
         let mut queue = self.queue.borrow_mut();
-        queue.first.pop_front().or_else(|| if also_later { queue.later.pop_front() } else { None })
+        queue
+            .high_priority
+            .pop_front()
+            .or_else(|| if also_later { queue.low_priority.pop_front() } else { None })
     }
 
     /// Encodes an item as frame `number`, and registers its waiter.
@@ -173,17 +176,17 @@ impl Lane {
         let now = Instant::now();
         match item.waiter {
             waiter @ (Waiter::Write(_) | Waiter::Block(..)) => {
-                self.doing.borrow_mut().push_back((number, now, waiter));
+                self.awaiting_done.borrow_mut().push_back((number, now, waiter));
             }
             Waiter::Flush(covers, done) => {
-                self.flushing.borrow_mut().push_back(Barrier { number, since: now, covers, done });
+                self.awaiting_flush.borrow_mut().push_back(Barrier { number, since: now, covers, done });
             }
             Waiter::Question(to) => {
-                self.questions.borrow_mut().insert(number, to);
+                self.awaiting_answer.borrow_mut().insert(number, to);
             }
         }
         let frame = Frame { epoch: self.epoch, number, body: item.body, data: item.data };
-        encode(frame, self.speech)
+        encode(frame, self.encoding)
     }
 
     /// Passes incoming frames to `take`, until the stream ends or a frame is refused.
@@ -214,7 +217,7 @@ impl Lane {
 
     /// Removes the oldest waiter, if its frame number is at most `through`.
     pub fn done(&self, through: u64) -> Option<Waiter> {
-        let mut doing = self.doing.borrow_mut();
+        let mut doing = self.awaiting_done.borrow_mut();
         if doing.front().is_none_or(|(number, ..)| *number > through) {
             return None;
         }
@@ -223,14 +226,14 @@ impl Lane {
 
     /// Removes the flushes up to frame `through`.
     pub fn flushed(&self, through: u64) -> Vec<Barrier> {
-        let mut flushing = self.flushing.borrow_mut();
+        let mut flushing = self.awaiting_flush.borrow_mut();
         let count = flushing.iter().take_while(|it| it.number <= through).count();
         flushing.drain(..count).collect()
     }
 
     /// Delivers an answer, or part of one.
     pub fn answer(&self, of: u64, part: PeerAnswer) {
-        let mut questions = self.questions.borrow_mut();
+        let mut questions = self.awaiting_answer.borrow_mut();
         let to = if part.end { questions.remove(&of) } else { questions.get(&of).cloned() };
         if let Some(to) = to {
             let _who_asked_is_gone = to.send(part);

@@ -73,21 +73,21 @@ pub struct Engine {
     primary: Cell<Option<Epoch>>,
     pub peers: RefCell<Vec<Peer>>,
     flights: RefCell<BTreeMap<u64, Flight>>,
-    through: Cell<IoRoute>,
+    route: Cell<IoRoute>,
     /// The data's history, when the local disk cannot store it.
-    noted: RefCell<Option<History>>,
+    diskless_history: RefCell<Option<History>>,
     /// All requests fail from now on (R34).
     failing: Cell<bool>,
     /// Requests in flight.
-    under_way: Cell<u64>,
+    requests_in_flight: Cell<u64>,
     /// Local writes that are still running on other threads.
-    changing: Cell<u64>,
+    pending_local_writes: Cell<u64>,
     /// Acknowledged writes, and their total latency in nanoseconds.
-    timed: Cell<(u64, u64)>,
+    write_latency: Cell<(u64, u64)>,
     /// A background flush is running.
     flushing: Cell<bool>,
     /// Predicts flushes.
-    habit: Cell<FlushPredictor>,
+    flush_predictor: Cell<FlushPredictor>,
     /// Wakes the callers of `until`.
     changed: Notify,
 }
@@ -109,14 +109,14 @@ impl Engine {
             primary: Cell::new(None),
             peers: RefCell::new(peers),
             flights: RefCell::default(),
-            through: Cell::new(IoRoute::Own),
-            noted: RefCell::default(),
+            route: Cell::new(IoRoute::Own),
+            diskless_history: RefCell::default(),
             failing: Cell::new(false),
-            under_way: Cell::new(0),
-            changing: Cell::new(0),
-            timed: Cell::new((0, 0)),
+            requests_in_flight: Cell::new(0),
+            pending_local_writes: Cell::new(0),
+            write_latency: Cell::new((0, 0)),
             flushing: Cell::new(false),
-            habit: Cell::new(FlushPredictor::default()),
+            flush_predictor: Cell::new(FlushPredictor::default()),
             changed: Notify::new(),
             shared,
         });
@@ -132,7 +132,7 @@ impl Engine {
     /// Becomes primary under `epoch`: takes over the activity log, and serves requests. A current primary
     /// continues under the new epoch.
     pub async fn begin(&self, epoch: Epoch) -> Result<(), DiskError> {
-        if self.through.get() == IoRoute::Own {
+        if self.route.get() == IoRoute::Own {
             self.copy.begin_primary(epoch).await?;
         }
         self.failing.set(false);
@@ -144,31 +144,31 @@ impl Engine {
 
     /// Waits until all accepted requests have completed. The caller has stopped sending them.
     pub async fn quiet(&self) {
-        self.until(|| self.under_way.get() == 0).await;
+        self.until(|| self.requests_in_flight.get() == 0).await;
     }
 
     /// Stops being primary: disconnects the peers, and persists the dirty maps and the activity log.
     pub async fn end(self: &Rc<Self>) -> Result<(), DiskError> {
         if self.primary.get().is_some() {
             // Requests that wait for a disconnected required peer are failed below.
-            self.until(|| self.under_way.get() == 0 || !self.is_open()).await;
+            self.until(|| self.requests_in_flight.get() == 0 || !self.can_serve()).await;
             // Flush everything, so that the replicas are equal and the log can be emptied. Skip that if a
             // required peer is disconnected: the flush would wait for it, and its unflushed writes are in its
             // dirty map.
             tokio::select! {
                 _a_disk_that_failed_was_told_of = self.flush() => {}
-                () = self.until(|| !self.is_open()) => {}
+                () = self.until(|| !self.can_serve()) => {}
             }
         }
         self.fail();
-        self.until(|| self.changing.get() == 0).await;
+        self.until(|| self.pending_local_writes.get() == 0).await;
         let peers = self.peers.borrow().len();
         for slot in 0..peers {
             self.hang_up(slot).await;
         }
         let was = self.primary.take();
         self.publish();
-        if was.is_none() || self.through.get() != IoRoute::Own {
+        if was.is_none() || self.route.get() != IoRoute::Own {
             return Ok(());
         }
         self.copy.end_primary().await
@@ -177,7 +177,7 @@ impl Engine {
     /// Another server is primary under a newer epoch, so no write of this one may reach a disk any more.
     pub async fn overthrown(self: &Rc<Self>) {
         self.fail();
-        self.until(|| self.changing.get() == 0).await;
+        self.until(|| self.pending_local_writes.get() == 0).await;
         let peers = self.peers.borrow().len();
         for slot in 0..peers {
             self.hang_up(slot).await;
@@ -197,9 +197,9 @@ impl Engine {
     }
 
     /// Whether requests may proceed without a decision by the cluster.
-    fn is_open(&self) -> bool {
+    fn can_serve(&self) -> bool {
         let peers = self.peers.borrow();
-        let through = match self.through.get() {
+        let through = match self.route.get() {
             IoRoute::Own => true,
             IoRoute::Nowhere => false,
             // With more than two replicas, that peer can be lost and marked outdated too.
@@ -211,12 +211,12 @@ impl Engine {
     }
 
     /// Waits until requests may proceed.
-    async fn opened(&self) -> Result<(), BlockError> {
+    async fn wait_until_serving(&self) -> Result<(), BlockError> {
         if self.failing.get() {
             return Err(BlockError::Io);
         }
-        if !self.is_open() {
-            self.until(|| self.failing.get() || self.is_open()).await;
+        if !self.can_serve() {
+            self.until(|| self.failing.get() || self.can_serve()).await;
         }
         if self.failing.get() { Err(BlockError::Io) } else { Ok(()) }
     }
@@ -260,15 +260,15 @@ impl Engine {
         let mut status = self.shared.status();
         status.peers = views;
         status.primary = self.primary.get();
-        status.frozen = self.primary.get().is_some() && !self.is_open();
+        status.frozen = self.primary.get().is_some() && !self.can_serve();
     }
 
     /// The local disk has failed. Reads and writes wait for the cluster's decision.
     pub fn disk_failed(&self, why: &DiskError) {
-        if self.through.get() != IoRoute::Own {
+        if self.route.get() != IoRoute::Own {
             return;
         }
-        self.through.set(IoRoute::Nowhere);
+        self.route.set(IoRoute::Nowhere);
         self.shared.status().disk_failed = Some(why.why.clone());
         self.shared.tell(VolumeEvent::DiskFailed { why: why.why.clone() });
         self.changed();
@@ -285,7 +285,7 @@ impl Engine {
 
     /// Acknowledged writes so far, and their total latency in nanoseconds.
     pub fn timed(&self) -> (u64, u64) {
-        self.timed.get()
+        self.write_latency.get()
     }
 
     /// The session with a peer, if it is connected.

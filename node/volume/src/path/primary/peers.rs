@@ -38,8 +38,8 @@ pub struct Peer {
     /// Set once it has accepted this primary.
     pub session: Option<Rc<Session>>,
     /// The connection loop, while it runs.
-    calling: Option<Rc<Call>>,
-    sessions: u64,
+    connect_loop: Option<Rc<Call>>,
+    session_count: u64,
     /// A resync or verification, which ends with the session.
     pub work: Option<AbortHandle>,
     /// Setting it stops the running verification.
@@ -73,8 +73,8 @@ impl Peer {
             server,
             mode: PeerMode::Absent,
             session: None,
-            calling: None,
-            sessions: 0,
+            connect_loop: None,
+            session_count: 0,
             work: None,
             check: None,
             sync_link: None,
@@ -118,13 +118,13 @@ impl Peer {
 struct AwaitedReport<'a> {
     shared: &'a Shared,
     peer: &'a ServerName,
-    is_told: bool,
+    reported: bool,
 }
 
 impl AwaitedReport<'_> {
     fn report_slow(&mut self, slow: bool) {
-        if slow != self.is_told {
-            self.is_told = slow;
+        if slow != self.reported {
+            self.reported = slow;
             self.shared.tell(VolumeEvent::PeerAwaited { peer: self.peer.clone(), over: !slow });
         }
     }
@@ -152,7 +152,7 @@ impl Engine {
     pub fn connect(self: &Rc<Self>, slot: usize, at: Vec<SocketAddr>, epoch: Epoch) {
         let call = Rc::new(Call::default());
         let before = match self.peers.borrow_mut().get_mut(slot) {
-            Some(peer) => peer.calling.replace(call.clone()),
+            Some(peer) => peer.connect_loop.replace(call.clone()),
             None => return,
         };
         if let Some(before) = &before {
@@ -161,9 +161,9 @@ impl Engine {
         let engine = self.clone();
         work(async move {
             // An earlier loop's session must end first.
-            engine.until(|| engine.session_of_any(slot).is_none()).await;
+            engine.until(|| engine.any_session(slot).is_none()).await;
             while !call.stopped.get() {
-                engine.call(slot, &at, epoch, &call).await;
+                engine.connect_once(slot, &at, epoch, &call).await;
                 tokio::select! {
                     () = sleep(engine.shared.options.redial) => {}
                     () = call.stop.notified() => {}
@@ -171,22 +171,22 @@ impl Engine {
             }
             let mut peers = engine.peers.borrow_mut();
             if let Some(peer) = peers.get_mut(slot)
-                && peer.calling.as_ref().is_some_and(|current| Rc::ptr_eq(current, &call))
+                && peer.connect_loop.as_ref().is_some_and(|current| Rc::ptr_eq(current, &call))
             {
-                peer.calling = None;
+                peer.connect_loop = None;
             }
             drop(peers);
             engine.changed();
         });
     }
 
-    fn session_of_any(&self, slot: usize) -> Option<Rc<Session>> {
+    fn any_session(&self, slot: usize) -> Option<Rc<Session>> {
         self.peers.borrow().get(slot).and_then(|peer| peer.session.clone())
     }
 
     /// Ends the stream, and stops reconnecting.
     pub fn disconnect(&self, slot: usize) {
-        let call = self.peers.borrow().get(slot).and_then(|peer| peer.calling.clone());
+        let call = self.peers.borrow().get(slot).and_then(|peer| peer.connect_loop.clone());
         if let Some(call) = call {
             call.stop();
         }
@@ -196,27 +196,36 @@ impl Engine {
     pub async fn hang_up(&self, slot: usize) {
         self.disconnect(slot);
         let gone = || {
-            self.peers.borrow().get(slot).is_none_or(|peer| peer.session.is_none() && peer.calling.is_none())
+            self.peers
+                .borrow()
+                .get(slot)
+                .is_none_or(|peer| peer.session.is_none() && peer.connect_loop.is_none())
         };
         self.until(gone).await;
     }
 
-    async fn call(self: &Rc<Self>, slot: usize, at: &[SocketAddr], epoch: Epoch, call: &Call) {
+    async fn connect_once(
+        self: &Rc<Self>,
+        slot: usize,
+        at: &[SocketAddr],
+        epoch: Epoch,
+        connect_once: &Call,
+    ) {
         let peer = self.name_of(slot);
         let met = tokio::select! {
-            met = self.meet(&peer, at, epoch) => met,
-            () = call.stop.notified() => return,
+            met = self.handshake(&peer, at, epoch) => met,
+            () = connect_once.stop.notified() => return,
         };
         match met {
             HandshakeOutcome::In(welcome, duplex) => {
-                self.hold(slot, epoch, welcome, duplex, (call, at)).await
+                self.run_session(slot, epoch, welcome, duplex, (connect_once, at)).await
             }
             HandshakeOutcome::Refused(why) => self.shared.tell(VolumeEvent::PeerRefused { peer, why }),
             HandshakeOutcome::Lost(why) => self.shared.tell(VolumeEvent::PeerLost { peer, why: why.0 }),
         }
     }
 
-    async fn meet(&self, peer: &ServerName, at: &[SocketAddr], epoch: Epoch) -> HandshakeOutcome {
+    async fn handshake(&self, peer: &ServerName, at: &[SocketAddr], epoch: Epoch) -> HandshakeOutcome {
         let (local, wires) = (self.copy.local(), self.shared.options.wires);
         let hello = Hello {
             lineage: self.copy.lineage.clone(),
@@ -248,7 +257,7 @@ impl Engine {
         }
     }
 
-    async fn hold(
+    async fn run_session(
         self: &Rc<Self>,
         slot: usize,
         epoch: Epoch,
@@ -260,9 +269,9 @@ impl Engine {
         let session = {
             let mut peers = self.peers.borrow_mut();
             let Some(peer) = peers.get_mut(slot) else { return };
-            peer.sessions += 1;
+            peer.session_count += 1;
             let speech = FrameEncoding { wire: welcome.wire, compression: self.shared.options.compression };
-            let session = Session::new(peer.sessions, slot, epoch, speech);
+            let session = Session::new(peer.session_count, slot, epoch, speech);
             peer.session = Some(session.clone());
             session
         };
@@ -273,7 +282,7 @@ impl Engine {
             ended = session.lane.write_out(&mut *duplex.sink) => ended,
             ended = session.lane.read_in(&mut *duplex.source, |frame| session.take(self, &session.lane, frame)) => ended,
             ended = self.keep_beside(&peer, &session, at) => ended,
-            () = self.watch(&peer, &session) => StreamEnded("its monitoring has ended".to_owned()),
+            () = self.watch_slow_peer(&peer, &session) => StreamEnded("its monitoring has ended".to_owned()),
             () = call.stop.notified() => StreamEnded("this server disconnected it".to_owned()),
         };
         drop(duplex);
@@ -292,21 +301,21 @@ impl Engine {
     }
 
     /// Reports a slow peer. Never returns.
-    async fn watch(&self, peer: &ServerName, session: &Session) {
+    async fn watch_slow_peer(&self, peer: &ServerName, session: &Session) {
         let limit = self.shared.options.peer_timeout;
         let waits = limit.is_zero();
         let limit = if waits { self.shared.options.awaited } else { limit };
-        let mut awaited = AwaitedReport { shared: &self.shared, peer, is_told: false };
-        let mut told = false;
+        let mut awaited = AwaitedReport { shared: &self.shared, peer, reported: false };
+        let mut reported = false;
         loop {
             sleep(limit / 4).await;
             let slow = session.owes() > limit;
             if waits {
                 awaited.report_slow(slow);
-            } else if slow && !told {
+            } else if slow && !reported {
                 self.shared.tell(VolumeEvent::PeerSlow { peer: peer.clone() });
             }
-            told = slow;
+            reported = slow;
         }
     }
 
@@ -344,15 +353,16 @@ impl Engine {
                 lacks!(self.shared.options, R26Blind)
             }
             (PeerMode::Required, Some(session)) => {
-                let empty = self.lacks_nothing(slot);
+                let empty = self.dirty_map_is_empty(slot);
                 if empty && !used {
                     self.join(slot, &session);
                 }
                 self.changed();
                 let adopted = empty && session.ask(Body::Adopt(self.history()), Bytes::new()).await.is_some();
-                let now = self.session_of_any(slot).is_some_and(|now| Rc::ptr_eq(&now, &session));
+                let now = self.any_session(slot).is_some_and(|now| Rc::ptr_eq(&now, &session));
                 let required = self.peers.borrow().get(slot).is_some_and(|peer| peer.mode == mode);
-                let in_step = adopted && now && required && session.is_used() && self.lacks_nothing(slot);
+                let in_step =
+                    adopted && now && required && session.is_used() && self.dirty_map_is_empty(slot);
                 in_step || lacks!(self.shared.options, R26Blind)
             }
         }
@@ -364,7 +374,7 @@ impl Engine {
         session.begin(journal.number());
     }
 
-    fn lacks_nothing(&self, slot: usize) -> bool {
+    fn dirty_map_is_empty(&self, slot: usize) -> bool {
         self.copy.journal().legs.get(slot).is_some_and(|leg| leg.map.is_empty())
     }
 }

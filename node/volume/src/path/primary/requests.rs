@@ -48,22 +48,22 @@ impl Engine {
             let all = (self.shared.options.in_flight / PERMIT).max(FRAME_PERMITS as usize);
             let permits = permits.min(u32::try_from(all).unwrap_or(u32::MAX));
             let Ok(permit) = self.permits.clone().acquire_many_owned(permits).await else { return };
-            self.under_way.set(self.under_way.get() + 1);
+            self.requests_in_flight.set(self.requests_in_flight.get() + 1);
             let engine = self.clone();
             work(async move {
-                engine.request(request).await;
+                engine.handle_request(request).await;
                 drop(permit);
-                engine.under_way.set(engine.under_way.get() - 1);
-                if engine.under_way.get() == 0 {
+                engine.requests_in_flight.set(engine.requests_in_flight.get() - 1);
+                if engine.requests_in_flight.get() == 0 {
                     engine.changed.notify_waiters();
                 }
             });
         }
     }
 
-    async fn request(self: &Rc<Self>, request: Request) {
+    async fn handle_request(self: &Rc<Self>, handle_request: Request) {
         let counters = &self.shared.counters;
-        match request {
+        match handle_request {
             Request::Read { offset, length, answer } => {
                 let result = self.read(offset, length).await;
                 Counters::add(&counters.reads, 1);
@@ -73,7 +73,7 @@ impl Engine {
             Request::Write { offset, data, durable, answer } => {
                 let length = data.len() as u64;
                 counters.in_flight.fetch_add(length, Ordering::Relaxed);
-                let barrier = if durable { Barrier::Awaited } else { self.foreseen() };
+                let barrier = if durable { Barrier::Awaited } else { self.predict_barrier() };
                 let result = self.write(offset, data, barrier).await;
                 counters.in_flight.fetch_sub(length, Ordering::Relaxed);
                 Counters::add(&counters.writes, 1);
@@ -86,31 +86,31 @@ impl Engine {
                 }
             }
             Request::Flush { answer } => {
-                self.habit.set(self.habit.get().flushed());
+                self.flush_predictor.set(self.flush_predictor.get().flushed());
                 let result = self.flush().await;
                 Counters::add(&counters.flushes, 1);
                 let _who_asked_is_gone = answer.send(result);
             }
             Request::Trim { offset, length, durable, answer } => {
-                let result = self.pieces(offset, length, Change::Trim).await;
-                let _who_asked_is_gone = answer.send(self.durably(result, durable).await);
+                let result = self.change_in_pieces(offset, length, Change::Trim).await;
+                let _who_asked_is_gone = answer.send(self.flush_if_durable(result, durable).await);
             }
             Request::Zero { offset, length, may_trim, durable, answer } => {
                 let zero = |length| Change::Zero { length, may_trim };
-                let result = self.pieces(offset, length, zero).await;
-                let _who_asked_is_gone = answer.send(self.durably(result, durable).await);
+                let result = self.change_in_pieces(offset, length, zero).await;
+                let _who_asked_is_gone = answer.send(self.flush_if_durable(result, durable).await);
             }
         }
     }
 
     /// Records a write without FUA, and predicts whether a flush will follow.
-    fn foreseen(&self) -> Barrier {
-        let (habit, follows) = self.habit.get().wrote();
-        self.habit.set(habit);
+    fn predict_barrier(&self) -> Barrier {
+        let (habit, follows) = self.flush_predictor.get().wrote();
+        self.flush_predictor.set(habit);
         if follows { Barrier::Foreseen } else { Barrier::None }
     }
 
-    async fn durably(
+    async fn flush_if_durable(
         self: &Rc<Self>,
         result: Result<(), BlockError>,
         durable: bool,
@@ -121,36 +121,36 @@ impl Engine {
         }
     }
 
-    fn is_inside(&self, offset: u64, length: u64) -> bool {
+    fn in_bounds(&self, offset: u64, length: u64) -> bool {
         offset.checked_add(length).is_some_and(|end| end <= self.geometry.get().size)
     }
 
     async fn read(&self, offset: u64, length: u32) -> Result<Bytes, BlockError> {
-        if !self.is_inside(offset, u64::from(length)) {
+        if !self.in_bounds(offset, u64::from(length)) {
             return Err(BlockError::Invalid);
         }
         loop {
             if self.failing.get() {
                 return Err(BlockError::Io);
             }
-            match self.through.get() {
+            match self.route.get() {
                 IoRoute::Own if self.primary.get().is_some() => match self.copy.read(offset, length).await {
                     Ok(bytes) => return Ok(bytes),
                     Err(why) => self.disk_failed(&why),
                 },
                 IoRoute::Peer(slot) if self.session(slot).is_some_and(|session| session.is_used()) => {
-                    if let Some(bytes) = self.read_from(slot, offset, length).await {
+                    if let Some(bytes) = self.read_from_peer(slot, offset, length).await {
                         return Ok(bytes);
                     }
                 }
                 IoRoute::Own | IoRoute::Nowhere | IoRoute::Peer(_) => {
-                    self.until(|| self.failing.get() || self.is_open()).await;
+                    self.until(|| self.failing.get() || self.can_serve()).await;
                 }
             }
         }
     }
 
-    async fn read_from(&self, slot: usize, offset: u64, length: u32) -> Option<Bytes> {
+    async fn read_from_peer(&self, slot: usize, offset: u64, length: u32) -> Option<Bytes> {
         let mut whole = BytesMut::new();
         let mut done = 0;
         while done < length {
@@ -176,7 +176,7 @@ impl Engine {
         mut data: Bytes,
         barrier: Barrier,
     ) -> Result<(), BlockError> {
-        if !self.is_inside(offset, data.len() as u64) {
+        if !self.in_bounds(offset, data.len() as u64) {
             return Err(BlockError::Invalid);
         }
         if data.len() <= FRAME_LIMIT {
@@ -191,16 +191,16 @@ impl Engine {
             at += length;
         }
         let written = futures::future::try_join_all(pieces).await.map(drop);
-        self.durably(written, barrier == Barrier::Awaited).await
+        self.flush_if_durable(written, barrier == Barrier::Awaited).await
     }
 
-    async fn pieces(
+    async fn change_in_pieces(
         self: &Rc<Self>,
         offset: u64,
         length: u64,
         change: impl Fn(u64) -> Change,
     ) -> Result<(), BlockError> {
-        if !self.is_inside(offset, length) {
+        if !self.in_bounds(offset, length) {
             return Err(BlockError::Invalid);
         }
         let mut done = 0;
@@ -221,12 +221,12 @@ impl Engine {
     ) -> Result<(), BlockError> {
         let length = change.length();
         if length == 0 {
-            return self.opened().await;
+            return self.wait_until_serving().await;
         }
         let _nobody_else_there = self.ranges.hold(offset, offset + length).await;
         let geometry = self.geometry.get();
         let (extents, regions) = (geometry.extents_of(offset, length), geometry.regions_of(offset, length));
-        let entered = self.enter(regions).await?;
+        let entered = self.enter_regions(regions).await?;
         if self.failing.get() || self.primary.get().is_none() {
             // The volume stood down while the log was written, so this must not reach a disk (R31, R34).
             if entered {
@@ -236,8 +236,8 @@ impl Engine {
         }
         // No `await` until the flight is registered, so that the set of recipients is decided atomically.
         let number = self.copy.journal().begin(extents, regions);
-        let (through, began) = (self.through.get(), Instant::now());
-        let peers = self.send(number, offset, &change);
+        let (through, began) = (self.route.get(), Instant::now());
+        let peers = self.send_to_peers(number, offset, &change);
         if barrier != Barrier::None {
             // Directly after the write, which saves a round trip.
             self.flush_peers(number);
@@ -252,12 +252,12 @@ impl Engine {
             }
             IoRoute::Own if entered => {
                 let engine = self.clone();
-                self.changing.set(self.changing.get() + 1);
+                self.pending_local_writes.set(self.pending_local_writes.get() + 1);
                 work(async move {
                     let result = engine.copy.change(offset, change).await;
-                    engine.changing.set(engine.changing.get() - 1);
+                    engine.pending_local_writes.set(engine.pending_local_writes.get() - 1);
                     engine.own_leg(number, result);
-                    if engine.changing.get() == 0 {
+                    if engine.pending_local_writes.get() == 0 {
                         engine.changed.notify_waiters();
                     }
                 });
@@ -274,9 +274,9 @@ impl Engine {
         }
         let written = async {
             let result = answered.await.unwrap_or(Err(BlockError::Closing));
-            let (count, nanos) = self.timed.get();
+            let (count, nanos) = self.write_latency.get();
             let took = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
-            self.timed.set((count + 1, nanos.saturating_add(took)));
+            self.write_latency.set((count + 1, nanos.saturating_add(took)));
             result
         };
         if barrier == Barrier::Foreseen && is_inline && self.has_peers() {
@@ -293,17 +293,17 @@ impl Engine {
             }
             Barrier::Awaited => {
                 let written = written.await;
-                self.durably(written, true).await
+                self.flush_if_durable(written, true).await
             }
         }
     }
 
     /// Waits until a write may begin: no decision is pending, and its regions are in the activity log (R29).
     /// Returns `false` if there is no local disk, and so no log.
-    async fn enter(self: &Rc<Self>, regions: (u32, u32)) -> Result<bool, BlockError> {
+    async fn enter_regions(self: &Rc<Self>, regions: (u32, u32)) -> Result<bool, BlockError> {
         loop {
-            self.opened().await?;
-            if self.through.get() != IoRoute::Own {
+            self.wait_until_serving().await?;
+            if self.route.get() != IoRoute::Own {
                 return Ok(false);
             }
             match self.copy.enter(regions.0, regions.1).await {
@@ -320,14 +320,14 @@ impl Engine {
     }
 
     /// Sends a write to every peer in use.
-    fn send(&self, number: u64, offset: u64, change: &Change) -> Vec<PeerLeg> {
+    fn send_to_peers(&self, number: u64, offset: u64, change: &Change) -> Vec<PeerLeg> {
         let mut legs = Vec::new();
         for (slot, peer) in self.peers.borrow().iter().enumerate() {
             let Some(session) = peer.session.as_ref().filter(|_| peer.in_use()) else {
                 legs.push(PeerLeg::Recorded);
                 continue;
             };
-            let record = self.through.get() == IoRoute::Peer(slot);
+            let record = self.route.get() == IoRoute::Peer(slot);
             let (body, data) = match change {
                 Change::Bytes(bytes) => (Body::Write { offset, record }, bytes.clone()),
                 Change::Trim(length) => (Body::Trim { offset, length: *length, record }, Bytes::new()),

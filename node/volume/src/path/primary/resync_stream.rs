@@ -19,8 +19,8 @@ impl Engine {
     /// Opens the resync stream on request, and runs it until it ends.
     pub async fn keep_beside(&self, peer: &ServerName, session: &Session, at: &[SocketAddr]) -> StreamEnded {
         let (mut duplex, lane) = loop {
-            let wish = session.wished().await;
-            match self.open_beside(peer, session, at, &wish.token).await {
+            let request = session.wished().await;
+            match self.open_resync_stream(peer, session, at, &request.token).await {
                 Ok(duplex) => break (duplex, session.begin_beside()),
                 Err(why) => {
                     let volume = &self.copy.volume;
@@ -34,7 +34,7 @@ impl Engine {
         }
     }
 
-    async fn open_beside(
+    async fn open_resync_stream(
         &self,
         peer: &ServerName,
         session: &Session,

@@ -35,16 +35,16 @@ pub struct Session {
     pub id: u64,
     slot: usize,
     pub epoch: Epoch,
-    speech: FrameEncoding,
+    encoding: FrameEncoding,
     /// Writes, flushes and requests. Also resync blocks, if there is no second stream.
     pub lane: Lane,
     /// The resync stream, once a resync has begun.
-    beside: RefCell<Option<Rc<Lane>>>,
-    wish: RefCell<Option<ResyncStreamRequest>>,
-    wished: Notify,
-    used: Cell<bool>,
-    over: Cell<bool>,
-    asked: Cell<u64>,
+    resync_lane: RefCell<Option<Rc<Lane>>>,
+    resync_request: RefCell<Option<ResyncStreamRequest>>,
+    resync_requested: Notify,
+    in_use: Cell<bool>,
+    ended: Cell<bool>,
+    flush_requested: Cell<u64>,
     flushed: Cell<u64>,
 }
 
@@ -54,57 +54,57 @@ impl Session {
             id,
             slot,
             epoch,
-            speech,
+            encoding: speech,
             lane: Lane::new(epoch, speech),
-            beside: RefCell::default(),
-            wish: RefCell::default(),
-            wished: Notify::new(),
-            used: Cell::new(false),
-            over: Cell::new(false),
-            asked: Cell::new(0),
+            resync_lane: RefCell::default(),
+            resync_request: RefCell::default(),
+            resync_requested: Notify::new(),
+            in_use: Cell::new(false),
+            ended: Cell::new(false),
+            flush_requested: Cell::new(0),
             flushed: Cell::new(0),
         })
     }
 
     /// Whether writes are sent to the peer.
     pub fn is_used(&self) -> bool {
-        self.used.get() && !self.over.get()
+        self.in_use.get() && !self.ended.get()
     }
 
     /// Whether a stream has ended.
     pub fn is_over(&self) -> bool {
-        self.over.get()
+        self.ended.get()
     }
 
     /// Starts sending the writes after `number`.
     pub fn begin(&self, number: u64) {
-        self.used.set(true);
-        self.asked.set(number);
+        self.in_use.set(true);
+        self.flush_requested.set(number);
         self.flushed.set(number);
     }
 
     /// Stops sending writes, and so unlocks the ranges of resync blocks in flight. Those blocks must arrive
     /// before writes resume: see [`Self::fence`].
     pub fn rest(&self) {
-        self.used.set(false);
+        self.in_use.set(false);
         self.lane.release();
-        if let Some(beside) = self.beside() {
+        if let Some(beside) = self.resync_lane() {
             beside.release();
         }
     }
 
     /// Ends the session, and drops all waiters.
     pub fn end(&self) {
-        self.over.set(true);
+        self.ended.set(true);
         self.lane.end();
-        if let Some(beside) = self.beside.take() {
+        if let Some(beside) = self.resync_lane.take() {
             beside.end();
         }
-        self.wish.take();
+        self.resync_request.take();
     }
 
     fn enqueue(&self, body: Body, data: Bytes, waiter: Waiter) {
-        if !self.over.get() {
+        if !self.ended.get() {
             self.lane.put(Item { body, data, waiter });
         }
     }
@@ -116,8 +116,8 @@ impl Session {
 
     /// Sends a flush for the writes up to `number`, unless one was sent.
     pub fn flush(&self, number: u64) {
-        if self.asked.get() < number {
-            self.asked.set(number);
+        if self.flush_requested.get() < number {
+            self.flush_requested.set(number);
             self.enqueue(Body::Flush, Bytes::new(), Waiter::Flush(number, None));
         }
     }
@@ -136,47 +136,47 @@ impl Session {
     }
 
     /// The resync stream, if it is open.
-    fn beside(&self) -> Option<Rc<Lane>> {
-        self.beside.borrow().clone()
+    fn resync_lane(&self) -> Option<Rc<Lane>> {
+        self.resync_lane.borrow().clone()
     }
 
     /// Requests the resync stream, and waits until it is open or has failed. Without it, blocks queue behind
     /// the writes.
     pub async fn open_beside(&self, token: Bytes) {
-        if token.is_empty() || self.over.get() || self.beside().is_some() {
+        if token.is_empty() || self.ended.get() || self.resync_lane().is_some() {
             return;
         }
         let (settled, wait) = oneshot::channel();
-        self.wish.replace(Some(ResyncStreamRequest { token, _settled: settled }));
-        self.wished.notify_one();
+        self.resync_request.replace(Some(ResyncStreamRequest { token, _settled: settled }));
+        self.resync_requested.notify_one();
         let _it_stands_or_not = wait.await;
     }
 
     /// Waits for a request to open the resync stream.
     pub async fn wished(&self) -> ResyncStreamRequest {
         loop {
-            if let Some(wish) = self.wish.take() {
-                return wish;
+            if let Some(request) = self.resync_request.take() {
+                return request;
             }
-            self.wished.notified().await;
+            self.resync_requested.notified().await;
         }
     }
 
     /// Registers the resync stream. Blocks use it until it ends, which ends the session.
     pub fn begin_beside(&self) -> Rc<Lane> {
-        let lane = Rc::new(Lane::new(self.epoch, self.speech));
-        self.beside.replace(Some(lane.clone()));
+        let lane = Rc::new(Lane::new(self.epoch, self.encoding));
+        self.resync_lane.replace(Some(lane.clone()));
         lane
     }
 
     /// Sends a resync block, keeping `held` locked until it is acknowledged. `None` if a stream ends first.
     pub async fn block(&self, body: Body, data: Bytes, held: Option<Rc<RangeGuard>>) -> Option<()> {
-        if self.over.get() {
+        if self.ended.get() {
             return None;
         }
         let (done, wait) = oneshot::channel();
         let item = Item { body, data, waiter: Waiter::Block(done, held) };
-        match self.beside() {
+        match self.resync_lane() {
             Some(beside) => beside.put(item),
             None => self.lane.put_later(item),
         }
@@ -186,7 +186,7 @@ impl Session {
     /// Drops the queued blocks of a resync that was stopped.
     pub fn forget_blocks(&self) {
         self.lane.forget_later();
-        if let Some(beside) = self.beside() {
+        if let Some(beside) = self.resync_lane() {
             beside.forget();
         }
     }
@@ -194,7 +194,7 @@ impl Session {
     /// Waits until an earlier resync's blocks in flight have arrived, so that newer writes to their ranges
     /// can follow on the other stream (R30). `None` if a stream ends first.
     pub async fn fence(&self) -> Option<()> {
-        if self.beside().is_some() {
+        if self.resync_lane().is_some() {
             let nothing = Body::Sums { offset: 0, length: 0, chunk: 1 };
             self.ask_beside(nothing, Bytes::new()).await?;
         }
@@ -205,17 +205,17 @@ impl Session {
     pub async fn ask(&self, body: Body, data: Bytes) -> Option<PeerAnswer> {
         let (part, parts) = mpsc::unbounded_channel();
         self.enqueue(body, data, Waiter::Question(part));
-        whole(parts).await
+        collect_answer(parts).await
     }
 
     /// The same on the resync stream, where it does not delay writes.
     pub async fn ask_beside(&self, body: Body, data: Bytes) -> Option<PeerAnswer> {
-        match self.beside().filter(|_| !self.over.get()) {
+        match self.resync_lane().filter(|_| !self.ended.get()) {
             Some(beside) => {
                 let (part, parts) = mpsc::unbounded_channel();
                 beside.put(Item { body, data, waiter: Waiter::Question(part) });
                 drop(beside);
-                whole(parts).await
+                collect_answer(parts).await
             }
             None => self.ask(body, data).await,
         }
@@ -223,15 +223,15 @@ impl Session {
 
     /// The age of the oldest unacknowledged frame.
     pub fn owes(&self) -> Duration {
-        let beside = self.beside().map_or(Duration::ZERO, |beside| beside.owes());
+        let beside = self.resync_lane().map_or(Duration::ZERO, |beside| beside.owes());
         self.lane.owes().max(beside)
     }
 
     /// Handles a frame from the peer.
     pub fn take(&self, engine: &Engine, lane: &Lane, frame: Frame) -> Result<(), StreamEnded> {
         match frame.body {
-            Body::Done { through } => self.done(engine, lane, through),
-            Body::Flushed { through } => self.has_flushed_frames(engine, lane, through),
+            Body::Done { through } => self.on_done(engine, lane, through),
+            Body::Flushed { through } => self.on_flushed(engine, lane, through),
             Body::Extents { of, spans } => lane.answer(of, PeerAnswer { spans, ..PeerAnswer::default() }),
             Body::Answer { of } => {
                 lane.answer(of, PeerAnswer { data: frame.data, end: true, spans: Vec::new() })
@@ -246,7 +246,7 @@ impl Session {
         Ok(())
     }
 
-    fn done(&self, engine: &Engine, lane: &Lane, through: u64) {
+    fn on_done(&self, engine: &Engine, lane: &Lane, through: u64) {
         while let Some(waiter) = lane.done(through) {
             match waiter {
                 Waiter::Write(number) => engine.peer_leg(number, self.slot, self.id),
@@ -259,7 +259,7 @@ impl Session {
         }
     }
 
-    fn has_flushed_frames(&self, engine: &Engine, lane: &Lane, through: u64) {
+    fn on_flushed(&self, engine: &Engine, lane: &Lane, through: u64) {
         for barrier in lane.flushed(through) {
             self.flushed.set(self.flushed.get().max(barrier.covers));
             if let Some(done) = barrier.done {
@@ -274,7 +274,7 @@ impl Session {
 }
 
 /// Collects all parts of an answer.
-async fn whole(mut parts: mpsc::UnboundedReceiver<PeerAnswer>) -> Option<PeerAnswer> {
+async fn collect_answer(mut parts: mpsc::UnboundedReceiver<PeerAnswer>) -> Option<PeerAnswer> {
     let mut whole = PeerAnswer::default();
     loop {
         let part = parts.recv().await?;

@@ -36,7 +36,7 @@ struct ResyncProgress {
     total: Cell<u64>,
     done: Cell<u64>,
     sent: Cell<u64>,
-    sampled: Cell<(Instant, u64, u64, u64)>,
+    last_sample: Cell<(Instant, u64, u64, u64)>,
 }
 
 impl ResyncProgress {
@@ -51,15 +51,15 @@ impl ResyncProgress {
             total: Cell::new(total),
             done: Cell::new(0),
             sent: Cell::new(0),
-            sampled: Cell::new((Instant::now(), 0, writes, nanos)),
+            last_sample: Cell::new((Instant::now(), 0, writes, nanos)),
         })
     }
 
     /// Counts `done` bytes as processed, of which `sent` were transferred.
-    fn went(&self, engine: &Engine, done: u64, sent: u64) {
+    fn advance(&self, engine: &Engine, done: u64, sent: u64) {
         self.done.set(self.done.get() + done);
         self.sent.set(self.sent.get() + sent);
-        let (since, copied, writes, nanos) = self.sampled.get();
+        let (since, copied, writes, nanos) = self.last_sample.get();
         let span = since.elapsed();
         if span < SAMPLES {
             return;
@@ -74,11 +74,11 @@ impl ResyncProgress {
                 (now_nanos - nanos).checked_div(count).unwrap_or_default(),
             ),
         });
-        self.sampled.set((Instant::now(), self.done.get(), now_writes, now_nanos));
-        self.show(engine);
+        self.last_sample.set((Instant::now(), self.done.get(), now_writes, now_nanos));
+        self.publish(engine);
     }
 
-    fn show(&self, engine: &Engine) {
+    fn publish(&self, engine: &Engine) {
         let (done, pace) = (self.done.get(), self.pace.borrow());
         let total = self.total.get().max(done);
         let progress = Progress {
@@ -92,7 +92,7 @@ impl ResyncProgress {
     }
 
     /// Sleeps as the rate control requires, after a run of `bytes` that started at `began`.
-    async fn keep_pace(&self, bytes: u64, began: Instant) {
+    async fn throttle(&self, bytes: u64, began: Instant) {
         let wait = self.pace.borrow().wait(bytes, began.elapsed());
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;

@@ -46,24 +46,24 @@ impl From<DiskError> for ResyncError {
 /// Decides from recent results whether to request checksums from the target.
 #[derive(Default)]
 struct ChecksumHeuristic {
-    asked: Cell<u32>,
+    compared: Cell<u32>,
     equal: Cell<u32>,
-    turns: Cell<u32>,
+    calls: Cell<u32>,
 }
 
 impl ChecksumHeuristic {
-    fn ask(&self) -> bool {
-        self.turns.set(self.turns.get().wrapping_add(1));
-        let (asked, equal) = (self.asked.get(), self.equal.get());
-        asked < 16 || equal * WORTH >= asked || self.turns.get().is_multiple_of(16)
+    fn should_compare(&self) -> bool {
+        self.calls.set(self.calls.get().wrapping_add(1));
+        let (asked, equal) = (self.compared.get(), self.equal.get());
+        asked < 16 || equal * WORTH >= asked || self.calls.get().is_multiple_of(16)
     }
 
-    fn learn(&self, equal: bool) {
-        if self.asked.get() >= 64 {
-            self.asked.set(self.asked.get() / 2);
+    fn record(&self, equal: bool) {
+        if self.compared.get() >= 64 {
+            self.compared.set(self.compared.get() / 2);
             self.equal.set(self.equal.get() / 2);
         }
-        self.asked.set(self.asked.get() + 1);
+        self.compared.set(self.compared.get() + 1);
         self.equal.set(self.equal.get() + u32::from(equal));
     }
 }
@@ -152,7 +152,7 @@ impl Engine {
         let geometry = self.copy.geometry();
         let total = self.copy.differing(&self.name_of(slot)) * geometry.extent;
         let course = ResyncProgress::new(self, slot, LinkState::SyncSource, total);
-        course.show(self);
+        course.publish(self);
         let worth = ChecksumHeuristic::default();
         loop {
             self.copy_all(slot, session, &course, &worth).await?;
@@ -196,36 +196,36 @@ impl Engine {
         let mut from = 0;
         let mut copied: Vec<(u64, u64)> = Vec::new();
         let mut bytes = 0;
-        let mut under_way = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         let mut began = Instant::now();
         loop {
-            if self.rests(slot) {
+            if self.is_paused(slot) {
                 // Hold no range during a pause, so that writes continue.
-                while let Some(run) = under_way.next().await {
+                while let Some(run) = in_flight.next().await {
                     copied.push(run?);
                 }
-                self.rest(slot).await;
+                self.wait_while_paused(slot).await;
             }
             let next = self.next_run(slot, from, most);
             if let Some((first, end)) = next {
                 from = end;
-                under_way.push(async move { self.copy_run(session, course, worth, first, end).await });
+                in_flight.push(async move { self.copy_run(session, course, worth, first, end).await });
             }
-            if under_way.len() >= RUNS || next.is_none() {
-                let Some(run) = under_way.next().await else { break };
+            if in_flight.len() >= RUNS || next.is_none() {
+                let Some(run) = in_flight.next().await else { break };
                 let (first, end) = run?;
                 copied.push((first, end));
                 let length = (end * geometry.extent).min(geometry.size) - first * geometry.extent;
                 bytes += length;
-                course.keep_pace(length, began).await;
+                course.throttle(length, began).await;
                 began = Instant::now();
             }
             if bytes >= FLUSH_EVERY {
-                self.clear(slot, session, &mut copied).await?;
+                self.flush_and_clear(slot, session, &mut copied).await?;
                 bytes = 0;
             }
         }
-        self.clear(slot, session, &mut copied).await
+        self.flush_and_clear(slot, session, &mut copied).await
     }
 
     fn next_run(&self, slot: usize, from: u64, most: u64) -> Option<(u64, u64)> {
@@ -235,7 +235,7 @@ impl Engine {
 
     /// Clears dirty bits after the target's flush. Clears nothing if the session is out of use: writes may
     /// have set the same bits again.
-    async fn clear(
+    async fn flush_and_clear(
         &self,
         slot: usize,
         session: &Rc<Session>,
@@ -258,11 +258,11 @@ impl Engine {
         Ok(())
     }
 
-    fn rests(&self, slot: usize) -> bool {
+    fn is_paused(&self, slot: usize) -> bool {
         self.peers.borrow().get(slot).is_some_and(|peer| peer.resting.rests.get())
     }
 
-    async fn rest(&self, slot: usize) {
+    async fn wait_while_paused(&self, slot: usize) {
         let resting = self.peers.borrow().get(slot).map(|peer| peer.resting.clone());
         let Some(resting) = resting else { return };
         while resting.rests.get() {
@@ -294,7 +294,7 @@ impl Engine {
             at += length;
         }
         drop(held);
-        course.went(self, stop - start, sent);
+        course.advance(self, stop - start, sent);
         Ok((first, end))
     }
 
@@ -315,7 +315,7 @@ impl Engine {
             send(Body::SyncZero { offset, length }, Bytes::new()).await?;
             return Ok(0);
         }
-        if !worth.ask() {
+        if !worth.should_compare() {
             send(Body::SyncBlock { offset }, bytes).await?;
             return Ok(length);
         }
@@ -324,7 +324,7 @@ impl Engine {
         let (own, theirs) = tokio::join!(own, session.ask_beside(asked, Bytes::new()));
         let own = own.map_err(DiskError::from)?;
         let theirs = theirs.ok_or(ResyncError::Stream)?.data;
-        worth.learn(own == theirs);
+        worth.record(own == theirs);
         let differ = differing(&own, &theirs, bytes.len());
         let sent = RefCell::new(0);
         let parts = differ.into_iter().map(|(from, to)| {
@@ -373,7 +373,8 @@ mod tests {
     #[test]
     fn asking_stops_where_nothing_is_equal_and_is_tried_again_now_and_then() {
         let worth = ChecksumHeuristic::default();
-        let asked = (0..200).filter(|_| worth.ask().then(|| worth.learn(false)).is_some()).count();
+        let asked =
+            (0..200).filter(|_| worth.should_compare().then(|| worth.record(false)).is_some()).count();
         assert!((16..40).contains(&asked), "{asked}");
     }
 }

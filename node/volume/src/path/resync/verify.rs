@@ -91,7 +91,7 @@ impl Engine {
                 report.problem = Some("the stream or a disk failed".to_owned());
                 return;
             };
-            note(report, offset, length, &own, &theirs.data);
+            record_differences(report, offset, length, &own, &theirs.data);
             report.compared += length;
             if report.different.len() > SPANS {
                 report.problem = Some("too many differences to report".to_owned());
@@ -99,13 +99,13 @@ impl Engine {
             }
             offset += length;
             drop(_nobody_writes);
-            course.went(self, length, 0);
-            course.keep_pace(length, began).await;
+            course.advance(self, length, 0);
+            course.throttle(length, began).await;
         }
     }
 }
 
-fn note(report: &mut VerifyReport, offset: u64, length: u64, own: &[u8], theirs: &[u8]) {
+fn record_differences(report: &mut VerifyReport, offset: u64, length: u64, own: &[u8], theirs: &[u8]) {
     for (at, sum) in own.chunks(sums::SUM).enumerate() {
         if theirs.get(at * sums::SUM..(at + 1) * sums::SUM) == Some(sum) {
             continue;

@@ -65,17 +65,17 @@ struct Session<'a> {
     gate: &'a ReplicaGate,
     primary: ServerName,
     epoch: Epoch,
-    speech: FrameEncoding,
+    encoding: FrameEncoding,
     /// The slot for the resync stream; `None` in that stream itself.
-    beside: Option<&'a ResyncStreamSlot>,
+    resync_slot: Option<&'a ResyncStreamSlot>,
     sink: Box<dyn PacketSink>,
     packets: Vec<Packet>,
     /// The last sequence numbers sent and received.
     sent: u64,
-    came: u64,
+    received: u64,
     /// The last frames applied and acknowledged.
-    done: u64,
-    told: u64,
+    applied: u64,
+    acked: u64,
     flush_wanted: Option<u64>,
     flushing: bool,
     jobs: mpsc::UnboundedSender<Job>,
@@ -98,14 +98,14 @@ impl ReplicaGate {
             gate: self,
             primary: primary.clone(),
             epoch,
-            speech,
-            beside,
+            encoding: speech,
+            resync_slot: beside,
             sink,
             packets: Vec::new(),
             sent: 0,
-            came: 1,
-            done: 1,
-            told: 1,
+            received: 1,
+            applied: 1,
+            acked: 1,
             flush_wanted: None,
             flushing: false,
             jobs,
@@ -127,7 +127,7 @@ impl ReplicaGate {
                 tokio::select! {
                     biased;
                     () = stop.notified() => break SessionEnd::Stream(StreamEnded(OVER.to_owned())),
-                    Some(job) = done.recv() => session.job(job),
+                    Some(job) = done.recv() => session.finish_job(job),
                     packet = source.next() => match packet {
                         Ok(packet) => session.apply_frames(packet, &mut *source).await,
                         Err(ended) => Err(ended.into()),
@@ -161,13 +161,13 @@ impl Session<'_> {
     fn queue_frame(&mut self, body: Body, data: Bytes) {
         self.sent += 1;
         let frame = Frame { epoch: self.epoch, number: self.sent, body, data };
-        self.packets.push(encode(frame, self.speech));
+        self.packets.push(encode(frame, self.encoding));
     }
 
     async fn send(&mut self) -> Result<(), StreamEnded> {
-        if self.done > self.told {
-            self.told = self.done;
-            self.queue_frame(Body::Done { through: self.done }, Bytes::new());
+        if self.applied > self.acked {
+            self.acked = self.applied;
+            self.queue_frame(Body::Done { through: self.applied }, Bytes::new());
         }
         if self.packets.is_empty() {
             return Ok(());
@@ -184,7 +184,7 @@ impl Session<'_> {
         let mut next = Some(packet);
         let mut count = 0;
         while let Some(packet) = next.take() {
-            if self.frame(packet).await?.is_break() {
+            if self.apply_frame(packet).await?.is_break() {
                 break;
             }
             count += 1;
@@ -198,11 +198,11 @@ impl Session<'_> {
     }
 
     /// Applies one frame. `Break` means that its reply should be sent before the next frame.
-    async fn frame(&mut self, packet: Packet) -> Result<ControlFlow<()>, SessionEnd> {
+    async fn apply_frame(&mut self, packet: Packet) -> Result<ControlFlow<()>, SessionEnd> {
         let frame = decode(packet).map_err(|why| StreamEnded(why.to_string()))?;
-        self.came += 1;
-        if frame.number != self.came {
-            let why = format!("received frame {}, expected {}", frame.number, self.came);
+        self.received += 1;
+        if frame.number != self.received {
+            let why = format!("received frame {}, expected {}", frame.number, self.received);
             return Err(StreamEnded(why).into());
         }
         let over = frame.epoch != self.epoch || self.gate.epoch() > self.epoch;
@@ -212,29 +212,29 @@ impl Session<'_> {
         let number = frame.number;
         let of_resync =
             matches!(frame.body, Body::SyncBlock { .. } | Body::SyncZero { .. } | Body::Sums { .. });
-        if self.beside.is_none() && !of_resync {
+        if self.resync_slot.is_none() && !of_resync {
             return Err(
                 StreamEnded(format!("unexpected frame on the resync stream: {:?}", frame.body)).into()
             );
         }
         match frame.body {
             Body::Write { offset, record } => {
-                self.change(number, offset, Change::Bytes(frame.data), record).await?;
+                self.apply_change(number, offset, Change::Bytes(frame.data), record).await?;
                 return Ok(ControlFlow::Continue(()));
             }
             Body::SyncBlock { offset } => {
-                self.change(number, offset, Change::Bytes(frame.data), false).await?;
-                let long = self.beside.is_none();
+                self.apply_change(number, offset, Change::Bytes(frame.data), false).await?;
+                let long = self.resync_slot.is_none();
                 return Ok(if long { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
             }
             Body::Trim { offset, length, record } => {
-                self.change(number, offset, Change::Trim(length), record).await?;
+                self.apply_change(number, offset, Change::Trim(length), record).await?;
             }
             Body::Zero { offset, length, may_trim, record } => {
-                self.change(number, offset, Change::Zero { length, may_trim }, record).await?;
+                self.apply_change(number, offset, Change::Zero { length, may_trim }, record).await?;
             }
             Body::SyncZero { offset, length } => {
-                self.change(number, offset, Change::Zero { length, may_trim: true }, false).await?;
+                self.apply_change(number, offset, Change::Zero { length, may_trim: true }, false).await?;
             }
             Body::Flush => self.flush_wanted = Some(number),
             Body::Adopt(history) => {
@@ -242,27 +242,26 @@ impl Session<'_> {
                 self.queue_frame(Body::Answer { of: number }, Bytes::new());
             }
             Body::Record(spans) => {
-                self.record(&spans).await?;
+                self.mark_dirty(&spans).await?;
                 self.queue_frame(Body::Answer { of: number }, Bytes::new());
             }
             Body::Read { offset, length } => {
-                self.inside(offset, u64::from(length))?;
+                self.check_bounds(offset, u64::from(length))?;
                 if length as usize > FRAME_LIMIT {
                     return Err(StreamEnded(format!("a read of {length} bytes is too long")).into());
                 }
                 let copy = self.copy().clone();
-                self.answer(number, async move { copy.read(offset, length).await });
+                self.spawn_answer(number, async move { copy.read(offset, length).await });
             }
             Body::Sums { offset, length, chunk } => {
-                self.inside(offset, u64::from(length))?;
+                self.check_bounds(offset, u64::from(length))?;
                 if length as usize > FRAME_LIMIT || chunk == 0 {
                     return Err(StreamEnded(format!("invalid checksum request for {length} bytes")).into());
                 }
                 let copy = self.copy().clone();
-                self.answer(
-                    number,
-                    async move { Ok(sums::of(copy.read(offset, length).await?, chunk).await?) },
-                );
+                self.spawn_answer(number, async move {
+                    Ok(sums::of(copy.read(offset, length).await?, chunk).await?)
+                });
             }
             Body::SyncBegin { full, save } => {
                 let theirs = save.then(|| saved::places_in(&frame.data)).flatten();
@@ -286,27 +285,28 @@ impl Session<'_> {
         Ok(ControlFlow::Break(()))
     }
 
-    fn inside(&self, offset: u64, length: u64) -> Result<(), StreamEnded> {
+    fn check_bounds(&self, offset: u64, length: u64) -> Result<(), StreamEnded> {
         match offset.checked_add(length) {
             Some(end) if end <= self.copy().geometry().size => Ok(()),
             _ => Err(StreamEnded(format!("{length} bytes at {offset} are outside the volume"))),
         }
     }
 
-    async fn change(
+    async fn apply_change(
         &mut self,
         number: u64,
         offset: u64,
         change: Change,
         record: bool,
     ) -> Result<(), SessionEnd> {
-        self.inside(offset, change.length())?;
+        self.check_bounds(offset, change.length())?;
         let recorded = record && !lacks!(self.gate.shared.options, R27NoRecord);
-        let entered = if recorded { Some(self.enter(offset, change.length()).await?) } else { None };
+        let entered =
+            if recorded { Some(self.log_missed_write(offset, change.length()).await?) } else { None };
         let result = match &change {
             // Inline, in frame order. Long blocks on the resync stream use another thread, so as not to delay
             // writes.
-            Change::Bytes(_) if self.beside.is_some() || ReplicaStore::is_inline(&change) => {
+            Change::Bytes(_) if self.resync_slot.is_some() || ReplicaStore::is_inline(&change) => {
                 self.copy().change_now(offset, &change)
             }
             Change::Bytes(_) | Change::Trim(_) | Change::Zero { .. } => {
@@ -319,13 +319,13 @@ impl Session<'_> {
             journal.activity.leave(regions.0, regions.1);
         }
         result?;
-        self.done = number;
+        self.applied = number;
         Ok(())
     }
 
     /// Records that the diskless primary lacks this write: in its dirty map and, until that is durable, in
     /// the activity log (R27, R29).
-    async fn enter(&mut self, offset: u64, length: u64) -> Result<(u64, (u32, u32)), SessionEnd> {
+    async fn log_missed_write(&mut self, offset: u64, length: u64) -> Result<(u64, (u32, u32)), SessionEnd> {
         let copy = self.copy().clone();
         let geometry = copy.geometry();
         let (extents, regions) = (geometry.extents_of(offset, length), geometry.regions_of(offset, length));
@@ -345,7 +345,7 @@ impl Session<'_> {
 
     /// The primary has lost its disk, so these extents may be stale there. This replica maintains the
     /// activity log from now on.
-    async fn record(&mut self, spans: &[(u64, u64)]) -> Result<(), SessionEnd> {
+    async fn mark_dirty(&mut self, spans: &[(u64, u64)]) -> Result<(), SessionEnd> {
         if lacks!(self.gate.shared.options, R27NoRecord) {
             return Ok(());
         }
@@ -388,7 +388,7 @@ impl Session<'_> {
             }
         }
         // The token admits the primary's resync stream.
-        let token = self.beside.map(ResyncStreamSlot::token).unwrap_or_default();
+        let token = self.resync_slot.map(ResyncStreamSlot::token).unwrap_or_default();
         self.queue_frame(Body::Answer { of: number }, token);
         Ok(())
     }
@@ -398,9 +398,9 @@ impl Session<'_> {
         let shared = self.gate.shared.clone();
         let copy = self.copy().clone();
         let saved = saved::save(&copy, &shared.options.saved, &self.primary, wanted).await;
-        let told = saved.clone().map_err(|error| error.why).transpose();
-        if let Some(told) = told {
-            shared.tell(VolumeEvent::Saved(told));
+        let outcome = saved.clone().map_err(|error| error.why).transpose();
+        if let Some(outcome) = outcome {
+            shared.tell(VolumeEvent::Saved(outcome));
         }
         match saved {
             Ok(_) => Ok(()),
@@ -411,7 +411,11 @@ impl Session<'_> {
         }
     }
 
-    fn answer(&self, number: u64, work: impl Future<Output = Result<Bytes, DiskError>> + Send + 'static) {
+    fn spawn_answer(
+        &self,
+        number: u64,
+        work: impl Future<Output = Result<Bytes, DiskError>> + Send + 'static,
+    ) {
         let jobs = self.jobs.clone();
         tokio::spawn(async move {
             let _the_session_has_ended = jobs.send(Job::Answered(number, work.await));
@@ -441,8 +445,8 @@ impl Session<'_> {
         }
     }
 
-    fn job(&mut self, job: Job) -> Result<(), SessionEnd> {
-        match job {
+    fn finish_job(&mut self, finish_job: Job) -> Result<(), SessionEnd> {
+        match finish_job {
             Job::Flushed(through, result) => {
                 result?;
                 self.flushing = false;

@@ -80,8 +80,9 @@ impl StreamAcceptor {
                     return StreamEnded("the volume is not open here".to_owned());
                 };
                 // In its own task, like the session below.
-                let serving =
-                    tokio::spawn(async move { volume.accept_beside(&primary, epoch, &token, duplex).await });
+                let serving = tokio::spawn(async move {
+                    volume.accept_resync_stream(&primary, epoch, &token, duplex).await
+                });
                 return serving.await.unwrap_or_else(|why| StreamEnded(why.to_string()));
             }
             Ok(_) => return StreamEnded("its first frame is not a handshake".to_owned()),
@@ -136,8 +137,8 @@ pub struct ReplicaGate {
 struct AdmittedPrimary {
     primary: ServerName,
     epoch: Epoch,
-    speech: FrameEncoding,
-    beside: Arc<ResyncStreamSlot>,
+    encoding: FrameEncoding,
+    resync_slot: Arc<ResyncStreamSlot>,
     stop: Arc<Notify>,
     ended: oneshot::Receiver<()>,
 }
@@ -170,10 +171,10 @@ impl ReplicaGate {
     /// Ends any stream of an older epoch, then stores this one (R31).
     pub async fn store_epoch(&self, epoch: Epoch) -> Result<(), DiskError> {
         let mut current = self.current.lock().await;
-        if let Some(guest) = current.take_if(|guest| guest.epoch < epoch)
+        if let Some(admitted) = current.take_if(|admitted| admitted.epoch < epoch)
             && !lacks!(self.shared.options, R31OlderFrames)
         {
-            guest.end().await;
+            admitted.end().await;
         }
         self.copy.store_epoch(epoch).await?;
         self.epoch.fetch_max(epoch.0, Ordering::AcqRel);
@@ -183,8 +184,8 @@ impl ReplicaGate {
     /// Ends the current stream, and admits no more.
     pub async fn close(&self) {
         self.closed.store(true, Ordering::Release);
-        if let Some(guest) = self.current.lock().await.take() {
-            guest.end().await;
+        if let Some(admitted) = self.current.lock().await.take() {
+            admitted.end().await;
         }
     }
 
@@ -198,18 +199,18 @@ impl ReplicaGate {
     ) -> StreamEnded {
         let epoch = hello.epoch;
         let mut current = self.current.lock().await;
-        let resizes = self.takes_size(&hello).await;
-        let wire = match self.admits(&hello, resizes) {
+        let resizes = self.adopts_size(&hello).await;
+        let wire = match self.check_admission(&hello, resizes) {
             Ok(wire) => wire,
             Err(why) => {
                 drop(current);
                 return refuse(&mut duplex, epoch, why).await;
             }
         };
-        if let Some(guest) = current.take()
+        if let Some(admitted) = current.take()
             && !lacks!(self.shared.options, R31OlderFrames)
         {
-            guest.end().await;
+            admitted.end().await;
         }
         if self.shared.status().primary.is_some() {
             overthrow().await;
@@ -224,14 +225,14 @@ impl ReplicaGate {
             drop(current);
             return refuse(&mut duplex, epoch, HandshakeRefusal::NoDisk(why.why)).await;
         }
-        let (stop, (tell_end, ended)) = (Arc::new(Notify::new()), oneshot::channel());
+        let (stop, (ended_tx, ended)) = (Arc::new(Notify::new()), oneshot::channel());
         let (primary, beside) = (hello.primary.clone(), Arc::new(ResyncStreamSlot::default()));
         let speech = FrameEncoding { wire, compression: self.shared.options.compression };
         *current = Some(AdmittedPrimary {
             primary,
             epoch,
-            speech,
-            beside: beside.clone(),
+            encoding: speech,
+            resync_slot: beside.clone(),
             stop: stop.clone(),
             ended,
         });
@@ -249,7 +250,7 @@ impl ReplicaGate {
         beside.end().await;
         self.shared.status().source = None;
         self.shared.tell(VolumeEvent::Primary { server: None, epoch });
-        drop(tell_end);
+        drop(ended_tx);
         ended
     }
 
@@ -264,17 +265,21 @@ impl ReplicaGate {
     ) -> StreamEnded {
         let found = {
             let current = self.current.lock().await;
-            let guest = current.as_ref().filter(|guest| guest.epoch == epoch && guest.primary == *primary);
-            guest.and_then(|guest| {
-                guest.beside.begin(token).map(|stands| (guest.speech, guest.stop.clone(), stands))
+            let admitted =
+                current.as_ref().filter(|admitted| admitted.epoch == epoch && admitted.primary == *primary);
+            admitted.and_then(|admitted| {
+                admitted
+                    .resync_slot
+                    .begin(token)
+                    .map(|signals| (admitted.encoding, admitted.stop.clone(), signals))
             })
         };
-        let Some((speech, first, (stop, tell_end))) = found else {
+        let Some((speech, first, (stop, ended_tx))) = found else {
             return StreamEnded("the resync stream belongs to no session".to_owned());
         };
         let ended = self.serve(primary, (epoch, speech), (Body::Answer { of: 1 }, None), duplex, &stop).await;
         first.notify_one();
-        drop(tell_end);
+        drop(ended_tx);
         ended
     }
 
@@ -282,7 +287,7 @@ impl ReplicaGate {
     /// it did not grow on the current primary, and then no client has seen the range beyond that one's end. A
     /// replica that was never used, has no room, or has writes that the primary lacks is refused instead: a
     /// handshake must not lose data.
-    async fn takes_size(&self, hello: &Hello) -> bool {
+    async fn adopts_size(&self, hello: &Hello) -> bool {
         let own = self.copy.local();
         own.geometry != hello.geometry
             && own.history.generation() > Generation::default()
@@ -290,7 +295,7 @@ impl ReplicaGate {
             && self.copy.measure().await.is_ok_and(|room| room >= hello.geometry.size)
     }
 
-    fn admits(&self, hello: &Hello, resizes: bool) -> Result<u32, HandshakeRefusal> {
+    fn check_admission(&self, hello: &Hello, resizes: bool) -> Result<u32, HandshakeRefusal> {
         if self.closed.load(Ordering::Acquire) {
             return Err(HandshakeRefusal::NoVolume(hello.volume.clone()));
         }

@@ -24,7 +24,7 @@ enum State {
 }
 
 impl ResyncStreamSlot {
-    fn with<T>(&self, what: impl FnOnce(&mut State) -> T) -> T {
+    fn with_state<T>(&self, what: impl FnOnce(&mut State) -> T) -> T {
         what(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -34,7 +34,7 @@ impl ResyncStreamSlot {
         if SystemRandom::new().fill(&mut token).is_err() {
             return Bytes::new();
         }
-        self.with(|state| match state {
+        self.with_state(|state| match state {
             State::Closed | State::Awaited(_) => {
                 *state = State::Awaited(token);
                 Bytes::copy_from_slice(&token)
@@ -43,14 +43,14 @@ impl ResyncStreamSlot {
         })
     }
 
-    /// Admits the stream if `said` is the token, once only. Returns its stop signal, and a sender to drop
+    /// Admits the stream if `presented` is the token, once only. Returns its stop signal, and a sender to drop
     /// when it has ended.
-    pub fn begin(&self, said: &[u8]) -> Option<(Arc<Notify>, oneshot::Sender<()>)> {
-        self.with(|state| match state {
-            State::Awaited(token) if token.as_slice() == said => {
-                let (stop, (tell_end, ended)) = (Arc::new(Notify::new()), oneshot::channel());
+    pub fn begin(&self, presented: &[u8]) -> Option<(Arc<Notify>, oneshot::Sender<()>)> {
+        self.with_state(|state| match state {
+            State::Awaited(token) if token.as_slice() == presented => {
+                let (stop, (ended_tx, ended)) = (Arc::new(Notify::new()), oneshot::channel());
                 *state = State::Stands { stop: stop.clone(), ended };
-                Some((stop, tell_end))
+                Some((stop, ended_tx))
             }
             _ => None,
         })
@@ -58,7 +58,8 @@ impl ResyncStreamSlot {
 
     /// Ends the stream with its session, and waits until its frames are applied or dropped (R31).
     pub async fn end(&self) {
-        if let State::Stands { stop, ended } = self.with(|state| std::mem::replace(state, State::Over)) {
+        if let State::Stands { stop, ended } = self.with_state(|state| std::mem::replace(state, State::Over))
+        {
             stop.notify_one();
             let _it_is_gone = ended.await;
         }
@@ -77,19 +78,19 @@ mod tests {
         assert!(beside.begin(&[]).is_none() && beside.begin(&[0; 16]).is_none());
         let (first, second) = (beside.token(), beside.token());
         assert!(first != second && beside.begin(&first).is_none(), "only the last token counts");
-        let stands = beside.begin(&second);
-        assert!(stands.is_some() && beside.begin(&second).is_none());
+        let admitted = beside.begin(&second);
+        assert!(admitted.is_some() && beside.begin(&second).is_none());
         assert!(beside.token().is_empty(), "it stands: there is nothing to be told");
     }
 
     #[test]
     fn r31_the_end_of_a_session_waits_for_the_stream_beside_it() {
         let beside = ResyncStreamSlot::default();
-        let (stop, tell_end) = beside.begin(&beside.token()).unwrap();
+        let (stop, ended_tx) = beside.begin(&beside.token()).unwrap();
         let mut ending = Box::pin(beside.end());
         assert!((&mut ending).now_or_never().is_none());
         assert!(stop.notified().now_or_never().is_some(), "it was told to end");
-        drop(tell_end);
+        drop(ended_tx);
         assert!(ending.now_or_never().is_some());
         assert!(beside.token().is_empty() && beside.begin(&[0; 16]).is_none());
     }

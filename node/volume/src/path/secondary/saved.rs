@@ -49,36 +49,36 @@ struct ImageDescription<'a> {
 /// If the replica cannot be read, or the image cannot be written.
 pub async fn save(
     copy: &Arc<ReplicaStore>,
-    folder: &Path,
+    dir: &Path,
     winner: &ServerName,
     spans: &[(u64, u64)],
 ) -> Result<Option<PathBuf>, DiskError> {
     if spans.is_empty() {
         return Ok(None);
     }
-    let (folder, copy, winner, spans) = (folder.to_owned(), copy.clone(), winner.clone(), spans.to_vec());
-    let path = spawn_blocking(move || write(&copy, &folder, &winner, &spans)).await??;
+    let (dir, copy, winner, spans) = (dir.to_owned(), copy.clone(), winner.clone(), spans.to_vec());
+    let path = spawn_blocking(move || write_image(&copy, &dir, &winner, &spans)).await??;
     tracing::info!(path = %path.display(), "saved this replica's diverged data");
     Ok(Some(path))
 }
 
-fn write(
+fn write_image(
     copy: &ReplicaStore,
-    folder: &Path,
+    dir: &Path,
     winner: &ServerName,
     spans: &[(u64, u64)],
 ) -> io::Result<PathBuf> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let (local, geometry) = (copy.local(), copy.geometry());
     let generation = local.history.generation();
     // Generations are unique, so the same generation means the same replica.
     let name = format!("{}-{}-generation-{generation}", copy.volume, copy.server);
-    let path = folder.join(format!("{name}.img"));
+    let path = dir.join(format!("{name}.img"));
     if local.disk == DiskState::Inconsistent && path.exists() {
         return Ok(path);
     }
     let size = geometry.size;
-    let whole = has_space_for(folder, size)?;
+    let whole = has_space_for(dir, size)?;
     let places: Vec<(u64, u64)> = spans
         .iter()
         .map(|(first, end)| (first * geometry.extent, (end * geometry.extent).min(size)))
@@ -95,34 +95,34 @@ fn write(
         places,
     };
     let new = |name: &str| -> io::Result<(PathBuf, File)> {
-        let path = folder.join(format!("{name}.new"));
+        let path = dir.join(format!("{name}.new"));
         let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path)?;
         Ok((path, file))
     };
     let (half, image) = new(&format!("{name}.img"))?;
     image.set_len(size)?;
     if whole {
-        fill(copy, &image, 0, size)?;
+        copy_range(copy, &image, 0, size)?;
     } else {
-        page.places.iter().try_for_each(|(start, length)| fill(copy, &image, *start, *length))?;
+        page.places.iter().try_for_each(|(start, length)| copy_range(copy, &image, *start, *length))?;
     }
     image.sync_all()?;
     let (half_page, mut file) = new(&format!("{name}.json"))?;
     serde_json::to_writer_pretty(&mut file, &page)?;
     file.write_all(b"\n")?;
     file.sync_all()?;
-    fs::rename(&half_page, folder.join(format!("{name}.json")))?;
+    fs::rename(&half_page, dir.join(format!("{name}.json")))?;
     fs::rename(&half, &path)?;
-    File::open(folder)?.sync_all()?;
+    File::open(dir)?.sync_all()?;
     Ok(path)
 }
 
 /// Maximum spans in a frame. With more, none are sent and everything is saved.
-const PLACES: usize = 32_768;
+const MAX_SPANS: usize = 32_768;
 
 /// Encodes spans of extents for a frame.
 pub fn places_of(spans: &[(u64, u64)]) -> Bytes {
-    if spans.len() > PLACES {
+    if spans.len() > MAX_SPANS {
         return Bytes::new();
     }
     let bytes: Vec<u8> =
@@ -152,12 +152,12 @@ pub fn union(one: &[(u64, u64)], other: &[(u64, u64)]) -> Vec<(u64, u64)> {
 }
 
 /// Whether the directory's file system has at least twice `size` free.
-fn has_space_for(folder: &Path, size: u64) -> io::Result<bool> {
-    let found = rustix::fs::statvfs(folder)?;
+fn has_space_for(dir: &Path, size: u64) -> io::Result<bool> {
+    let found = rustix::fs::statvfs(dir)?;
     Ok(found.f_bavail.saturating_mul(found.f_frsize) / 2 >= size)
 }
 
-fn fill(copy: &ReplicaStore, image: &File, start: u64, length: u64) -> io::Result<()> {
+fn copy_range(copy: &ReplicaStore, image: &File, start: u64, length: u64) -> io::Result<()> {
     let mut bytes = Vec::new();
     let (mut at, end) = (start, start + length);
     while at < end {
@@ -188,7 +188,7 @@ mod tests {
     fn ranges_round_trip_through_a_frame_and_too_many_are_omitted() {
         let spans = vec![(1, 3), (7, u64::MAX)];
         assert_eq!(places_in(&places_of(&spans)), Some(spans));
-        assert_eq!(places_in(&places_of(&vec![(0, 1); PLACES + 1])), None);
+        assert_eq!(places_in(&places_of(&vec![(0, 1); MAX_SPANS + 1])), None);
         assert_eq!(places_in(&[]), None);
     }
 }

@@ -37,8 +37,8 @@ impl Path {
 
     fn change<T>(&self, with: impl FnOnce(&mut Inner) -> T) -> Result<T, VolumeError> {
         let mut inner = self.disks.inner();
-        let stands = inner.open.get(&self.which).is_some_and(|live| live.life == self.life);
-        if stands { Ok(with(&mut inner)) } else { Err(VolumeError::Ended) }
+        let is_open = inner.open.get(&self.which).is_some_and(|live| live.life == self.life);
+        if is_open { Ok(with(&mut inner)) } else { Err(VolumeError::Ended) }
     }
 }
 
@@ -51,7 +51,7 @@ async fn call(
     at: Vec<SocketAddr>,
     epoch: Epoch,
 ) {
-    let say = |event: VolumeEvent| {
+    let emit = |event: VolumeEvent| {
         let inner = disks.inner();
         let live = inner.open.get(&which).filter(|live| live.life == life);
         live.is_some_and(|live| live.events.send(event).is_ok())
@@ -66,17 +66,17 @@ async fn call(
             Some(Err(HandshakeRefusal::NoVolume(_))) => lost("its copy is not open"),
             Some(Err(why)) => VolumeEvent::PeerRefused { peer: peer.clone(), why },
             Some(Ok(met)) => {
-                if !say(met) {
+                if !emit(met) {
                     return;
                 }
-                while disks.stands(&disks.inner(), &which, &peer) {
+                while disks.is_connected(&disks.inner(), &which, &peer) {
                     tokio::time::sleep(PAUSE).await;
                 }
                 lost_stream(&disks, &which, life, &peer);
                 lost("the stream broke")
             }
         };
-        if !say(event) {
+        if !emit(event) {
             return;
         }
         tokio::time::sleep(PAUSE).await;
@@ -102,7 +102,7 @@ fn greet(
     let Some(live) = inner.open.get(&there) else {
         return Some(Err(HandshakeRefusal::NoVolume(which.1.clone())));
     };
-    if !live.at.iter().any(|place| at.contains(place)) {
+    if !live.at.iter().any(|address| at.contains(address)) {
         return None; // nothing listens there
     }
     let (peer_life, primary) = (live.life, live.role == Role::Primary);
@@ -113,18 +113,18 @@ fn greet(
         volume: which.1.clone(),
         primary: which.0.clone(),
         epoch,
-        geometry: own.says().geometry,
+        geometry: own.local_copy().geometry,
         history: own.history.clone(),
         wire: calls,
     };
     let primary = primary.then_some(copy.epoch);
-    let wire = match answer(&copy.says(), &their_lineage, primary, speaks, &hello) {
+    let wire = match answer(&copy.local_copy(), &their_lineage, primary, speaks, &hello) {
         Ok(wire) => wire,
         Err(why) => return Some(Err(why)),
     };
     copy.epoch = epoch;
     let differing = u64::try_from(copy.differing(&which.0).len()).unwrap_or(u64::MAX);
-    let welcome = Welcome { server: peer.clone(), copy: copy.says(), differing, wire };
+    let welcome = Welcome { server: peer.clone(), copy: copy.local_copy(), differing, wire };
     if let Some(live) = inner.open.get(&there) {
         let _gone = live.events.send(VolumeEvent::Primary { server: Some(which.0.clone()), epoch });
     }
@@ -163,7 +163,7 @@ impl VolumePath for Path {
             let Some(live) = inner.open.get(&self.which) else { return Err(VolumeError::Ended) };
             let required = live.modes.iter().filter(|(_, mode)| **mode == PeerMode::Required);
             let required = required.map(|(peer, _)| peer.clone());
-            required.filter(|peer| self.disks.stands(&inner, &self.which, peer)).collect()
+            required.filter(|peer| self.disks.is_connected(&inner, &self.which, peer)).collect()
         };
         self.change(|inner| {
             for server in peers.into_iter().chain([self.which.0.clone()]) {
@@ -208,13 +208,13 @@ impl VolumePath for Path {
 
     async fn set_peer(&self, peer: &ServerName, mode: PeerMode) -> bool {
         let mut inner = self.disks.inner();
-        let stands = self.disks.stands(&inner, &self.which, peer);
+        let connected = self.disks.is_connected(&inner, &self.which, peer);
         let there = (peer.clone(), self.which.1.clone());
         if mode == PeerMode::Required {
             let own = inner.copies.get(&self.which).map(|copy| {
                 (copy.history.clone(), copy.dirty.get(peer).is_none_or(|dirty| dirty.is_empty()))
             });
-            let Some((history, true)) = own.filter(|_| stands) else { return false };
+            let Some((history, true)) = own.filter(|_| connected) else { return false };
             if let Some(copy) = inner.copies.get_mut(&there) {
                 copy.history = history;
             }
@@ -290,7 +290,7 @@ impl VolumePath for Path {
 
     fn view(&self) -> VolumeView {
         let inner = self.disks.inner();
-        let copy = inner.copies.get(&self.which).map(super::Copy::says);
+        let copy = inner.copies.get(&self.which).map(super::Copy::local_copy);
         let live = inner.open.get(&self.which).filter(|live| live.life == self.life);
         let peers = live.into_iter().flat_map(|live| {
             live.modes.iter().map(|(peer, mode)| PeerView {
@@ -323,7 +323,10 @@ impl VolumePath for Path {
 
     fn copy(&self) -> LocalCopy {
         let inner = self.disks.inner();
-        inner.copies.get(&self.which).map_or_else(|| super::Copy::blank().says(), super::Copy::says)
+        inner
+            .copies
+            .get(&self.which)
+            .map_or_else(|| super::Copy::blank().local_copy(), super::Copy::local_copy)
     }
 
     async fn remember_failure(&self) -> Result<(), VolumeError> {

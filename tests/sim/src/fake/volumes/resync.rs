@@ -29,7 +29,7 @@ pub(super) async fn run(disks: Arc<Disks>, which: ReplicaKey, life: u64, peer: S
             if live.resyncs.get(&peer).is_some_and(|(_, rests)| *rests) {
                 continue;
             }
-            if !disks.stands(&inner, &which, &peer) {
+            if !disks.is_connected(&inner, &which, &peer) {
                 return;
             }
             let Some(value) = inner.copies.get(&which).map(|copy| copy.blocks[block]) else { return };
@@ -41,7 +41,7 @@ pub(super) async fn run(disks: Arc<Disks>, which: ReplicaKey, life: u64, peer: S
         }
     }
     let mut inner = disks.inner();
-    if !disks.stands(&inner, &which, &peer) {
+    if !disks.is_connected(&inner, &which, &peer) {
         return;
     }
     let Some(source) = inner.copies.get_mut(&which) else { return };

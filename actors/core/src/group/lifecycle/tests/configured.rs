@@ -30,10 +30,13 @@ fn a_push_starts_new_and_stops_removed_resources_and_nothing_else() {
         config.resources.insert("second".into(), resource(other_address(), 0));
     });
     let before = group.config().clone();
-    play(&mut group, &[(push, "start second, report"), (started("second"), "report")]);
+    run_scenario(&mut group, &[(push, "start second, report"), (started("second"), "report")]);
     assert_eq!(group.state(), GroupState::Online);
     let back = Event::Configured(Box::new(before));
-    play(&mut group, &[(back.clone(), "stop second, report"), (stopped("second"), "report"), (back, "")]);
+    run_scenario(
+        &mut group,
+        &[(back.clone(), "stop second, report"), (stopped("second"), "report"), (back, "")],
+    );
     assert_eq!(group.state(), GroupState::Online);
     assert!(group.resources().all(|(name, ..)| name.as_str() != "second"), "nothing is left of it");
 }
@@ -43,11 +46,11 @@ fn an_address_changes_at_once_under_its_programs() {
     let (mut group, push) = up_then(|config| {
         config.resources.insert("ip".into(), resource(other_address(), 0));
     });
-    play(&mut group, &[(push, "stop ip, report")]);
+    run_scenario(&mut group, &[(push, "stop ip, report")]);
     assert_eq!(group.config().resources[&"ip".into()].kind, address(), "it is the old one that is taken off");
-    play(&mut group, &[(stopped("ip"), "start ip, report")]);
+    run_scenario(&mut group, &[(stopped("ip"), "start ip, report")]);
     assert_eq!(group.config().resources[&"ip".into()].kind, other_address());
-    play(&mut group, &[(started("ip"), "report")]);
+    run_scenario(&mut group, &[(started("ip"), "report")]);
 }
 
 #[test]
@@ -55,9 +58,12 @@ fn a_program_runs_on_and_is_the_new_one_from_its_next_start_on() {
     let (mut group, push) = up_then(|config| {
         config.resources.insert("db".into(), resource(program("/bin/new"), 1));
     });
-    play(&mut group, &[(push, "report")]);
+    run_scenario(&mut group, &[(push, "report")]);
     assert_eq!(group.config().resources[&"db".into()].kind, exec());
-    play(&mut group, &[(Event::Ended("db".into(), "exit code 1".into()), "count db, start db, report")]);
+    run_scenario(
+        &mut group,
+        &[(Event::Ended("db".into(), "exit code 1".into()), "count db, start db, report")],
+    );
     assert_eq!(group.config().resources[&"db".into()].kind, program("/bin/new"));
 }
 
@@ -65,7 +71,7 @@ fn a_program_runs_on_and_is_the_new_one_from_its_next_start_on() {
 fn a_push_that_fixes_an_abandoned_resource_retries_it_at_once() {
     let mut group = group();
     let failed = || Event::StartFailed("db".into(), "no such file".into());
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip"]), "start db, report"),
@@ -76,10 +82,10 @@ fn a_push_that_fixes_an_abandoned_resource_retries_it_at_once() {
     assert_eq!(group.state(), GroupState::Error);
     let mut config = group.config().clone();
     config.comment = "nothing that db needs".into();
-    play(&mut group, &[(Event::Configured(Box::new(config.clone())), "report")]);
+    run_scenario(&mut group, &[(Event::Configured(Box::new(config.clone())), "report")]);
     assert_eq!(group.state(), GroupState::Error);
     config.resources.insert("db".into(), resource(program("/bin/there"), 1));
-    play(
+    run_scenario(
         &mut group,
         &[(Event::Configured(Box::new(config)), "start db, report"), (started("db"), "start watch, report")],
     );
@@ -109,7 +115,7 @@ fn resources_on_a_removed_disk_restart_without_it() {
         changes(&with_disk, &without, &"kiki".into()),
         expected.map(|(name, change)| (name.into(), change)).into()
     );
-    play(
+    run_scenario(
         &mut group,
         &[
             (Event::Configured(Box::new(without)), "stop watch, report"),
@@ -126,11 +132,11 @@ fn resources_on_a_removed_disk_restart_without_it() {
 #[test]
 fn a_release_stops_also_what_was_leaving() {
     let (mut group, push) = up_then(|config| drop(config.resources.remove(&"watch".into())));
-    play(
+    run_scenario(
         &mut group,
         &[(push, "stop watch, report"), (Event::Release, "report"), (stopped("watch"), "stop db, report")],
     );
-    play(&mut group, &[(stopped("db"), "stop ip, report"), (stopped("ip"), "report, released")]);
+    run_scenario(&mut group, &[(stopped("db"), "stop ip, report"), (stopped("ip"), "report, released")]);
 }
 
 #[test]
@@ -139,7 +145,7 @@ fn a_program_under_another_name_starts_when_the_old_one_has_stopped() {
         let watch = config.resources.remove(&"watch".into()).unwrap();
         config.resources.insert("look".into(), watch);
     });
-    play(&mut group, &[(push, "stop watch, report"), (stopped("watch"), "start look, report")]);
+    run_scenario(&mut group, &[(push, "stop watch, report"), (stopped("watch"), "start look, report")]);
 }
 
 #[test]
@@ -149,7 +155,7 @@ fn settings_for_another_server_change_nothing_here() {
         let ResourceKind::FloatingIp(ip) = &mut ip.kind else { unreachable!() };
         ip.per_server.insert("lala".into(), "10.0.0.9".parse().unwrap());
     });
-    play(&mut group, &[(push, "report")]);
+    run_scenario(&mut group, &[(push, "report")]);
 }
 
 fn agent(size: i64, timeout: u64) -> ResourceKind {
@@ -169,25 +175,25 @@ fn agent(size: i64, timeout: u64) -> ResourceKind {
 fn an_agent_is_asked_whether_it_takes_other_parameters_while_its_resource_runs() {
     let (mut group, push) =
         up_then(|config| drop(config.resources.insert("db".into(), resource(agent(1, 5), 1))));
-    play(
+    run_scenario(
         &mut group,
         &[(push, "report"), (Event::Ended("db".into(), "".into()), "count db, start db, report")],
     );
-    play(&mut group, &[(started("db"), "report")]);
+    run_scenario(&mut group, &[(started("db"), "report")]);
     let configured = |kind| {
         let mut config = up_then(|_| {}).0.config().clone();
         config.resources.insert("db".into(), resource(kind, 1));
         Event::Configured(Box::new(config))
     };
     let runs = |group: &Lifecycle| group.config().resources[&"db".into()].kind.clone();
-    play(&mut group, &[(configured(agent(2, 5)), "reload db, report")]);
+    run_scenario(&mut group, &[(configured(agent(2, 5)), "reload db, report")]);
     assert_eq!(runs(&group), agent(1, 5), "nobody has said yet that it took that");
-    play(&mut group, &[(configured(agent(3, 5)), "reload db, report")]);
-    play(&mut group, &[(Event::Reloaded("db".into(), Box::new(agent(2, 5))), "")]);
+    run_scenario(&mut group, &[(configured(agent(3, 5)), "reload db, report")]);
+    run_scenario(&mut group, &[(Event::Reloaded("db".into(), Box::new(agent(2, 5))), "")]);
     assert_eq!(runs(&group), agent(1, 5), "an answer about what is wanted no more");
-    play(&mut group, &[(Event::Reloaded("db".into(), Box::new(agent(3, 5))), "")]);
+    run_scenario(&mut group, &[(Event::Reloaded("db".into(), Box::new(agent(3, 5))), "")]);
     assert_eq!(runs(&group), agent(3, 5));
-    play(&mut group, &[(configured(agent(3, 6)), "report"), (configured(agent(4, 6)), "report")]);
+    run_scenario(&mut group, &[(configured(agent(3, 6)), "report"), (configured(agent(4, 6)), "report")]);
     assert_eq!(runs(&group), agent(3, 5));
 }
 
@@ -200,7 +206,7 @@ fn a_listener_learns_of_other_end_points_while_it_runs_or_by_a_start() {
         ResourceConfig { attributes, ..resource(exec(), 1) }
     };
     let (mut group, push) = up_then(|config| drop(config.resources.insert("db".into(), listens("1521"))));
-    play(
+    run_scenario(
         &mut group,
         &[
             (push, "report"),
@@ -211,11 +217,11 @@ fn a_listener_learns_of_other_end_points_while_it_runs_or_by_a_start() {
     let mut config = group.wanted().clone();
     config.resources.insert("db".into(), listens("1522"));
     let port = |group: &Lifecycle| group.config().resources[&"db".into()].attributes["PORT"].clone();
-    play(&mut group, &[(Event::Configured(Box::new(config)), "reload db, report")]);
+    run_scenario(&mut group, &[(Event::Configured(Box::new(config)), "reload db, report")]);
     assert_eq!(port(&group), "1521", "nobody has told it yet");
-    play(&mut group, &[(Event::Reloaded("db".into(), Box::new(exec())), "")]);
+    run_scenario(&mut group, &[(Event::Reloaded("db".into(), Box::new(exec())), "")]);
     assert_eq!(port(&group), "1522");
-    play(
+    run_scenario(
         &mut group,
         &[
             (Event::OtherAddresses("db".into()), "reload db"),

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn stands(resources: &[&str], restarts: u32) -> Event {
+fn persistent_failure(resources: &[&str], restarts: u32) -> Event {
     let Event::Found { monitor, resources, why, .. } = found(resources, restarts) else { unreachable!() };
     Event::Found { monitor, resources, why, restarts, stands: true }
 }
@@ -10,7 +10,7 @@ fn stands(resources: &[&str], restarts: u32) -> Event {
 #[test]
 fn a_finding_restarts_what_it_concerns_and_what_depends_on_it_and_nothing_else() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -31,7 +31,7 @@ fn a_finding_restarts_what_it_concerns_and_what_depends_on_it_and_nothing_else()
     );
     assert_eq!(group.state(), GroupState::Online);
     // Its only restart is used up, so it escalates. Everything keeps running until the leader decides.
-    play(&mut group, &[(found(&["db"], 1), "report"), (found(&["db"], 1), "")]);
+    run_scenario(&mut group, &[(found(&["db"], 1), "report"), (found(&["db"], 1), "")]);
     assert_eq!(group.state(), GroupState::Error);
     let failed = group.failed().unwrap();
     assert_eq!((failed.kind, failed.monitor.as_ref()), (FailureKind::Found, Some(&"m".into())));
@@ -41,14 +41,14 @@ fn a_finding_restarts_what_it_concerns_and_what_depends_on_it_and_nothing_else()
 #[test]
 fn a_link_lost_during_a_start_counts_after_the_start() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db"]), "start watch, report"),
-            (stands(&["db"], 2), ""),
+            (persistent_failure(&["db"], 2), ""),
             (started("watch"), "count m db, stop watch, report"),
             // A failure repeated during the restart waits for the next probe, like any other.
-            (stands(&["db"], 2), ""),
+            (persistent_failure(&["db"], 2), ""),
             (stopped("watch"), "stop db, report"),
             (stopped("db"), "start db, report"),
             (started("db"), "start watch, report"),
@@ -56,7 +56,7 @@ fn a_link_lost_during_a_start_counts_after_the_start() {
             // A failure that clears before the start completes is forgotten.
             (mended(), ""),
             (Event::Ended("db".into(), "killed".into()), "count db, start db, report"),
-            (stands(&["db"], 2), ""),
+            (persistent_failure(&["db"], 2), ""),
             (mended(), ""),
             (started("db"), "report"),
         ],
@@ -65,7 +65,7 @@ fn a_link_lost_during_a_start_counts_after_the_start() {
 
 #[test]
 fn a_finding_about_the_whole_group_restarts_all_of_it() {
-    play(
+    run_scenario(
         &mut group(),
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -88,14 +88,14 @@ fn the_registry_remembers_restarts_for_a_node_that_starts_again() {
     let config = group().config().clone();
     for (server, expected) in [("kiki", "report"), ("lala", "count m db, stop watch, report")] {
         let mut group = Lifecycle::new(config.clone(), &server.into(), &failures, Timestamp(0));
-        play(&mut group, &[(begin(&["ip", "db", "watch"]), "report"), (found(&["db"], 1), expected)]);
+        run_scenario(&mut group, &[(begin(&["ip", "db", "watch"]), "report"), (found(&["db"], 1), expected)]);
     }
 }
 
 #[test]
 fn an_abandoned_resource_recovers_when_its_monitor_does() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (mended(), ""),
@@ -114,7 +114,7 @@ fn an_abandoned_resource_recovers_when_its_monitor_does() {
 fn a_finding_keeps_nothing_else_from_being_restarted_and_yields_to_a_failure() {
     let ended = || Event::Ended("db".into(), "killed".into());
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -124,17 +124,17 @@ fn a_finding_keeps_nothing_else_from_being_restarted_and_yields_to_a_failure() {
         ],
     );
     assert_eq!(group.failed().map(|f| f.kind), Some(FailureKind::Found));
-    play(&mut group, &[(ended(), "report")]);
+    run_scenario(&mut group, &[(ended(), "report")]);
     assert_eq!(group.failed().map(|f| f.kind), Some(FailureKind::Ended));
     // Later monitor results do not change that.
-    play(&mut group, &[(mended(), ""), (found(&["ip"], 0), "")]);
+    run_scenario(&mut group, &[(mended(), ""), (found(&["ip"], 0), "")]);
     assert_eq!(group.failed().map(|f| f.kind), Some(FailureKind::Ended));
 }
 
 #[test]
 fn a_finding_about_nothing_that_is_here_or_while_released_asks_for_nothing() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (found(&["db"], 1), ""),
@@ -149,7 +149,7 @@ fn a_finding_about_nothing_that_is_here_or_while_released_asks_for_nothing() {
 
 #[test]
 fn a_release_overtakes_a_restart() {
-    play(
+    run_scenario(
         &mut group(),
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -165,7 +165,7 @@ fn a_release_overtakes_a_restart() {
 #[test]
 fn r13_a_failed_stop_blocks_the_restart_and_is_retried_at_release() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -175,7 +175,7 @@ fn r13_a_failed_stop_blocks_the_restart_and_is_retried_at_release() {
         ],
     );
     assert_eq!(group.failed().map(|f| f.kind), Some(FailureKind::Stop));
-    play(
+    run_scenario(
         &mut group,
         &[
             (Event::Release, "stop db, report"),
@@ -199,7 +199,7 @@ fn after_a_failed_stop_nothing_more_is_stopped_for_a_restart() {
         ..group().config().clone()
     };
     let mut group = Lifecycle::new(config, &"kiki".into(), &Failures::default(), Timestamp(0));
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["a", "a-user", "b", "b-user"]), "report"),
@@ -234,8 +234,8 @@ fn a_monitors_counters_start_again_once_it_is_well_and_its_target_has_been_up_lo
     assert_eq!(group.on(Event::Tick, now(200)), []);
     group.on(mended(), now(210));
     assert_eq!(group.on(Event::Tick, now(269)), []);
-    assert_eq!(say(&group.on(Event::Tick, now(270))), "steady watch m");
+    assert_eq!(describe(&group.on(Event::Tick, now(270))), "steady watch m");
     assert_eq!(group.on(Event::Tick, now(271)), []);
     // The restart counters are reset.
-    assert_eq!(say(&group.on(found(&["watch"], 1), now(272))), "count m watch, stop watch, report");
+    assert_eq!(describe(&group.on(found(&["watch"], 1), now(272))), "count m watch, stop watch, report");
 }

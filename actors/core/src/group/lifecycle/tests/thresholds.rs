@@ -10,7 +10,7 @@ fn uptime_threshold_is_each_resources_own() {
     group.on(Event::Ended("db".into(), String::new()), now(1));
     group.on(started("db"), now(2));
     assert_eq!(group.on(Event::Tick, now(601)), []);
-    assert_eq!(say(&group.on(Event::Tick, now(602))), "steady db");
+    assert_eq!(describe(&group.on(Event::Tick, now(602))), "steady db");
 }
 
 /// The number of failures, `apart` seconds apart, until the group gives up, and the failure kind.
@@ -83,7 +83,7 @@ fn failures_of_before_this_ownership_count_when_they_were_here_and_lately() {
 fn a_reset_gives_all_retries_and_restarts_back() {
     let ended = || Event::Ended("db".into(), String::new());
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -103,7 +103,7 @@ fn a_reset_gives_all_retries_and_restarts_back() {
 #[test]
 fn a_failed_stop_is_retried_when_an_operator_resets_the_group() {
     let mut group = group();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db", "watch"]), "report"),
@@ -134,7 +134,7 @@ fn group_with_a_disk() -> Lifecycle {
 #[test]
 fn r34_users_of_a_disk_lost_with_the_node_stop_before_it_returns() {
     let mut group = group_with_a_disk();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&["ip", "db"]), "stop db, report"),
@@ -149,7 +149,7 @@ fn r34_users_of_a_disk_lost_with_the_node_stop_before_it_returns() {
 #[test]
 fn a_disk_that_is_lost_takes_its_programs_along_and_brings_them_back() {
     let mut group = group_with_a_disk();
-    play(
+    run_scenario(
         &mut group,
         &[
             (begin(&[]), "start ip, report"),
@@ -173,17 +173,17 @@ fn the_first_more_try_is_at_once_and_the_others_a_second_apart() {
     let mut group = with_db(|db| db.on_start_failure.retries = 3);
     let failed = || Event::StartFailed("db".into(), "exit code 1".into());
     group.on(begin(&["ip"]), at(0));
-    assert_eq!(say(&group.on(failed(), at(0))), "count db, start db, report");
+    assert_eq!(describe(&group.on(failed(), at(0))), "count db, start db, report");
     for now in [0, 1] {
         assert_eq!(
-            (say(&group.on(failed(), at(now))), group.due()),
+            (describe(&group.on(failed(), at(now))), group.due()),
             ("count db, report".into(), Some(at(now + 1)))
         );
         assert_eq!(state_of(&group, "db"), (ResourceState::OnlinePending, "exit code 1".into()));
         assert_eq!(group.on(Event::Tick, at(now)), []);
-        assert_eq!(say(&group.on(Event::Tick, at(now + 1))), "start db, report");
+        assert_eq!(describe(&group.on(Event::Tick, at(now + 1))), "start db, report");
     }
-    assert_eq!(say(&group.on(failed(), at(2))), "report");
+    assert_eq!(describe(&group.on(failed(), at(2))), "report");
     assert_eq!((group.state(), group.due()), (GroupState::Error, None));
 }
 
@@ -198,10 +198,10 @@ fn the_other_servers_get_no_turn_while_a_program_is_being_restarted() {
         restarts: 1,
         stands: false,
     };
-    assert_eq!(say(&group.on(found, at(0))), "count watcher watch, stop watch, report");
+    assert_eq!(describe(&group.on(found, at(0))), "count watcher watch, stop watch, report");
     group.on(Event::Ended("db".into(), "exit code 1".into()), at(0));
     assert_eq!(group.state(), GroupState::Error);
-    let next = say(&group.on(Event::Tick, at(5)));
+    let next = describe(&group.on(Event::Tick, at(5)));
     assert!(!next.contains("climb anew"), "{next}");
 }
 
@@ -211,16 +211,16 @@ fn abandoned_resources_are_retried_with_backoff_on_every_server() {
     group.on(begin(&["ip"]), at(0));
     let mut now = 0;
     for pause in [5, 10, 20, 40, 80, 160, 300, 300] {
-        assert_eq!(say(&group.on(Event::StartFailed("db".into(), "no".into()), at(now))), "report");
+        assert_eq!(describe(&group.on(Event::StartFailed("db".into(), "no".into()), at(now))), "report");
         assert_eq!(group.next_try(), Some(at(now + pause)));
         assert_eq!(group.on(Event::Tick, at(now + pause - 1)), []);
         now += pause;
-        assert_eq!(say(&group.on(Event::Tick, at(now))), "climb anew db, start db, report");
+        assert_eq!(describe(&group.on(Event::Tick, at(now))), "climb anew db, start db, report");
         assert_eq!((group.state(), group.next_try()), (GroupState::OnlinePending, None));
     }
     // After a healthy minute, the back-off is reset.
     group.on(started("db"), at(now));
-    assert_eq!(say(&group.on(Event::Tick, at(now + 60))), "steady db");
+    assert_eq!(describe(&group.on(Event::Tick, at(now + 60))), "steady db");
     group.on(Event::Ended("db".into(), "killed".into()), at(now + 61));
     assert_eq!(group.next_try(), Some(at(now + 66)));
 }
@@ -231,7 +231,7 @@ fn a_program_that_runs_is_not_moved_around_for_another_one_that_does_not_start()
     group.on(begin(&["ip", "db"]), at(0));
     group.on(Event::StartFailed("watch".into(), "no".into()), at(0));
     assert_eq!(group.state(), GroupState::Error);
-    assert_eq!(say(&group.on(Event::Tick, at(5))), "start watch, report");
+    assert_eq!(describe(&group.on(Event::Tick, at(5))), "start watch, report");
     assert_eq!(state_of(&group, "db").0, ResourceState::Online);
 }
 
@@ -240,7 +240,7 @@ fn the_registry_remembers_how_long_it_was_waited_last() {
     let failures = Failures { rounds: BTreeMap::from([("db".into(), 3)]), ..Failures::default() };
     let mut group = Lifecycle::new(group().config().clone(), &"kiki".into(), &failures, at(0));
     group.on(begin(&["ip", "watch", "db"]), at(0));
-    assert_eq!(say(&group.on(Event::Tick, at(60))), "steady db");
+    assert_eq!(describe(&group.on(Event::Tick, at(60))), "steady db");
 }
 
 #[test]
@@ -250,8 +250,8 @@ fn a_failed_stop_is_retried_automatically() {
     group.on(Event::Release, at(0));
     group.on(Event::StopFailed("watch".into(), "busy".into()), at(1));
     assert_eq!((group.state(), group.next_try()), (GroupState::Error, Some(at(6))));
-    assert_eq!(say(&group.on(Event::Tick, at(6))), "stop watch, report");
-    assert_eq!(say(&group.on(stopped("watch"), at(7))), "stop db, report");
+    assert_eq!(describe(&group.on(Event::Tick, at(6))), "stop watch, report");
+    assert_eq!(describe(&group.on(stopped("watch"), at(7))), "stop db, report");
 }
 
 #[test]
@@ -261,5 +261,5 @@ fn failure_threshold_ends_all_tries_for_good() {
     group.on(Event::StartFailed("db".into(), "no".into()), at(0));
     assert_eq!((group.failed().map(|f| f.kind), group.next_try()), (Some(FailureKind::TooOften), None));
     assert_eq!(group.on(Event::Tick, at(1_000_000)), []);
-    assert_eq!(say(&group.on(Event::Reset, at(1_000_001))), "start db, report");
+    assert_eq!(describe(&group.on(Event::Reset, at(1_000_001))), "start db, report");
 }

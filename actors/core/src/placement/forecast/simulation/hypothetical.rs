@@ -8,27 +8,33 @@ use crate::{
 };
 
 impl Simulation<'_> {
-    pub(super) fn suppose(&mut self, change: &Change) -> Result<(), ForecastError> {
+    pub(super) fn apply_change(&mut self, change: &Change) -> Result<(), ForecastError> {
         match change {
-            Change::ServerDown { server } => self.lose(server),
-            Change::ServerUp { server } => self.join(server),
-            Change::Standby { server } => {
-                self.ask(&|force| Command::ServerStandby { server: server.clone(), until: None, force })
+            Change::ServerDown { server } => self.lose_server(server),
+            Change::ServerUp { server } => self.join_server(server),
+            Change::Standby { server } => self.apply_operator_command(&|force| Command::ServerStandby {
+                server: server.clone(),
+                until: None,
+                force,
+            }),
+            Change::Resume { server } => {
+                self.apply_operator_command(&|_| Command::ServerResume { server: server.clone() })
             }
-            Change::Resume { server } => self.ask(&|_| Command::ServerResume { server: server.clone() }),
-            Change::CableCut { server, network } => self.cut(server, network),
+            Change::CableCut { server, network } => self.cut_link(server, network),
             Change::Move { group, to } => {
                 let command = |force| Command::MoveGroup { group: group.clone(), to: to.clone(), force };
-                self.ask(&command)
+                self.apply_operator_command(&command)
             }
             Change::Start { group, on } => {
-                self.ask(&|_| Command::StartGroup { group: group.clone(), on: on.clone() })
+                self.apply_operator_command(&|_| Command::StartGroup { group: group.clone(), on: on.clone() })
             }
-            Change::Stop { group } => self.ask(&|force| Command::StopGroup { group: group.clone(), force }),
+            Change::Stop { group } => {
+                self.apply_operator_command(&|force| Command::StopGroup { group: group.clone(), force })
+            }
             Change::Configure { config } => {
-                self.ask(&|_| Command::SetConfig { config: config.as_ref().clone() })
+                self.apply_operator_command(&|_| Command::SetConfig { config: config.as_ref().clone() })
             }
-            Change::Restore { config, wishes } => self.ask(&|_| Command::Restore {
+            Change::Restore { config, wishes } => self.apply_operator_command(&|_| Command::Restore {
                 config: config.as_ref().clone(),
                 text: String::new(),
                 wishes: wishes.as_ref().clone(),
@@ -36,7 +42,7 @@ impl Simulation<'_> {
         }
     }
 
-    pub(super) fn lose(&mut self, server: &ServerName) -> Result<(), ForecastError> {
+    pub(super) fn lose_server(&mut self, server: &ServerName) -> Result<(), ForecastError> {
         let refused = |refusal| ForecastError::Refused { change: format!("losing server {server}"), refusal };
         let entry = self.state.servers.get(server);
         let entry = entry.ok_or_else(|| refused(Refusal::NoSuchServer(server.clone())))?;
@@ -46,22 +52,22 @@ impl Simulation<'_> {
         if !(presence.up || witness) || !self.silent.insert(server.clone()) {
             return Err(refused(Refusal::ServerDown(server.clone())));
         }
-        self.fit.remove(server);
-        self.say(StepKind::Lost { server: server.clone() }, None);
+        self.lease_renewed.remove(server);
+        self.record_step(StepKind::Lost { server: server.clone() }, None);
         if witness {
             return Ok(()); // a witness holds no lease
         }
         let theirs: Vec<GroupName> = self.state.owned_by(server).map(|(name, _)| name.clone()).collect();
         for group in theirs {
-            self.clock(&group);
+            self.update_outage(&group);
         }
         // R9: its groups must not start elsewhere until its lease has certainly expired.
         let wait = self.state.timing().map(|timing| timing.takeover_wait());
-        self.plan(wait.map_or(0, millis), ScheduledEvent::Gone(server.clone()));
+        self.schedule(wait.map_or(0, millis), ScheduledEvent::Gone(server.clone()));
         Ok(())
     }
 
-    fn join(&mut self, server: &ServerName) -> Result<(), ForecastError> {
+    fn join_server(&mut self, server: &ServerName) -> Result<(), ForecastError> {
         let refused =
             |refusal| ForecastError::Refused { change: format!("starting server {server}"), refusal };
         let entry = self.state.servers.get(server);
@@ -76,24 +82,24 @@ impl Simulation<'_> {
             incarnation: presence.incarnation.next(),
             boot: BootId::new("supposed"),
         };
-        self.say(StepKind::Joined { server: server.clone() }, None);
+        self.record_step(StepKind::Joined { server: server.clone() }, None);
         self.apply(Author::Server(server.clone()), None, Vec::new(), command).map_err(refused)?;
-        self.fit.insert(server.clone());
+        self.lease_renewed.insert(server.clone());
         Ok(())
     }
 
     /// Applies an operator's command, with `--force` if it would stop other groups.
-    fn ask(&mut self, command: &dyn Fn(bool) -> Command) -> Result<(), ForecastError> {
-        let what = format!("{} asks: {}", self.by, command(false));
-        let (by, none) = (self.by.clone(), Vec::new);
+    fn apply_operator_command(&mut self, command: &dyn Fn(bool) -> Command) -> Result<(), ForecastError> {
+        let what = format!("{} asks: {}", self.author, command(false));
+        let (by, none) = (self.author.clone(), Vec::new);
         match self.apply(by.clone(), None, none(), command(false)) {
-            Ok(()) => self.say(StepKind::Asked { what }, None),
+            Ok(()) => self.record_step(StepKind::Asked { what }, None),
             Err(Refusal::StopsOthers { dependents, .. }) => {
                 let others: Vec<&str> = dependents.iter().map(GroupName::as_str).collect();
                 let what = format!("{what} --force (it stops {} too)", others.join(", "));
                 self.apply(by, None, none(), command(true))
                     .map_err(|refusal| ForecastError::Refused { change: what.clone(), refusal })?;
-                self.say(StepKind::Asked { what }, None);
+                self.record_step(StepKind::Asked { what }, None);
             }
             Err(refusal) => {
                 return Err(ForecastError::Refused { change: command(false).to_string(), refusal });

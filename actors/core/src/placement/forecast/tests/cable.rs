@@ -35,19 +35,19 @@ fn with_address(change: impl FnOnce(&mut ResourceConfig)) -> ClusterConfig {
     config
 }
 
-fn picture(change: impl FnOnce(&mut ResourceConfig)) -> ClusterSnapshot {
-    let mut picture = running_with(with_address(change), &THREE, &[("web", "kiki"), ("mail", "lala")]);
+fn cluster_snapshot(change: impl FnOnce(&mut ResourceConfig)) -> ClusterSnapshot {
+    let mut snapshot = running_with(with_address(change), &THREE, &[("web", "kiki"), ("mail", "lala")]);
     let (created, at) = (Revision(1), WallTime(1));
-    picture.state.level = Some(Item { value: level::KNOWN, created, modified: created, at });
-    picture
+    snapshot.state.level = Some(Item { value: level::KNOWN, created, modified: created, at });
+    snapshot
 }
 
 fn cut(server: &str, network: &str) -> Change {
     Change::CableCut { server: server.into(), network: network.into() }
 }
 
-fn after(picture: &ClusterSnapshot, what_if: &[Change]) -> Forecast {
-    forecast(picture, what_if, "aoi").unwrap()
+fn after(snapshot: &ClusterSnapshot, what_if: &[Change]) -> Forecast {
+    forecast(snapshot, what_if, "aoi").unwrap()
 }
 
 /// Where starts of the address failed or it ended, in order.
@@ -63,7 +63,7 @@ fn fails(forecast: &Forecast) -> Vec<&str> {
 
 #[test]
 fn an_address_fails_with_its_link_and_its_group_goes_to_the_next_server() {
-    let forecast = after(&picture(|_| ()), &[cut("kiki", "lan")]);
+    let forecast = after(&cluster_snapshot(|_| ()), &[cut("kiki", "lan")]);
     assert_eq!(
         steps(&forecast),
         [
@@ -94,7 +94,7 @@ fn an_address_fails_with_its_link_and_its_group_goes_to_the_next_server() {
 #[test]
 fn an_address_without_a_link_anywhere_stays_in_place_and_is_down() {
     let all = THREE.map(|server| cut(server, "lan"));
-    let forecast = after(&picture(|_| ()), &all);
+    let forecast = after(&cluster_snapshot(|_| ()), &all);
     assert_eq!(fails(&forecast), ["kiki"]);
     assert_eq!((&forecast.down, &forecast.ended), (&vec!["web".into()], &ForecastOutcome::Settled));
     assert_eq!(about(&forecast, "web").total_ms(), None);
@@ -103,9 +103,9 @@ fn an_address_without_a_link_anywhere_stays_in_place_and_is_down() {
 
 #[test]
 fn an_address_waits_for_its_link_while_a_member_lacks_the_feature() {
-    let mut picture = picture(|_| ());
-    picture.state.level = None;
-    let forecast = after(&picture, &[cut("kiki", "lan")]);
+    let mut snapshot = cluster_snapshot(|_| ());
+    snapshot.state.level = None;
+    let forecast = after(&snapshot, &[cut("kiki", "lan")]);
     assert_eq!((fails(&forecast), &forecast.down), (vec!["kiki"], &vec!["web".into()]));
     assert_eq!(about(&forecast, "web").total_ms(), None);
 }
@@ -116,23 +116,23 @@ fn only_the_network_in_which_an_address_lies_on_that_server_takes_it_along() {
         let ResourceKind::FloatingIp(floating) = &mut ip.kind else { return };
         floating.per_server = BTreeMap::from([("kiki".into(), IpAddr::from([10, 1, 0, 7]))]);
     };
-    let picture = picture(elsewhere);
-    assert_eq!(fails(&after(&picture, &[cut("kiki", "lan")])), [""; 0]);
-    assert_eq!(fails(&after(&picture, &[cut("kiki", "cross")])), ["kiki"]);
+    let snapshot = cluster_snapshot(elsewhere);
+    assert_eq!(fails(&after(&snapshot, &[cut("kiki", "lan")])), [""; 0]);
+    assert_eq!(fails(&after(&snapshot, &[cut("kiki", "cross")])), ["kiki"]);
     // Nor does another server's link matter, and programs are unaffected.
-    assert_eq!(after(&picture, &[cut("lala", "lan"), cut("mimi", "cross")]).interruptions, []);
+    assert_eq!(after(&snapshot, &[cut("lala", "lan"), cut("mimi", "cross")]).interruptions, []);
 }
 
 #[test]
 fn nothing_goes_where_its_address_has_no_link() {
     let forecast =
-        after(&picture(|_| ()), &[cut("lala", "lan"), Change::ServerDown { server: "kiki".into() }]);
+        after(&cluster_snapshot(|_| ()), &[cut("lala", "lan"), Change::ServerDown { server: "kiki".into() }]);
     assert_eq!((fails(&forecast), &about(&forecast, "web").to), (vec!["lala"], &Some("mimi".into())));
 }
 
 #[test]
 fn the_last_path_of_a_server_takes_the_server_along() {
-    let forecast = after(&picture(|_| ()), &[cut("kiki", "lan"), cut("kiki", "cross")]);
+    let forecast = after(&cluster_snapshot(|_| ()), &[cut("kiki", "lan"), cut("kiki", "cross")]);
     assert_eq!(fails(&forecast), [""; 0]);
     assert_eq!(
         steps(&forecast)[..5],
@@ -148,36 +148,37 @@ fn the_last_path_of_a_server_takes_the_server_along() {
 
 #[test]
 fn a_suspended_cluster_leaves_a_failed_address() {
-    let mut picture = picture(|_| ());
-    tell(&mut picture.state, Command::SetMode { mode: ClusterMode::Suspended });
-    let forecast = after(&picture, &[cut("kiki", "lan")]);
+    let mut snapshot = cluster_snapshot(|_| ());
+    submit(&mut snapshot.state, Command::SetMode { mode: ClusterMode::Suspended });
+    let forecast = after(&snapshot, &[cut("kiki", "lan")]);
     assert_eq!((fails(&forecast), &forecast.interruptions), (vec![], &vec![]));
 }
 
 #[test]
 fn only_possible_links_are_cut() {
-    let picture = picture(|_| ());
-    let impossible = |change| forecast(&picture, &[change], "aoi").unwrap_err().to_string();
+    let snapshot = cluster_snapshot(|_| ());
+    let impossible = |change| forecast(&snapshot, &[change], "aoi").unwrap_err().to_string();
     assert_eq!(impossible(cut("kiki", "wan")), "no network is called wan");
     assert_eq!(impossible(cut("momo", "lan")), "cutting the cable of momo to lan: no server is called momo");
 }
 
 // --- the matrix -----------------------------------------------------------------------------------
 
-fn cable(server: &str, network: &str) -> Loss {
+fn link_loss(server: &str, network: &str) -> Loss {
     Loss::Cable { server: server.into(), network: network.into() }
 }
 
 #[test]
 fn the_matrix_shows_groups_moved_by_a_link_that_isolates_no_server() {
-    let rows = matrix(&picture(|_| ()), &BTreeSet::new());
+    let rows = matrix(&cluster_snapshot(|_| ()), &BTreeSet::new());
     let of = |loss: Loss| rows.iter().find(|row| row.loss == loss).unwrap();
-    let kiki = of(cable("kiki", "lan"));
+    let kiki = of(link_loss("kiki", "lan"));
     assert_eq!((kiki.interruptions.len(), &kiki.cut_off, &kiki.down), (1, &vec![], &vec![]));
     assert_eq!(kiki.interruptions[0].to, Some("lala".into()));
     let network = of(Loss::Network { network: "lan".into() });
     assert_eq!((&network.cut_off, &network.down), (&vec![], &vec!["web".into()]));
-    let quiet = [cable("kiki", "cross"), cable("lala", "lan"), Loss::Network { network: "cross".into() }];
+    let quiet =
+        [link_loss("kiki", "cross"), link_loss("lala", "lan"), Loss::Network { network: "cross".into() }];
     for loss in quiet {
         let row = of(loss);
         assert_eq!(
@@ -190,23 +191,23 @@ fn the_matrix_shows_groups_moved_by_a_link_that_isolates_no_server() {
 #[test]
 fn a_server_with_a_dead_link_takes_over_no_address() {
     let broken = BTreeSet::from([("lala".into(), "lan".into()), ("mimi".into(), "lan".into())]);
-    let picture = picture(|_| ());
-    let rows = matrix(&picture, &broken);
+    let snapshot = cluster_snapshot(|_| ());
+    let rows = matrix(&snapshot, &broken);
     let row = |loss: Loss| rows.iter().find(|row| row.loss == loss).unwrap();
     assert_eq!(row(Loss::Server { server: "kiki".into() }).down, [GroupName::from("web")]);
-    assert!(stranded(&picture, &broken).contains(&"web".into()));
-    assert!(!stranded(&picture, &BTreeSet::new()).contains(&"web".into()));
+    assert!(stranded(&snapshot, &broken).contains(&"web".into()));
+    assert!(!stranded(&snapshot, &BTreeSet::new()).contains(&"web".into()));
 }
 
 #[test]
 fn a_network_that_cuts_one_server_off_takes_the_addresses_of_the_others_along() {
     // kiki is reachable only on lan, so web leaves it; but no other server has a link for it.
     let broken = BTreeSet::from([("kiki".into(), "cross".into())]);
-    let rows = matrix(&picture(|_| ()), &broken);
+    let rows = matrix(&cluster_snapshot(|_| ()), &broken);
     let of = |loss: Loss| rows.iter().find(|row| row.loss == loss).unwrap();
     let network = of(Loss::Network { network: "lan".into() });
     assert_eq!((&network.cut_off, &network.down), (&vec!["kiki".into()], &vec!["web".into()]));
-    let kiki = of(cable("kiki", "lan"));
+    let kiki = of(link_loss("kiki", "lan"));
     assert_eq!((&kiki.cut_off, &kiki.down), (&vec!["kiki".into()], &vec![]));
     assert_eq!(kiki.interruptions[0].to, Some("lala".into()));
     assert!(kiki.interruptions[0].wait_ms > 1000, "its lease has to end first");

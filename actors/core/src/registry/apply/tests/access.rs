@@ -34,16 +34,16 @@ fn revoke(which: RevocationScope) -> Command {
 
 /// All servers are up at the newest feature level; lala and momo have presented their keys.
 fn shown() -> Play {
-    let mut play = Play::all_up();
-    assert!(matches!(play.refused(show("lala", 2, "lala's")), Refusal::NotYet { .. }));
-    play.read_all_words();
-    play.ok(show("lala", 2, "lala's"));
-    play.ok(show("momo", 3, "momo's"));
-    play
+    let mut fixture = Play::all_up();
+    assert!(matches!(fixture.refused(show("lala", 2, "lala's")), Refusal::NotYet { .. }));
+    fixture.raise_to_newest_level();
+    fixture.ok(show("lala", 2, "lala's"));
+    fixture.ok(show("momo", 3, "momo's"));
+    fixture
 }
 
-pub(super) fn without(play: &Play, server: &str) -> Command {
-    let mut config = play.state.config().unwrap();
+pub(super) fn without(fixture: &Play, server: &str) -> Command {
+    let mut config = fixture.state.config().unwrap();
     config.servers.remove(&server.into());
     config.groups.values_mut().for_each(|group| group.servers.retain(|one| one.as_str() != server));
     Command::RemoveServer { server: server.into(), config, text: None }
@@ -51,106 +51,106 @@ pub(super) fn without(play: &Play, server: &str) -> Command {
 
 #[test]
 fn a_member_is_known_by_the_key_that_it_has_shown() {
-    let mut play = shown();
-    let known = |play: &Play, server: &str, name: &str| play.state.known(&server.into(), &key(name));
-    assert_eq!(known(&play, "lala", "lala's"), CallerStatus::Member);
-    assert_eq!(known(&play, "lala", "forged"), CallerStatus::Unknown);
+    let mut fixture = shown();
+    let known = |fixture: &Play, server: &str, name: &str| fixture.state.known(&server.into(), &key(name));
+    assert_eq!(known(&fixture, "lala", "lala's"), CallerStatus::Member);
+    assert_eq!(known(&fixture, "lala", "forged"), CallerStatus::Unknown);
     assert_eq!(
-        known(&play, "kiki", "not shown yet"),
+        known(&fixture, "kiki", "not shown yet"),
         CallerStatus::Member,
         "it joined before keys were noted"
     );
-    assert_eq!(known(&play, "nobody", "forged"), CallerStatus::Unknown);
+    assert_eq!(known(&fixture, "nobody", "forged"), CallerStatus::Unknown);
     assert_eq!(
         State::default().known(&"kiki".into(), &key("x")),
         CallerStatus::Member,
         "nothing has been read yet"
     );
-    assert!(matches!(play.refused(show("lala", 2, "forged")), Refusal::OtherKey(_)));
-    assert!(matches!(play.refused(show("kiki", 7, "of a lost store")), Refusal::OtherKey(_)));
-    let before = play.revision_of(&Key::Access);
-    play.ok(show("lala", 2, "lala's"));
-    assert_eq!(play.revision_of(&Key::Access), before, "the same again changes nothing");
+    assert!(matches!(fixture.refused(show("lala", 2, "forged")), Refusal::OtherKey(_)));
+    assert!(matches!(fixture.refused(show("kiki", 7, "of a lost store")), Refusal::OtherKey(_)));
+    let before = fixture.revision_of(&Key::Access);
+    fixture.ok(show("lala", 2, "lala's"));
+    assert_eq!(fixture.revision_of(&Key::Access), before, "the same again changes nothing");
 }
 
 #[test]
 fn the_key_of_a_server_that_was_taken_out_never_comes_back() {
-    let mut play = shown();
-    play.ok(stopped("momo", 1));
-    play.ok(without(&play, "momo"));
-    assert_eq!(play.state.known(&"momo".into(), &key("momo's")), CallerStatus::Revoked);
+    let mut fixture = shown();
+    fixture.ok(stopped("momo", 1));
+    fixture.ok(without(&fixture, "momo"));
+    assert_eq!(fixture.state.known(&"momo".into(), &key("momo's")), CallerStatus::Revoked);
     // Another machine takes the name.
-    let mut config = play.state.config().unwrap();
+    let mut config = fixture.state.config().unwrap();
     config.servers.insert("momo".into(), super::config().servers[&"momo".into()].clone());
-    play.ok(Command::SetConfig { config });
-    play.issue("again", Some("momo"), 1000);
+    fixture.ok(Command::SetConfig { config });
+    fixture.issue("again", Some("momo"), 1000);
     let join = |name: &str| Command::JoinByKey {
         token: "again".into(),
         digest: "secret".into(),
         server: "momo".into(),
         by: Joiner { key: key(name), began: None },
     };
-    assert!(matches!(play.refused(join("momo's")), Refusal::OtherKey(_)));
-    play.ok(join("new momo's"));
-    assert_eq!(play.state.known(&"momo".into(), &key("new momo's")), CallerStatus::Member);
-    assert_eq!(play.state.known(&"momo".into(), &key("momo's")), CallerStatus::Revoked);
-    assert!(matches!(play.refused(show("momo", 4, "momo's")), Refusal::OtherKey(_)));
+    assert!(matches!(fixture.refused(join("momo's")), Refusal::OtherKey(_)));
+    fixture.ok(join("new momo's"));
+    assert_eq!(fixture.state.known(&"momo".into(), &key("new momo's")), CallerStatus::Member);
+    assert_eq!(fixture.state.known(&"momo".into(), &key("momo's")), CallerStatus::Revoked);
+    assert!(matches!(fixture.refused(show("momo", 4, "momo's")), Refusal::OtherKey(_)));
 }
 
 #[test]
 fn a_new_machine_in_the_place_of_a_dead_one_ends_the_key_of_that() {
-    let mut play = shown();
-    play.ok(stopped("lala", 1));
-    play.issue("again", Some("lala"), 1000);
+    let mut fixture = shown();
+    fixture.ok(stopped("lala", 1));
+    fixture.issue("again", Some("lala"), 1000);
     let (token, digest, server) = ("again".into(), "secret".into(), "lala".into());
     let by = Joiner { key: key("new"), began: None };
-    play.ok(Command::JoinByKey { token, digest, server, by });
-    let known = |name: &str| play.state.known(&"lala".into(), &key(name));
+    fixture.ok(Command::JoinByKey { token, digest, server, by });
+    let known = |name: &str| fixture.state.known(&"lala".into(), &key(name));
     assert_eq!((known("new"), known("lala's")), (CallerStatus::Member, CallerStatus::Revoked));
 }
 
 #[test]
 fn a_certificate_is_good_until_it_is_revoked() {
-    let mut play = shown();
+    let mut fixture = shown();
     for name in ["mei", "aoi", "rin"] {
-        play.ok(give(name, 1000));
+        fixture.ok(give(name, 1000));
     }
-    let admits = |play: &Play, name: &str, of: &str| play.state.admits(name, &key(of));
-    play.ok(revoke(RevocationScope::One(key("of mei"))));
-    assert!(!admits(&play, "mei", "of mei") && admits(&play, "mei", "another of mei"));
+    let admits = |fixture: &Play, name: &str, of: &str| fixture.state.admits(name, &key(of));
+    fixture.ok(revoke(RevocationScope::One(key("of mei"))));
+    assert!(!admits(&fixture, "mei", "of mei") && admits(&fixture, "mei", "another of mei"));
 
-    play.ok(revoke(RevocationScope::Of("aoi".into())));
-    assert!(!admits(&play, "aoi", "of aoi") && !admits(&play, "aoi", "from before"));
+    fixture.ok(revoke(RevocationScope::Of("aoi".into())));
+    assert!(!admits(&fixture, "aoi", "of aoi") && !admits(&fixture, "aoi", "from before"));
     let new = Command::IssueCertificate {
         key: key("new"),
         name: "aoi".into(),
         role: Role::Admin,
         until: WallTime(1000),
     };
-    play.ok(new);
-    assert!(admits(&play, "aoi", "new"), "who gets one later may call with it");
+    fixture.ok(new);
+    assert!(admits(&fixture, "aoi", "new"), "who gets one later may call with it");
 
-    assert!(admits(&play, "rin", "from before"));
-    play.ok(revoke(RevocationScope::Unlisted));
-    assert!(!admits(&play, "rin", "from before") && admits(&play, "rin", "of rin"));
-    assert!(!admits(&play, "mei", "of mei"));
-    assert!(matches!(play.refused(revoke(RevocationScope::One(key("lala's")))), Refusal::KeyOfMember(_)));
-    let ended = |of: &str, at| play.state.has_ended(&key(of), WallTime(at));
+    assert!(admits(&fixture, "rin", "from before"));
+    fixture.ok(revoke(RevocationScope::Unlisted));
+    assert!(!admits(&fixture, "rin", "from before") && admits(&fixture, "rin", "of rin"));
+    assert!(!admits(&fixture, "mei", "of mei"));
+    assert!(matches!(fixture.refused(revoke(RevocationScope::One(key("lala's")))), Refusal::KeyOfMember(_)));
+    let ended = |of: &str, at| fixture.state.has_ended(&key(of), WallTime(at));
     assert!(!ended("of rin", 1000) && ended("of rin", 1001) && !ended("from before", 1001));
 }
 
 #[test]
 fn a_certificate_is_renewed_in_its_last_third_or_with_the_authority() {
-    let mut play = shown();
-    play.ok(give("mei", 3000));
-    let since = play.state.access.as_ref().unwrap().value.issued[&key("of mei")].since.0;
-    let wants = |play: &Play, of: &str, at| play.state.wants_renewal(&key(of), WallTime(at));
+    let mut fixture = shown();
+    fixture.ok(give("mei", 3000));
+    let since = fixture.state.access.as_ref().unwrap().value.issued[&key("of mei")].since.0;
+    let wants = |fixture: &Play, of: &str, at| fixture.state.wants_renewal(&key(of), WallTime(at));
     let last_third = 3000 - (3000 - since) / 3;
-    assert!(!wants(&play, "of mei", since) && !wants(&play, "of mei", last_third));
-    assert!(wants(&play, "of mei", last_third + 1));
-    assert!(!wants(&play, "from before", last_third + 1), "nobody knows how long that is good");
+    assert!(!wants(&fixture, "of mei", since) && !wants(&fixture, "of mei", last_third));
+    assert!(wants(&fixture, "of mei", last_third + 1));
+    assert!(!wants(&fixture, "from before", last_third + 1), "nobody knows how long that is good");
 
-    let access = &mut play.state.access.as_mut().unwrap().value;
+    let access = &mut fixture.state.access.as_mut().unwrap().value;
     let new = |known| KeyRotation {
         authority: key("new authority"),
         since: WallTime(since),
@@ -161,30 +161,30 @@ fn a_certificate_is_renewed_in_its_last_third_or_with_the_authority() {
         shown: BTreeSet::new(),
     };
     access.keys = Some(new(None));
-    assert!(!wants(&play, "of mei", since), "some members do not trust the new one yet");
-    play.state.access.as_mut().unwrap().value.keys = Some(new(Some(WallTime(since + 1))));
-    assert!(wants(&play, "of mei", since));
-    play.ok(revoke(RevocationScope::One(key("of mei"))));
-    assert!(!wants(&play, "of mei", since));
+    assert!(!wants(&fixture, "of mei", since), "some members do not trust the new one yet");
+    fixture.state.access.as_mut().unwrap().value.keys = Some(new(Some(WallTime(since + 1))));
+    assert!(wants(&fixture, "of mei", since));
+    fixture.ok(revoke(RevocationScope::One(key("of mei"))));
+    assert!(!wants(&fixture, "of mei", since));
 }
 
 #[test]
 fn long_expired_certificates_are_unlisted_and_revoked_ones_stay_revoked() {
-    let mut play = shown();
-    play.ok(give("mei", 1));
-    play.ok(revoke(RevocationScope::One(key("of mei"))));
-    let mut later = proposal(&play.state, give("aoi", u64::MAX));
+    let mut fixture = shown();
+    fixture.ok(give("mei", 1));
+    fixture.ok(revoke(RevocationScope::One(key("of mei"))));
+    let mut later = proposal(&fixture.state, give("aoi", u64::MAX));
     later.at = WallTime(u64::MAX / 2);
-    assert!(matches!(apply(&mut play.state, &later), Reply::Applied { .. }));
-    let access = &play.state.access.as_ref().unwrap().value;
+    assert!(matches!(apply(&mut fixture.state, &later), Reply::Applied { .. }));
+    let access = &fixture.state.access.as_ref().unwrap().value;
     assert_eq!(access.issued.keys().collect::<Vec<_>>(), [&key("of aoi")]);
-    assert!(!play.state.admits("mei", &key("of mei")));
+    assert!(!fixture.state.admits("mei", &key("of mei")));
 }
 
 #[test]
 fn a_witness_reports_only_about_itself() {
-    let mut play = shown();
-    play.configure(|config| {
+    let mut fixture = shown();
+    fixture.configure(|config| {
         config.groups.values_mut().for_each(|group| group.servers.retain(|one| one.as_str() != "momo"));
         config.servers.get_mut(&"momo".into()).unwrap().role = crate::config::Role::Voter { port: 1 };
     });
@@ -193,10 +193,10 @@ fn a_witness_reports_only_about_itself() {
         incarnation: Incarnation(1),
         speaks: SupportedVersion::here("1"),
     };
-    let may = |from: &str, command: Command| play.state.may_propose(&from.into(), &command);
+    let may = |from: &str, command: Command| fixture.state.may_propose(&from.into(), &command);
     assert!(may("momo", announce("momo")) && may("momo", show("momo", 3, "momo's")));
     assert!(!may("momo", announce("lala")) && !may("momo", give("mei", 1)));
     assert!(!may("momo", Command::StopGroup { group: web(), force: true }));
     assert!(may("lala", give("mei", 1)) && may("lala", Command::StopGroup { group: web(), force: true }));
-    assert!(!play.state.speaks_for_others(&"momo".into()));
+    assert!(!fixture.state.speaks_for_others(&"momo".into()));
 }

@@ -35,13 +35,13 @@ fn copy(generation: u64, disk: DiskState) -> SurvivingReplica {
 
 /// `web` runs on kiki with the volume `data`, whose replicas on these servers are good in generation 4;
 /// `mail` was stopped by an operator.
-fn play(good: &[&str]) -> Play {
-    let mut play = Play::web_on_kiki();
+fn with_good_replicas(good: &[&str]) -> Play {
+    let mut fixture = Play::web_on_kiki();
     let disk = MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into());
-    play.configure_web(|web| {
+    fixture.configure_web(|web| {
         web.resources.insert("data".into(), ResourceConfig::of(ResourceKind::MirrorDisk(disk)));
     });
-    play.ok(Command::StopGroup { group: "mail".into(), force: false });
+    fixture.ok(Command::StopGroup { group: "mail".into(), force: false });
     let volume = Volume {
         group: web(),
         size: 1 << 20,
@@ -53,32 +53,32 @@ fn play(good: &[&str]) -> Play {
         compare: BTreeSet::new(),
         forced: None,
     };
-    let revision = play.state.revision;
+    let revision = fixture.state.revision;
     let item = Item { value: volume, created: revision, modified: revision, at: WallTime(1) };
-    play.state.volumes.insert(data(), item);
-    play
+    fixture.state.volumes.insert(data(), item);
+    fixture
 }
 
-fn anew(old: &State, left: SurvivingReplica, by_word: bool) -> RecoveredRegistry {
-    anew_at(old, left, by_word, WallTime(500))
+fn force_recover(old: &State, left: SurvivingReplica, forced: bool) -> RecoveredRegistry {
+    force_recover_at(old, left, forced, WallTime(500))
 }
 
-fn anew_at(old: &State, left: SurvivingReplica, by_word: bool, at: WallTime) -> RecoveredRegistry {
+fn force_recover_at(old: &State, left: SurvivingReplica, forced: bool, at: WallTime) -> RecoveredRegistry {
     let survivor = Survivor {
         server: "lala".into(),
         lineage: Lineage::new("history-2"),
         author: Author::Operator("mei".into()),
         at,
         disks: BTreeMap::from([(data(), left)]),
-        by_word: by_word.then(data).into_iter().collect(),
+        by_word: forced.then(data).into_iter().collect(),
     };
     force_recovery(old, &survivor).unwrap()
 }
 
 #[test]
 fn r35_desired_state_survives_and_facts_about_lost_servers_do_not() {
-    let old = play(&["kiki", "lala"]).state;
-    let RecoveredRegistry { state, raft_id, .. } = anew(&old, copy(4, DiskState::Consistent), false);
+    let old = with_good_replicas(&["kiki", "lala"]).state;
+    let RecoveredRegistry { state, raft_id, .. } = force_recover(&old, copy(4, DiskState::Consistent), false);
     assert_eq!(state.lineage, Some(Lineage::new("history-2")));
     assert_eq!(state.config(), old.config());
     assert_eq!((raft_id, state.last_raft_id), (RaftId(old.last_raft_id.0 + 1), raft_id), "R23: a new place");
@@ -94,15 +94,15 @@ fn r35_desired_state_survives_and_facts_about_lost_servers_do_not() {
     assert_eq!(reason, "recovered on lala, without kiki, momo");
 
     // A stopped group stays stopped after the node starts.
-    let mut play = Play { state };
-    play.start("lala", 5, "boot-9");
-    assert_eq!((play.target("web"), play.target("mail")), (Target::Online, Target::Offline));
+    let mut fixture = Play { state };
+    fixture.start("lala", 5, "boot-9");
+    assert_eq!((fixture.target("web"), fixture.target("mail")), (Target::Online, Target::Offline));
 }
 
 #[test]
 fn r24_no_epoch_comes_again_and_the_old_lineage_is_refused() {
-    let old = play(&["kiki", "lala"]).state;
-    let mut state = anew(&old, copy(4, DiskState::Consistent), false).state;
+    let old = with_good_replicas(&["kiki", "lala"]).state;
+    let mut state = force_recover(&old, copy(4, DiskState::Consistent), false).state;
     let seen = 1000;
     assert!(state.groups.values().all(|group| group.ownership.value.epoch > Epoch(seen)));
     assert!(state.volumes[&data()].value.epoch > Epoch(seen));
@@ -110,7 +110,7 @@ fn r24_no_epoch_comes_again_and_the_old_lineage_is_refused() {
     let refused = apply(&mut state, &of_old);
     assert_eq!(refusal(&refused), &Refusal::OtherLineage(Some(Lineage::new("history-1"))));
     // Each further recovery yields higher numbers.
-    let later = anew(&state, copy(5, DiskState::Consistent), false).state;
+    let later = force_recover(&state, copy(5, DiskState::Consistent), false).state;
     assert!(later.retired_epoch > state.retired_epoch);
 }
 
@@ -118,13 +118,13 @@ fn r24_no_epoch_comes_again_and_the_old_lineage_is_refused() {
 fn r35_a_later_recovery_outranks_an_earlier_one_from_any_registry_copy() {
     let recover = |old: &State, second: u64| {
         let at = WallTime(WallTime::of_date(2027, 3, 1).0 + second * 1000);
-        anew_at(old, copy(4, DiskState::Consistent), true, at).state
+        force_recover_at(old, copy(4, DiskState::Consistent), true, at).state
     };
     let lowest = |state: &State| {
         let groups = state.groups.values().map(|group| group.ownership.value.epoch);
         groups.fold(state.volumes[&data()].value.epoch.min(state.retired_epoch), Epoch::min)
     };
-    let backup = play(&["kiki", "lala"]).state;
+    let backup = with_good_replicas(&["kiki", "lala"]).state;
     let mut last = recover(&backup, 0);
     for second in 1..6 {
         // Far more than a cluster issues in a second.
@@ -149,51 +149,51 @@ fn a_good_replica_continues_by_itself_and_others_only_on_operator_command() {
         (&["lala"], copy(4, DiskState::Inconsistent), ReplicaFitness::Inconsistent),
         (&["lala"], copy(4, DiskState::Failed), ReplicaFitness::Failed),
     ] {
-        let old = play(good).state;
+        let old = with_good_replicas(good).state;
         let standings = old.standings(&"lala".into(), &BTreeMap::from([(data(), left.clone())]));
         assert_eq!(standings[&data()], expected);
         let is_good = expected == ReplicaFitness::Good;
-        for by_word in [false, true] {
-            let begun = anew(&old, left.clone(), by_word);
+        for forced in [false, true] {
+            let begun = force_recover(&old, left.clone(), forced);
             let volume = &begun.state.volumes[&data()].value;
-            let goes_on = is_good || by_word;
-            assert_eq!(begun.generations.get(&data()).copied(), goes_on.then_some(Generation(5)));
+            let continues = is_good || forced;
+            assert_eq!(begun.generations.get(&data()).copied(), continues.then_some(Generation(5)));
             assert_eq!(volume.owner, None);
-            match goes_on {
+            match continues {
                 true => assert_eq!(volume.good, set(&["lala"])),
                 false => assert_eq!(volume.good, set(good), "it waits for these"),
             }
-            assert_eq!(volume.forced.is_some(), by_word && !is_good);
+            assert_eq!(volume.forced.is_some(), forced && !is_good);
         }
     }
 }
 
 #[test]
 fn a_volume_that_is_nowhere_here_is_forgotten() {
-    let mut play = play(&["kiki", "lala"]);
-    let begun = anew(&play.state, SurvivingReplica::Unusable("no such device".into()), true);
+    let mut fixture = with_good_replicas(&["kiki", "lala"]);
+    let begun = force_recover(&fixture.state, SurvivingReplica::Unusable("no such device".into()), true);
     assert!(begun.state.volumes.is_empty() && begun.generations.is_empty());
-    play.configure_web(|web| web.servers = vec!["kiki".into()]);
-    let standings = play.state.standings(&"lala".into(), &BTreeMap::new());
+    fixture.configure_web(|web| web.servers = vec!["kiki".into()]);
+    let standings = fixture.state.standings(&"lala".into(), &BTreeMap::new());
     assert_eq!(standings[&data()], ReplicaFitness::Elsewhere { copies: set(&["kiki"]) });
 }
 
 #[test]
 fn r35_recovery_from_a_backup_trusts_no_replica_and_exceeds_all_its_epochs() {
-    let mut play = play(&["kiki", "lala"]);
-    play.read_all_words();
-    let kept = play.state.clone().long_after(RaftId(0));
+    let mut fixture = with_good_replicas(&["kiki", "lala"]);
+    fixture.raise_to_newest_level();
+    let kept = fixture.state.clone().long_after(RaftId(0));
     let RecoveredRegistry { state, raft_id, generations } =
-        anew(&kept, copy(4, DiskState::Consistent), false);
+        force_recover(&kept, copy(4, DiskState::Consistent), false);
     assert_eq!((raft_id, generations.len()), (RaftId(1), 0));
     assert_eq!((state.config(), state.level()), (kept.config(), kept.level()));
-    let (old, new) = (play.state.wishes(), state.wishes());
+    let (old, new) = (fixture.state.wishes(), state.wishes());
     assert_eq!((old.online, old.offline), (new.online, new.offline));
     assert!(state.groups.values().all(|group| group.ownership.value.owner.is_none()));
     assert!(state.groups.values().all(|group| group.ownership.value.epoch > old.epoch));
     assert!(state.volumes[&data()].value.good.is_empty(), "it waits for somebody's word");
 
-    let RecoveredRegistry { state, .. } = anew(&kept, copy(4, DiskState::Consistent), true);
+    let RecoveredRegistry { state, .. } = force_recover(&kept, copy(4, DiskState::Consistent), true);
     let volume = &state.volumes[&data()].value;
     assert_eq!((&volume.good, volume.generation), (&set(&["lala"]), Generation(5)));
 }

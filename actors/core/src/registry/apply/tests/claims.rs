@@ -22,55 +22,55 @@ fn leave(place: ClaimTarget, id: u64) -> Command {
 }
 
 fn ready() -> Play {
-    let mut play = Play::all_up();
-    play.read_all_words();
-    play
+    let mut fixture = Play::all_up();
+    fixture.raise_to_newest_level();
+    fixture
 }
 
 /// The lock's holder and fencing token.
-fn held(play: &Play, name: &str) -> Option<(u64, Epoch)> {
-    let first = play.state.claims.at(&lock(name)).first()?;
+fn held(fixture: &Play, name: &str) -> Option<(u64, Epoch)> {
+    let first = fixture.state.claims.at(&lock(name)).first()?;
     Some((first.id.0, first.token.unwrap()))
 }
 
 #[test]
 fn a_lock_goes_from_one_to_the_next_with_a_token_that_grows() {
-    let mut play = Play::all_up();
+    let mut fixture = Play::all_up();
     let first = || enter(lock("backup"), 7, "kiki", 1);
-    assert!(matches!(play.refused(first()), Refusal::NotYet { .. }));
-    play.read_all_words();
-    let history = play.state.history.len();
-    play.ok(first());
-    play.ok(first());
-    play.ok(enter(lock("backup"), 8, "lala", 1));
-    play.ok(enter(lock("other"), 9, "lala", 1));
-    assert_eq!(held(&play, "backup"), Some((7, Epoch(1))));
-    assert_eq!(held(&play, "other"), Some((9, Epoch(2))));
-    assert_eq!(play.state.claims.standing(&lock("backup"), ClaimId(8)), ClaimPosition::Waits(1));
-    play.ok(leave(lock("backup"), 7));
-    assert_eq!(held(&play, "backup"), Some((8, Epoch(3))));
-    assert_eq!(play.refused(leave(lock("backup"), 7)), Refusal::Claim(ClaimRefusal::Over));
-    play.ok(leave(lock("backup"), 8));
-    assert_eq!(held(&play, "backup"), None);
-    assert_eq!(play.state.history.len(), history, "programs come and go all day");
+    assert!(matches!(fixture.refused(first()), Refusal::NotYet { .. }));
+    fixture.raise_to_newest_level();
+    let history = fixture.state.history.len();
+    fixture.ok(first());
+    fixture.ok(first());
+    fixture.ok(enter(lock("backup"), 8, "lala", 1));
+    fixture.ok(enter(lock("other"), 9, "lala", 1));
+    assert_eq!(held(&fixture, "backup"), Some((7, Epoch(1))));
+    assert_eq!(held(&fixture, "other"), Some((9, Epoch(2))));
+    assert_eq!(fixture.state.claims.standing(&lock("backup"), ClaimId(8)), ClaimPosition::Waits(1));
+    fixture.ok(leave(lock("backup"), 7));
+    assert_eq!(held(&fixture, "backup"), Some((8, Epoch(3))));
+    assert_eq!(fixture.refused(leave(lock("backup"), 7)), Refusal::Claim(ClaimRefusal::Over));
+    fixture.ok(leave(lock("backup"), 8));
+    assert_eq!(held(&fixture, "backup"), None);
+    assert_eq!(fixture.state.history.len(), history, "programs come and go all day");
 }
 
 #[test]
 fn the_end_of_a_server_or_of_its_node_frees_what_its_programs_had() {
-    let mut play = ready();
+    let mut fixture = ready();
     let crew = || ClaimTarget::Crew("workers".into());
     for (id, server) in [(1, "kiki"), (2, "lala"), (3, "kiki"), (4, "momo")] {
-        play.ok(enter(lock("a"), id, server, 1));
-        play.ok(enter(crew(), id + 10, server, 1));
+        fixture.ok(enter(lock("a"), id, server, 1));
+        fixture.ok(enter(crew(), id + 10, server, 1));
     }
-    play.ok(gone("kiki", 1));
-    assert_eq!(held(&play, "a"), Some((2, Epoch(2))));
-    let members: Vec<u64> = play.state.claims.at(&crew()).iter().map(|claim| claim.id.0).collect();
+    fixture.ok(gone("kiki", 1));
+    assert_eq!(held(&fixture, "a"), Some((2, Epoch(2))));
+    let members: Vec<u64> = fixture.state.claims.at(&crew()).iter().map(|claim| claim.id.0).collect();
     assert_eq!(members, [12, 14]);
-    assert!(matches!(play.refused(enter(lock("a"), 5, "kiki", 1)), Refusal::ServerDown(_)));
-    play.start("lala", 2, "boot-1");
-    assert_eq!(held(&play, "a"), Some((4, Epoch(3))));
-    let late = play.refused(enter(lock("a"), 6, "lala", 1));
+    assert!(matches!(fixture.refused(enter(lock("a"), 5, "kiki", 1)), Refusal::ServerDown(_)));
+    fixture.start("lala", 2, "boot-1");
+    assert_eq!(held(&fixture, "a"), Some((4, Epoch(3))));
+    let late = fixture.refused(enter(lock("a"), 6, "lala", 1));
     assert!(matches!(late, Refusal::OtherIncarnation { .. }), "its program lost its node: {late}");
 }
 
@@ -78,63 +78,66 @@ fn the_end_of_a_server_or_of_its_node_frees_what_its_programs_had() {
 fn r41_a_pinned_lock_outlives_its_node_but_not_its_server() {
     let pin = |name, id| Command::Claim { command: ClaimCommand::Pin { place: lock(name), id: ClaimId(id) } };
     assert!(crate::registry::level::needs(&pin("a", 1), None).0 >= 11, "level 10 does not know it");
-    let mut play = ready();
-    assert_eq!(play.refused(pin("a", 1)), Refusal::Claim(ClaimRefusal::Over));
+    let mut fixture = ready();
+    assert_eq!(fixture.refused(pin("a", 1)), Refusal::Claim(ClaimRefusal::Over));
     for (id, server) in [(1, "kiki"), (2, "kiki"), (3, "lala"), (4, "momo")] {
-        play.ok(enter(lock("a"), id, server, 1));
-        play.ok(pin("a", id));
+        fixture.ok(enter(lock("a"), id, server, 1));
+        fixture.ok(pin("a", id));
     }
     for (incarnation, boot) in [(2, "boot-1"), (3, "boot-1")] {
-        play.start("kiki", incarnation, boot);
-        assert_eq!(held(&play, "a"), Some((1, Epoch(1))));
-        let inherited = play.state.claims.inherited(&"kiki".into(), Incarnation(incarnation));
+        fixture.start("kiki", incarnation, boot);
+        assert_eq!(held(&fixture, "a"), Some((1, Epoch(1))));
+        let inherited = fixture.state.claims.inherited(&"kiki".into(), Incarnation(incarnation));
         assert_eq!(inherited, [(lock("a"), ClaimId(1))], "a claim that only waited has ended");
     }
-    assert_eq!(play.state.claims.inherited(&"lala".into(), Incarnation(1)), []);
-    play.ok(leave(lock("a"), 1));
-    assert_eq!(held(&play, "a"), Some((3, Epoch(2))));
-    play.ok(gone("lala", 1));
-    assert_eq!(held(&play, "a"), Some((4, Epoch(3))));
-    play.ok(leave(lock("a"), 4));
-    assert!(play.state.claims.pinned.is_empty());
+    assert_eq!(fixture.state.claims.inherited(&"lala".into(), Incarnation(1)), []);
+    fixture.ok(leave(lock("a"), 1));
+    assert_eq!(held(&fixture, "a"), Some((3, Epoch(2))));
+    fixture.ok(gone("lala", 1));
+    assert_eq!(held(&fixture, "a"), Some((4, Epoch(3))));
+    fixture.ok(leave(lock("a"), 4));
+    assert!(fixture.state.claims.pinned.is_empty());
 }
 
 #[test]
 fn a_server_that_leaves_waits_until_its_programs_have_given_back_what_they_had() {
-    let mut play = ready();
-    play.ok(enter(lock("a"), 1, "kiki", 1));
-    play.ok(Command::ServerLeave { server: "kiki".into(), after: AfterStop::Nothing });
-    assert!(matches!(leaving::decide(&play.state, &"kiki".into()), Leave::Waits(_)));
-    play.ok(leave(lock("a"), 1));
-    assert!(matches!(leaving::decide(&play.state, &"kiki".into()), Leave::Goes(_)));
+    let mut fixture = ready();
+    fixture.ok(enter(lock("a"), 1, "kiki", 1));
+    fixture.ok(Command::ServerLeave { server: "kiki".into(), after: AfterStop::Nothing });
+    assert!(matches!(leaving::decide(&fixture.state, &"kiki".into()), Leave::Waits(_)));
+    fixture.ok(leave(lock("a"), 1));
+    assert!(matches!(leaving::decide(&fixture.state, &"kiki".into()), Leave::Goes(_)));
 }
 
 #[test]
 fn r24_no_token_comes_again_in_a_registry_that_has_come_back() {
-    let mut play = ready();
+    let mut fixture = ready();
     for id in 0..5 {
-        play.ok(enter(lock("a"), id, "kiki", 1));
-        play.ok(leave(lock("a"), id));
+        fixture.ok(enter(lock("a"), id, "kiki", 1));
+        fixture.ok(leave(lock("a"), id));
     }
-    let seen = play.state.claims.token;
-    assert!(play.state.wishes().epoch >= seen, "a backup says how far they had come");
+    let seen = fixture.state.claims.token;
+    assert!(fixture.state.wishes().epoch >= seen, "a backup says how far they had come");
     let mut back = ready();
-    back.state.retired_epoch = play.state.wishes().epoch;
+    back.state.retired_epoch = fixture.state.wishes().epoch;
     back.ok(enter(lock("b"), 1, "kiki", 1));
     assert!(held(&back, "b").unwrap().1 > seen);
 }
 
 #[test]
 fn there_are_only_so_many_and_none_without_a_proper_name() {
-    let mut play = ready();
-    assert!(matches!(play.refused(enter(lock("a b"), 0, "kiki", 1)), Refusal::Claim(ClaimRefusal::Name(_))));
+    let mut fixture = ready();
+    assert!(matches!(
+        fixture.refused(enter(lock("a b"), 0, "kiki", 1)),
+        Refusal::Claim(ClaimRefusal::Name(_))
+    ));
     for id in 0..MOST_CLAIMS as u64 {
-        play.ok(enter(lock(&format!("l{}", id % 10)), id, "kiki", 1));
+        fixture.ok(enter(lock(&format!("l{}", id % 10)), id, "kiki", 1));
     }
     let one_more = || enter(ClaimTarget::Crew("c".into()), 5000, "kiki", 1);
-    assert_eq!(play.refused(one_more()), Refusal::Claim(ClaimRefusal::Full));
-    play.ok(leave(lock("l3"), 13));
-    play.ok(one_more());
+    assert_eq!(fixture.refused(one_more()), Refusal::Claim(ClaimRefusal::Full));
+    fixture.ok(leave(lock("l3"), 13));
+    fixture.ok(one_more());
 }
 
 proptest! {
@@ -152,7 +155,7 @@ proptest! {
             let queues = |play: &Play| ["a", "b"].map(|name| play.state.claims.at(&lock(name)).to_vec());
             let before = queues(&play);
             let now = play.state.presence(&server.into()).unwrap().incarnation.0;
-            play.say(match step {
+            play.submit(match step {
                 0..3 => enter(lock(name), id, server, now),
                 3 | 4 => leave(lock(name), id),
                 _ => {

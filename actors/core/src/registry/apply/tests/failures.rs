@@ -52,73 +52,78 @@ fn each_failure_is_in_the_history_once_with_what_failed() {
         (OnlinePending, OnlineFailure, Some(FailureKind::TooOften), FailureKind::Start),
         (ResourceState::OfflinePending, OfflineFailure, Some(FailureKind::Stop), FailureKind::Stop),
     ] {
-        let mut play = Play::web_on_kiki();
-        play.ok(db_is(before, None));
-        play.ok(db_is(now, given_up));
-        assert_eq!(play.history(), [kind], "{before} to {now}, {given_up:?}");
+        let mut fixture = Play::web_on_kiki();
+        fixture.ok(db_is(before, None));
+        fixture.ok(db_is(now, given_up));
+        assert_eq!(fixture.history(), [kind], "{before} to {now}, {given_up:?}");
         // Reported again with different details: still one failure.
-        play.ok(db_is(now, Some(FailureKind::Start)));
-        assert_eq!(play.history(), [kind]);
-        let record = play.state.groups[&web()].failures.value.history[&"db".into()][0].clone();
+        fixture.ok(db_is(now, Some(FailureKind::Start)));
+        assert_eq!(fixture.history(), [kind]);
+        let record = fixture.state.groups[&web()].failures.value.history[&"db".into()][0].clone();
         assert_eq!((record.at, record.server), (WallTime(1000), "kiki".into()));
     }
 }
 
 #[test]
 fn a_retry_is_a_failure_too_and_being_steady_forgets_none() {
-    let mut play = Play::web_on_kiki();
-    play.ok(retry(FailureKind::Start));
-    play.ok(retry(FailureKind::Ended));
-    assert_eq!(play.history(), [FailureKind::Start, FailureKind::Ended]);
-    play.ok(Command::Steady { group: web(), epoch: Epoch(1), resource: "db".into(), monitors: Vec::new() });
-    assert_eq!(play.history(), [FailureKind::Start, FailureKind::Ended]);
-    play.ok(Command::ResetFailures { group: web() });
-    assert_eq!(play.state.groups[&web()].failures.value, Failures::default());
+    let mut fixture = Play::web_on_kiki();
+    fixture.ok(retry(FailureKind::Start));
+    fixture.ok(retry(FailureKind::Ended));
+    assert_eq!(fixture.history(), [FailureKind::Start, FailureKind::Ended]);
+    fixture.ok(Command::Steady {
+        group: web(),
+        epoch: Epoch(1),
+        resource: "db".into(),
+        monitors: Vec::new(),
+    });
+    assert_eq!(fixture.history(), [FailureKind::Start, FailureKind::Ended]);
+    fixture.ok(Command::ResetFailures { group: web() });
+    assert_eq!(fixture.state.groups[&web()].failures.value, Failures::default());
 }
 
 #[test]
 fn the_history_keeps_the_last_failures() {
-    let mut play = Play::web_on_kiki();
-    play.ok(retry(FailureKind::Stop));
+    let mut fixture = Play::web_on_kiki();
+    fixture.ok(retry(FailureKind::Stop));
     for _ in 0..FAILURES_LIMIT {
-        play.ok(retry(FailureKind::Start));
+        fixture.ok(retry(FailureKind::Start));
     }
-    assert_eq!(play.history(), [FailureKind::Start; FAILURES_LIMIT]);
+    assert_eq!(fixture.history(), [FailureKind::Start; FAILURES_LIMIT]);
 }
 
 #[test]
 fn a_monitors_restarts_count_for_the_monitor() {
-    let mut play = Play::web_on_kiki();
-    assert_eq!(play.refused(restart("watch", 1, "kiki")), Refusal::NoSuchMonitor("watch".into()));
-    play.configure(|config| {
+    let mut fixture = Play::web_on_kiki();
+    assert_eq!(fixture.refused(restart("watch", 1, "kiki")), Refusal::NoSuchMonitor("watch".into()));
+    fixture.configure(|config| {
         config.monitors.insert("watch".into(), super::monitors::monitor());
     });
-    play.ok(restart("watch", 1, "kiki"));
-    assert_eq!(play.state.history.back().unwrap().what, "monitor watch has db restarted on kiki");
-    play.ok(restart("watch", 1, "kiki"));
-    let failures = play.state.groups[&web()].failures.value.clone();
+    fixture.ok(restart("watch", 1, "kiki"));
+    assert_eq!(fixture.state.history.back().unwrap().what, "monitor watch has db restarted on kiki");
+    fixture.ok(restart("watch", 1, "kiki"));
+    let failures = fixture.state.groups[&web()].failures.value.clone();
     assert_eq!(failures.of_monitor(&"watch".into(), &"kiki".into()).retries, 2);
     assert_eq!(failures.of(&"db".into(), &"kiki".into()).retries, 0);
-    assert_eq!(play.history(), [FailureKind::Found; 2]);
+    assert_eq!(fixture.history(), [FailureKind::Found; 2]);
     // Only from the present owner.
-    assert!(matches!(play.refused(restart("watch", 2, "kiki")), Refusal::OtherEpoch { .. }));
-    assert!(matches!(play.refused(restart("watch", 1, "lala")), Refusal::NotOwner { .. }));
+    assert!(matches!(fixture.refused(restart("watch", 2, "kiki")), Refusal::OtherEpoch { .. }));
+    assert!(matches!(fixture.refused(restart("watch", 1, "lala")), Refusal::NotOwner { .. }));
     // A failover is charged to it, and a stable period resets both counters.
     let charge = Some(Charge::Monitor("watch".into()));
-    play.ok(Command::Release {
+    fixture.ok(Command::Release {
         group: web(),
         epoch: Epoch(1),
         to: None,
         event: StartEvent::Failover,
         charge,
     });
-    let count = |play: &Play| {
-        let failures = &play.state.groups[&web()].failures.value;
+    let count = |fixture: &Play| {
+        let failures = &fixture.state.groups[&web()].failures.value;
         let count = failures.of_monitor(&"watch".into(), &"kiki".into());
         (count.retries, count.failovers)
     };
-    assert_eq!(count(&play), (2, 1));
+    assert_eq!(count(&fixture), (2, 1));
     let monitors = vec!["watch".into()];
-    play.ok(Command::Steady { group: web(), epoch: Epoch(1), resource: "db".into(), monitors });
-    assert_eq!(count(&play), (0, 0));
+    fixture.ok(Command::Steady { group: web(), epoch: Epoch(1), resource: "db".into(), monitors });
+    assert_eq!(count(&fixture), (0, 0));
 }

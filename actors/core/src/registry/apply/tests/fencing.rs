@@ -33,8 +33,8 @@ fn lifted() -> Command {
 
 /// `web` runs on kiki, which has the fencing device `ipmi`.
 fn with_device() -> Play {
-    let mut play = Play::web_on_kiki();
-    play.configure(|config| {
+    let mut fixture = Play::web_on_kiki();
+    fixture.configure(|config| {
         let ipmi = FenceConfig {
             comment: String::new(),
             kind: FenceKind::Script { program: "/bin/ipmi".into() },
@@ -46,130 +46,130 @@ fn with_device() -> Play {
         config.settings.fences.insert("ipmi".into(), ipmi);
         config.servers.get_mut(&"kiki".into()).unwrap().fencing = vec![vec!["ipmi".into()]];
     });
-    play
+    fixture
 }
 
-fn state(play: &Play) -> Fencing {
-    play.state.servers[&"kiki".into()].fencing.clone().unwrap().value
+fn state(fixture: &Play) -> Fencing {
+    fixture.state.servers[&"kiki".into()].fencing.clone().unwrap().value
 }
 
 #[test]
 fn r36_a_server_with_a_fence_is_not_taken_over_by_time() {
-    let mut play = with_device();
-    assert_eq!(play.refused(gone("kiki", 1)), Refusal::FenceFirst("kiki".into()));
-    assert_eq!(play.owner(), Some("kiki"));
-    play.ok(gone("lala", 1)); // which has none
+    let mut fixture = with_device();
+    assert_eq!(fixture.refused(gone("kiki", 1)), Refusal::FenceFirst("kiki".into()));
+    assert_eq!(fixture.owner(), Some("kiki"));
+    fixture.ok(gone("lala", 1)); // which has none
 }
 
 #[test]
 fn r36_neither_a_request_nor_a_failure_takes_it_over() {
-    let mut play = with_device();
-    play.ok(request(1));
-    assert_eq!(play.owner(), Some("kiki"));
-    play.ok(failed(1));
-    assert_eq!(play.owner(), Some("kiki"));
-    assert!(matches!(play.refused(assign("web", "lala", 2)), Refusal::StillOwned { .. }));
-    play.ok(request(1));
-    play.ok(fenced(1, &["ipmi"]));
-    assert_eq!(play.owner(), None);
-    play.assign("web", "lala", 2);
+    let mut fixture = with_device();
+    fixture.ok(request(1));
+    assert_eq!(fixture.owner(), Some("kiki"));
+    fixture.ok(failed(1));
+    assert_eq!(fixture.owner(), Some("kiki"));
+    assert!(matches!(fixture.refused(assign("web", "lala", 2)), Refusal::StillOwned { .. }));
+    fixture.ok(request(1));
+    fixture.ok(fenced(1, &["ipmi"]));
+    assert_eq!(fixture.owner(), None);
+    fixture.assign("web", "lala", 2);
 }
 
 #[test]
 fn r13_an_operators_word_and_its_own_word_are_ends_too() {
-    let mut play = with_device();
-    play.ok(fenced(1, &[]));
-    assert_eq!(play.owner(), None);
-    let mut play = with_device();
-    play.ok(request(1));
-    play.ok(stopped("kiki", 1));
-    assert_eq!((play.owner(), state(&play).state), (None, FencingState::Lifted));
-    assert_eq!(duties(&play.state, &"lala".into(), true), [], "there is nothing left to fence");
+    let mut fixture = with_device();
+    fixture.ok(fenced(1, &[]));
+    assert_eq!(fixture.owner(), None);
+    let mut fixture = with_device();
+    fixture.ok(request(1));
+    fixture.ok(stopped("kiki", 1));
+    assert_eq!((fixture.owner(), state(&fixture).state), (None, FencingState::Lifted));
+    assert_eq!(duties(&fixture.state, &"lala".into(), true), [], "there is nothing left to fence");
 }
 
 #[test]
 fn r36_a_new_boot_is_an_end_and_makes_the_fencing_moot() {
-    let mut play = with_device();
-    play.ok(request(1));
-    play.start("kiki", 2, "boot-2");
-    assert_eq!((play.owner(), state(&play).state), (None, FencingState::Lifted));
-    assert!(matches!(play.refused(fenced(1, &["ipmi"])), Refusal::OtherIncarnation { .. }), "R5");
-    play.assign("web", "kiki", 2);
+    let mut fixture = with_device();
+    fixture.ok(request(1));
+    fixture.start("kiki", 2, "boot-2");
+    assert_eq!((fixture.owner(), state(&fixture).state), (None, FencingState::Lifted));
+    assert!(matches!(fixture.refused(fenced(1, &["ipmi"])), Refusal::OtherIncarnation { .. }), "R5");
+    fixture.assign("web", "kiki", 2);
 }
 
 #[test]
 fn a_node_that_starts_again_ends_its_fencing_and_keeps_its_groups() {
-    let mut play = with_device();
-    play.ok(request(1));
-    play.start("kiki", 2, "boot-1");
-    assert_eq!((play.owner(), state(&play).state), (Some("kiki"), FencingState::Lifted));
+    let mut fixture = with_device();
+    fixture.ok(request(1));
+    fixture.start("kiki", 2, "boot-1");
+    assert_eq!((fixture.owner(), state(&fixture).state), (Some("kiki"), FencingState::Lifted));
 }
 
 #[test]
 fn r12_a_fenced_server_is_given_nothing_until_it_is_let_in_again() {
-    let mut play = with_device();
-    play.ok(fenced(1, &["ipmi"]));
-    play.start("kiki", 2, "boot-2");
-    assert_eq!(play.refused(assign("web", "kiki", 2)), Refusal::StillFenced("kiki".into()));
-    assert!(Fences::of(&play.state).withheld.contains(&"kiki".into()), "nor a lease");
-    assert_eq!(duties(&play.state, &"kiki".into(), false), [FencingTask::Return { devices: Vec::new() }]);
-    play.ok(lifted());
-    assert!(!Fences::of(&play.state).withheld.contains(&"kiki".into()));
-    play.assign("web", "kiki", 2);
-    assert_eq!(play.refused(lifted()), Refusal::NotFenced("kiki".into()));
+    let mut fixture = with_device();
+    fixture.ok(fenced(1, &["ipmi"]));
+    fixture.start("kiki", 2, "boot-2");
+    assert_eq!(fixture.refused(assign("web", "kiki", 2)), Refusal::StillFenced("kiki".into()));
+    assert!(Fences::of(&fixture.state).withheld.contains(&"kiki".into()), "nor a lease");
+    assert_eq!(duties(&fixture.state, &"kiki".into(), false), [FencingTask::Return { devices: Vec::new() }]);
+    fixture.ok(lifted());
+    assert!(!Fences::of(&fixture.state).withheld.contains(&"kiki".into()));
+    fixture.assign("web", "kiki", 2);
+    assert_eq!(fixture.refused(lifted()), Refusal::NotFenced("kiki".into()));
 }
 
 #[test]
 fn r12_nothing_is_given_to_a_server_that_shall_be_fenced() {
-    let mut play = with_device();
-    play.ok(request(1));
-    assert_eq!(play.refused(assign("mail", "kiki", 1)), Refusal::StillFenced("kiki".into()));
-    assert!(Fences::of(&play.state).withheld.contains(&"kiki".into()));
+    let mut fixture = with_device();
+    fixture.ok(request(1));
+    assert_eq!(fixture.refused(assign("mail", "kiki", 1)), Refusal::StillFenced("kiki".into()));
+    assert!(Fences::of(&fixture.state).withheld.contains(&"kiki".into()));
 }
 
 #[test]
 fn a_machine_that_comes_back_without_having_booted_is_noted() {
-    let mut play = with_device();
-    play.ok(fenced(1, &["ipmi"]));
-    play.start("kiki", 2, "boot-1");
-    let error = state(&play).tries[0].error.clone().unwrap();
+    let mut fixture = with_device();
+    fixture.ok(fenced(1, &["ipmi"]));
+    fixture.start("kiki", 2, "boot-1");
+    let error = state(&fixture).tries[0].error.clone().unwrap();
     assert!(error.contains("without having booted"), "{error}");
-    let mut play = with_device();
-    play.ok(fenced(1, &["ipmi"]));
-    play.start("kiki", 2, "boot-2");
-    assert_eq!(state(&play).tries, []);
+    let mut fixture = with_device();
+    fixture.ok(fenced(1, &["ipmi"]));
+    fixture.start("kiki", 2, "boot-2");
+    assert_eq!(state(&fixture).tries, []);
 }
 
 #[test]
 fn at_most_one_fencing_at_a_time_and_every_try_is_kept() {
-    let mut play = with_device();
-    play.ok(request(1));
-    assert_eq!(play.refused(request(1)), Refusal::FencingUnderWay("kiki".into()));
-    play.ok(failed(1));
-    play.ok(request(1));
-    play.ok(failed(1));
-    assert_eq!(state(&play).tries.len(), 2);
-    play.ok(fenced(1, &["ipmi"]));
-    assert_eq!(play.refused(request(1)), Refusal::AlreadyFenced("kiki".into()));
+    let mut fixture = with_device();
+    fixture.ok(request(1));
+    assert_eq!(fixture.refused(request(1)), Refusal::FencingUnderWay("kiki".into()));
+    fixture.ok(failed(1));
+    fixture.ok(request(1));
+    fixture.ok(failed(1));
+    assert_eq!(state(&fixture).tries.len(), 2);
+    fixture.ok(fenced(1, &["ipmi"]));
+    assert_eq!(fixture.refused(request(1)), Refusal::AlreadyFenced("kiki".into()));
 }
 
 #[test]
 fn only_the_leader_fences_and_no_server_fences_itself() {
-    let mut play = with_device();
-    play.ok(request(1));
+    let mut fixture = with_device();
+    fixture.ok(request(1));
     let (kiki, lala) = ("kiki".into(), "lala".into());
-    assert_eq!(duties(&play.state, &kiki, true), []);
-    assert_eq!(duties(&play.state, &lala, false), []);
+    assert_eq!(duties(&fixture.state, &kiki, true), []);
+    assert_eq!(duties(&fixture.state, &lala, false), []);
     let fence = FencingTask::Fence { server: kiki, incarnation: Incarnation(1) };
-    assert_eq!(duties(&play.state, &lala, true), [fence]);
-    play.ok(failed(1));
-    assert!(matches!(duties(&play.state, &lala, true)[..], [FencingTask::AskAgain { .. }]));
+    assert_eq!(duties(&fixture.state, &lala, true), [fence]);
+    fixture.ok(failed(1));
+    assert!(matches!(duties(&fixture.state, &lala, true)[..], [FencingTask::AskAgain { .. }]));
 }
 
 /// R5, R10: only a watchdog reported by the current incarnation's guard counts.
 #[test]
 fn r10_a_watchdog_confirms_only_for_the_incarnation_whose_guard_has_armed_it() {
-    let mut play = Play::web_on_kiki();
+    let mut fixture = Play::web_on_kiki();
     let kiki = ServerName::from("kiki");
     let until = Some(Timestamp(5_000_000_000));
     let armed = |incarnation| Command::WatchdogArmed {
@@ -177,16 +177,17 @@ fn r10_a_watchdog_confirms_only_for_the_incarnation_whose_guard_has_armed_it() {
         incarnation: Incarnation(incarnation),
         timeout: Duration::from_secs(2),
     };
-    assert_eq!(reset_by(&play.state, &kiki, until), Err(WatchdogFenceError::NoWatchdog(kiki.clone())));
-    assert!(matches!(play.refused(armed(2)), Refusal::OtherIncarnation { .. }));
-    play.ok(armed(1));
-    let timing = with_watchdog(&play.state.settings.as_ref().unwrap().value.timing, Duration::from_secs(2));
+    assert_eq!(reset_by(&fixture.state, &kiki, until), Err(WatchdogFenceError::NoWatchdog(kiki.clone())));
+    assert!(matches!(fixture.refused(armed(2)), Refusal::OtherIncarnation { .. }));
+    fixture.ok(armed(1));
+    let timing =
+        with_watchdog(&fixture.state.settings.as_ref().unwrap().value.timing, Duration::from_secs(2));
     let by = Timestamp(5_000_000_000) + (timing.takeover_wait() - timing.lease);
-    assert_eq!(reset_by(&play.state, &kiki, until), Ok(by));
-    assert_eq!(reset_by(&play.state, &kiki, None), Err(WatchdogFenceError::StillGranted(kiki.clone())));
+    assert_eq!(reset_by(&fixture.state, &kiki, until), Ok(by));
+    assert_eq!(reset_by(&fixture.state, &kiki, None), Err(WatchdogFenceError::StillGranted(kiki.clone())));
     // The next incarnation may have another guard, without one.
-    play.start("kiki", 2, "boot-1");
-    assert_eq!(reset_by(&play.state, &kiki, until), Err(WatchdogFenceError::NoWatchdog(kiki)));
-    play.ok(gone("kiki", 2));
-    assert_eq!(play.refused(armed(2)), Refusal::ServerDown("kiki".into()));
+    fixture.start("kiki", 2, "boot-1");
+    assert_eq!(reset_by(&fixture.state, &kiki, until), Err(WatchdogFenceError::NoWatchdog(kiki)));
+    fixture.ok(gone("kiki", 2));
+    assert_eq!(fixture.refused(armed(2)), Refusal::ServerDown("kiki".into()));
 }

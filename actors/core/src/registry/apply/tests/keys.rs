@@ -24,54 +24,54 @@ fn finish(authority: &str) -> Command {
 }
 
 fn ready() -> Play {
-    let mut play = Play::all_up();
-    assert!(matches!(play.refused(begin("new", "kiki")), Refusal::NotYet { .. }));
-    play.read_all_words();
-    play
+    let mut fixture = Play::all_up();
+    assert!(matches!(fixture.refused(begin("new", "kiki")), Refusal::NotYet { .. }));
+    fixture.raise_to_newest_level();
+    fixture
 }
 
 #[test]
 fn no_member_uses_new_keys_before_all_trust_them() {
-    let mut play = ready();
-    assert_eq!(play.state.stage_of_keys(), None);
-    play.ok(begin("new", "kiki"));
-    play.ok(have("new", "kiki", Stage::Taken));
-    play.ok(have("new", "lala", Stage::Taken));
-    assert_eq!(play.refused(finish("new")), Refusal::KeysNotTaken(vec!["momo".into()]));
-    assert_eq!(play.refused(have("another", "momo", Stage::Taken)), Refusal::OtherKeys);
-    assert_eq!(play.state.new_keys().unwrap().known, None);
-    play.ok(have("new", "momo", Stage::Taken));
-    assert_eq!(play.state.stage_of_keys(), Some(Stage::Known));
-    assert!(play.state.new_keys().unwrap().known.is_some());
+    let mut fixture = ready();
+    assert_eq!(fixture.state.stage_of_keys(), None);
+    fixture.ok(begin("new", "kiki"));
+    fixture.ok(have("new", "kiki", Stage::Taken));
+    fixture.ok(have("new", "lala", Stage::Taken));
+    assert_eq!(fixture.refused(finish("new")), Refusal::KeysNotTaken(vec!["momo".into()]));
+    assert_eq!(fixture.refused(have("another", "momo", Stage::Taken)), Refusal::OtherKeys);
+    assert_eq!(fixture.state.new_keys().unwrap().known, None);
+    fixture.ok(have("new", "momo", Stage::Taken));
+    assert_eq!(fixture.state.stage_of_keys(), Some(Stage::Known));
+    assert!(fixture.state.new_keys().unwrap().known.is_some());
 }
 
 #[test]
 fn old_keys_are_valid_until_no_member_uses_them() {
-    let mut play = ready();
-    play.ok(begin("new", "kiki"));
+    let mut fixture = ready();
+    fixture.ok(begin("new", "kiki"));
     for server in MEMBERS {
-        play.ok(have("new", server, Stage::Taken));
+        fixture.ok(have("new", server, Stage::Taken));
     }
-    play.ok(finish("new"));
-    play.ok(have("new", "kiki", Stage::Shown));
-    play.ok(have("new", "lala", Stage::Shown));
-    assert_eq!(play.state.stage_of_keys(), Some(Stage::Shown));
-    assert_eq!(play.refused(begin("newer", "kiki")), Refusal::KeysChangeOver(vec!["momo".into()]));
-    play.ok(have("new", "momo", Stage::Shown));
-    assert_eq!(play.state.stage_of_keys(), Some(Stage::Alone));
-    play.ok(begin("newer", "kiki"));
-    assert_eq!(play.state.stage_of_keys(), Some(Stage::Taken));
+    fixture.ok(finish("new"));
+    fixture.ok(have("new", "kiki", Stage::Shown));
+    fixture.ok(have("new", "lala", Stage::Shown));
+    assert_eq!(fixture.state.stage_of_keys(), Some(Stage::Shown));
+    assert_eq!(fixture.refused(begin("newer", "kiki")), Refusal::KeysChangeOver(vec!["momo".into()]));
+    fixture.ok(have("new", "momo", Stage::Shown));
+    assert_eq!(fixture.state.stage_of_keys(), Some(Stage::Alone));
+    fixture.ok(begin("newer", "kiki"));
+    assert_eq!(fixture.state.stage_of_keys(), Some(Stage::Taken));
 }
 
 #[test]
 fn a_member_that_was_taken_out_is_not_waited_for() {
-    let mut play = ready();
-    play.ok(begin("new", "kiki"));
-    play.ok(have("new", "kiki", Stage::Taken));
-    play.ok(have("new", "lala", Stage::Taken));
-    play.ok(stopped("momo", 1));
-    play.ok(super::access::without(&play, "momo"));
-    assert_eq!(play.state.stage_of_keys(), Some(Stage::Known));
+    let mut fixture = ready();
+    fixture.ok(begin("new", "kiki"));
+    fixture.ok(have("new", "kiki", Stage::Taken));
+    fixture.ok(have("new", "lala", Stage::Taken));
+    fixture.ok(stopped("momo", 1));
+    fixture.ok(super::access::without(&fixture, "momo"));
+    assert_eq!(fixture.state.stage_of_keys(), Some(Stage::Known));
 }
 
 /// A step of the rotation.
@@ -106,13 +106,13 @@ proptest! {
                 Happens::Reads(one) => copies[one] = play.state.clone(),
                 Happens::Begins(one) => {
                     let new = Fingerprint::new(format!("new {number}"));
-                    if matches!(play.say(begin(new.as_str(), MEMBERS[one])), Reply::Applied { .. }) {
+                    if matches!(play.submit(begin(new.as_str(), MEMBERS[one])), Reply::Applied { .. }) {
                         held[one] = held[one].take(new);
                     }
                 }
                 Happens::Finishes => {
                     if let Some(keys) = play.state.new_keys().cloned() {
-                        play.say(finish(keys.authority.as_str()));
+                        play.submit(finish(keys.authority.as_str()));
                     }
                 }
                 Happens::Acts(one) => {
@@ -122,7 +122,7 @@ proptest! {
                         RotationStep::Take => held[one] = held[one].take(keys.authority),
                         RotationStep::Go(stage) => held[one] = held[one].go(stage),
                         RotationStep::Say(stage) => {
-                            play.say(have(keys.authority.as_str(), MEMBERS[one], stage));
+                            play.submit(have(keys.authority.as_str(), MEMBERS[one], stage));
                         }
                     }
                 }

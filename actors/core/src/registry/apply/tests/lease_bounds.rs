@@ -21,100 +21,100 @@ fn times(detect_ms: u64, watchdog_s: u64) -> Timing {
     Timing { clock_margin: timing.least_clock_margin(), ..timing }
 }
 
-fn set(play: &mut Play, timing: &Timing) {
-    play.configure(|config| config.settings.timing = timing.clone());
+fn set(fixture: &mut Play, timing: &Timing) {
+    fixture.configure(|config| config.settings.timing = timing.clone());
 }
 
 /// All three servers are up at level 11, and the timing has never changed.
 fn cluster(timing: &Timing) -> Play {
-    let mut play = Play::all_up();
-    play.read_all_words();
-    set(&mut play, timing);
+    let mut fixture = Play::all_up();
+    fixture.raise_to_newest_level();
+    set(&mut fixture, timing);
     for server in ["kiki", "lala", "momo"] {
-        play.start(server, 2, "boot-2");
+        fixture.start(server, 2, "boot-2");
     }
-    expire(&mut play);
-    play
+    expire(&mut fixture);
+    fixture
 }
 
-fn expiry(play: &Play) -> Command {
-    let servers = play.state.lease_bounds.iter().map(|(server, earlier)| (server.clone(), earlier.since));
+fn expiry(fixture: &Play) -> Command {
+    let servers = fixture.state.lease_bounds.iter().map(|(server, earlier)| (server.clone(), earlier.since));
     Command::ExpireLeaseBounds { servers: servers.collect() }
 }
 
-fn expire(play: &mut Play) {
-    play.ok(expiry(play));
+fn expire(fixture: &mut Play) {
+    fixture.ok(expiry(fixture));
 }
 
-fn bound(play: &Play) -> LeaseBound {
-    play.state.lease_bound(&"kiki".into()).unwrap()
+fn bound(fixture: &Play) -> LeaseBound {
+    fixture.state.lease_bound(&"kiki".into()).unwrap()
 }
 
 #[test]
 fn r9_the_longest_bound_survives_further_changes_and_a_node_restart_but_not_a_reboot() {
-    let mut play = cluster(&times(30_000, 0));
-    let longest = bound(&play);
-    set(&mut play, &times(2000, 0));
-    let outdated = expiry(&play);
-    set(&mut play, &times(1000, 0));
-    play.ok(outdated);
-    assert_eq!(bound(&play), longest);
-    play.start("kiki", 3, "boot-2");
-    assert_eq!(bound(&play), longest);
-    play.ok(gone("lala", 2));
-    assert!(!play.state.lease_bounds.contains_key(&ServerName::from("lala")));
-    play.start("momo", 3, "boot-3");
-    play.start("kiki", 4, "boot-3");
-    assert_eq!(bound(&play), LeaseBound::of(&times(1000, 0)));
+    let mut fixture = cluster(&times(30_000, 0));
+    let longest = bound(&fixture);
+    set(&mut fixture, &times(2000, 0));
+    let outdated = expiry(&fixture);
+    set(&mut fixture, &times(1000, 0));
+    fixture.ok(outdated);
+    assert_eq!(bound(&fixture), longest);
+    fixture.start("kiki", 3, "boot-2");
+    assert_eq!(bound(&fixture), longest);
+    fixture.ok(gone("lala", 2));
+    assert!(!fixture.state.lease_bounds.contains_key(&ServerName::from("lala")));
+    fixture.start("momo", 3, "boot-3");
+    fixture.start("kiki", 4, "boot-3");
+    assert_eq!(bound(&fixture), LeaseBound::of(&times(1000, 0)));
 }
 
 #[test]
 fn r9_a_server_that_starts_while_long_leases_are_still_granted_gets_their_bound() {
-    let mut play = cluster(&times(30_000, 0));
-    set(&mut play, &times(1000, 0));
-    play.start("kiki", 3, "boot-3");
-    assert_eq!(bound(&play), LeaseBound::of(&times(30_000, 0)), "lala and momo have not restarted");
+    let mut fixture = cluster(&times(30_000, 0));
+    set(&mut fixture, &times(1000, 0));
+    fixture.start("kiki", 3, "boot-3");
+    assert_eq!(bound(&fixture), LeaseBound::of(&times(30_000, 0)), "lala and momo have not restarted");
 }
 
 #[test]
 fn r9_a_raise_leaves_a_bound_only_where_it_shortens_the_wait_for_a_watchdog() {
-    let mut play = cluster(&times(1000, 0));
-    set(&mut play, &times(15_000, 0));
-    assert!(play.state.lease_bounds.is_empty());
+    let mut fixture = cluster(&times(1000, 0));
+    set(&mut fixture, &times(15_000, 0));
+    assert!(fixture.state.lease_bounds.is_empty());
 
-    let mut play = cluster(&times(1000, 10));
+    let mut fixture = cluster(&times(1000, 10));
     let timeout = Duration::from_secs(10);
-    play.ok(Command::WatchdogArmed { server: "kiki".into(), incarnation: Incarnation(2), timeout });
-    let reset = |play: &Play| reset_by(&play.state, &"kiki".into(), Some(Timestamp(0))).unwrap();
-    let before = reset(&play);
-    set(&mut play, &times(15_000, 10));
-    assert!(reset(&play) >= before);
-    expire(&mut play);
-    assert!(reset(&play) < before);
+    fixture.ok(Command::WatchdogArmed { server: "kiki".into(), incarnation: Incarnation(2), timeout });
+    let reset = |fixture: &Play| reset_by(&fixture.state, &"kiki".into(), Some(Timestamp(0))).unwrap();
+    let before = reset(&fixture);
+    set(&mut fixture, &times(15_000, 10));
+    assert!(reset(&fixture) >= before);
+    expire(&mut fixture);
+    assert!(reset(&fixture) < before);
 }
 
 #[test]
 fn r9_an_armed_watchdog_counts_after_it_has_left_the_settings_and_across_a_node_restart() {
-    let mut play = cluster(&times(1000, 10));
-    let (armed, timeout) = (bound(&play), Duration::from_secs(10));
-    play.ok(Command::WatchdogArmed { server: "kiki".into(), incarnation: Incarnation(2), timeout });
-    set(&mut play, &times(1000, 0));
-    expire(&mut play);
-    assert_eq!(bound(&play), armed);
-    play.start("kiki", 3, "boot-2");
-    assert_eq!(bound(&play), armed);
+    let mut fixture = cluster(&times(1000, 10));
+    let (armed, timeout) = (bound(&fixture), Duration::from_secs(10));
+    fixture.ok(Command::WatchdogArmed { server: "kiki".into(), incarnation: Incarnation(2), timeout });
+    set(&mut fixture, &times(1000, 0));
+    expire(&mut fixture);
+    assert_eq!(bound(&fixture), armed);
+    fixture.start("kiki", 3, "boot-2");
+    assert_eq!(bound(&fixture), armed);
 }
 
 #[test]
 fn below_level_11_no_bound_is_stored_and_the_upgrade_recovers_the_last_change() {
-    let mut play = Play::all_up();
-    set(&mut play, &times(30_000, 0));
-    set(&mut play, &times(1000, 0));
-    play.start("kiki", 2, "boot-1");
-    assert!(play.state.lease_bounds.is_empty());
-    assert!(matches!(play.refused(expiry(&play)), Refusal::NotYet { .. }));
-    play.read_all_words();
-    assert_eq!(bound(&play), LeaseBound::of(&times(30_000, 0)));
+    let mut fixture = Play::all_up();
+    set(&mut fixture, &times(30_000, 0));
+    set(&mut fixture, &times(1000, 0));
+    fixture.start("kiki", 2, "boot-1");
+    assert!(fixture.state.lease_bounds.is_empty());
+    assert!(matches!(fixture.refused(expiry(&fixture)), Refusal::NotYet { .. }));
+    fixture.raise_to_newest_level();
+    assert_eq!(bound(&fixture), LeaseBound::of(&times(30_000, 0)));
 }
 
 #[derive(Clone, Debug)]
@@ -150,7 +150,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// The registry, its leader, and the deadline of kiki's guard.
 struct Walk {
-    play: Play,
+    fixture: Play,
     grantor: Grantor,
     now: Timestamp,
     incarnation: u64,
@@ -161,19 +161,19 @@ struct Walk {
 
 impl Walk {
     fn timing(&self) -> Timing {
-        self.play.state.timing().unwrap()
+        self.fixture.state.timing().unwrap()
     }
 
     fn follow(&mut self) {
         self.grantor.set_times(EffectiveTiming::settled(self.timing()));
-        self.grantor.set_bounds(&self.play.state, self.now);
+        self.grantor.set_bounds(&self.fixture.state, self.now);
         let members = BTreeMap::from([("kiki".into(), Incarnation(self.incarnation))]);
         self.grantor.on(GrantorEvent::Members(members), self.now);
     }
 
     fn take(&mut self, step: Step) {
         match step {
-            Step::Change(timing) => set(&mut self.play, &timing),
+            Step::Change(timing) => set(&mut self.fixture, &timing),
             Step::Elect => {
                 self.grantor = Grantor::new(self.timing());
                 self.follow();
@@ -186,7 +186,7 @@ impl Walk {
             Step::Learn => self.stop = LeaseBound::of(&self.timing()).stop,
             Step::Restart => {
                 self.incarnation += 1;
-                self.play.start("kiki", self.incarnation, "boot-2");
+                self.fixture.start("kiki", self.incarnation, "boot-2");
             }
         }
         self.follow();
@@ -214,7 +214,7 @@ impl Walk {
             for action in self.grantor.on(GrantorEvent::Tick, self.now) {
                 match action {
                     GrantorAction::ExpireBounds(servers) => {
-                        self.play.ok(Command::ExpireLeaseBounds { servers });
+                        self.fixture.ok(Command::ExpireLeaseBounds { servers });
                         self.follow();
                     }
                     GrantorAction::Judge { .. } => {
@@ -237,20 +237,20 @@ proptest! {
     ) {
         let (play, grantor, now) = (cluster(&first), Grantor::new(first), Timestamp(0));
         let stop = Duration::ZERO;
-        let mut walk = Walk { play, grantor, now, incarnation: 2, lease_end: now, stop, gone: false };
+        let mut walk = Walk { fixture: play, grantor, now, incarnation: 2, lease_end: now, stop, gone: false };
         for step in [Step::Elect, Step::Renew { long: false }].into_iter().chain(steps) {
             if !walk.gone {
                 walk.take(step);
             }
         }
         if stays && !walk.gone {
-            let bounds = walk.play.state.servers.keys().filter_map(|it| walk.play.state.lease_bound(it));
+            let bounds = walk.fixture.state.servers.keys().filter_map(|it| walk.fixture.state.lease_bound(it));
             let end = walk.now + bounds.map(LeaseBound::takeover_wait).max().unwrap();
             while walk.now <= end {
                 walk.take(Step::Renew { long: false });
                 walk.take(Step::Wait(Duration::from_millis(300)));
             }
-            prop_assert!(!walk.gone && walk.play.state.lease_bounds.is_empty());
+            prop_assert!(!walk.gone && walk.fixture.state.lease_bounds.is_empty());
         }
         walk.wait(Duration::from_secs(60));
         prop_assert!(walk.gone);

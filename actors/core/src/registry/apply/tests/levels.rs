@@ -7,30 +7,30 @@ use crate::registry::level::{KNOWN, Level, SupportedVersion, needs, next_level};
 
 const NEWER: Level = Level(2);
 
-fn announce(play: &mut Play, server: &str, level: u32) -> Reply {
-    let incarnation = play.state.presence(&server.into()).unwrap().incarnation;
+fn announce(fixture: &mut Play, server: &str, level: u32) -> Reply {
+    let incarnation = fixture.state.presence(&server.into()).unwrap().incarnation;
     let speaks = SupportedVersion { level: Level(level), version: format!("0.{level}.0") };
-    play.say(Command::Announce { server: server.into(), incarnation, speaks })
+    fixture.submit(Command::Announce { server: server.into(), incarnation, speaks })
 }
 
 fn announced(levels: [(&str, u32); 3]) -> Play {
-    let mut play = Play::all_up();
+    let mut fixture = Play::all_up();
     for (server, level) in levels {
-        assert!(matches!(announce(&mut play, server, level), Reply::Applied { .. }));
+        assert!(matches!(announce(&mut fixture, server, level), Reply::Applied { .. }));
     }
-    play
+    fixture
 }
 
 /// Raises the level as the leader does, citing everything that it read.
-fn raise(play: &mut Play) -> Option<Reply> {
-    let (level, read) = next_level(&play.state)?;
+fn raise(fixture: &mut Play) -> Option<Reply> {
+    let (level, read) = next_level(&fixture.state)?;
     let command = Command::RaiseLevel { level };
-    let said = Proposal { read, ..proposal(&play.state, command) };
-    Some(apply(&mut play.state, &said))
+    let request = Proposal { read, ..proposal(&fixture.state, command) };
+    Some(apply(&mut fixture.state, &request))
 }
 
 #[cfg(not(feature = "level-1"))]
-fn stop_with_words() -> Proposal {
+fn stop_with_reason() -> Proposal {
     let state = Play::web_on_kiki().state;
     let reason = Reason::said("new disks".into());
     Proposal { reason, ..proposal(&state, Command::StopGroup { group: web(), force: false }) }
@@ -38,109 +38,109 @@ fn stop_with_words() -> Proposal {
 
 #[test]
 fn a_registry_without_a_level_is_at_the_first_level() {
-    let play = Play::all_up();
-    assert_eq!(play.state.level(), Level::BASE);
-    assert_eq!(next_level(&play.state), None, "nobody has said what they read");
+    let fixture = Play::all_up();
+    assert_eq!(fixture.state.level(), Level::BASE);
+    assert_eq!(next_level(&fixture.state), None, "nobody has said what they read");
 }
 
 #[test]
 fn the_level_rises_once_every_member_reads_more_and_not_before() {
-    let mut play = announced([("kiki", 2), ("lala", 2), ("momo", 1)]);
-    assert_eq!(raise(&mut play), None);
-    assert_eq!(play.state.below(NEWER).into_iter().collect::<Vec<_>>(), ["momo".into()]);
-    let refused = play.refused(Command::RaiseLevel { level: NEWER });
+    let mut fixture = announced([("kiki", 2), ("lala", 2), ("momo", 1)]);
+    assert_eq!(raise(&mut fixture), None);
+    assert_eq!(fixture.state.below(NEWER).into_iter().collect::<Vec<_>>(), ["momo".into()]);
+    let refused = fixture.refused(Command::RaiseLevel { level: NEWER });
     assert_eq!(
         refused.to_string(),
         "this needs feature level 2, but the cluster is at level 1: momo must be upgraded first"
     );
-    announce(&mut play, "momo", 2);
-    assert!(matches!(raise(&mut play), Some(Reply::Applied { .. })));
-    assert_eq!(play.state.level(), NEWER);
-    assert_eq!(raise(&mut play), None);
+    announce(&mut fixture, "momo", 2);
+    assert!(matches!(raise(&mut fixture), Some(Reply::Applied { .. })));
+    assert_eq!(fixture.state.level(), NEWER);
+    assert_eq!(raise(&mut fixture), None);
 }
 
 #[test]
 fn it_rises_to_what_all_have_in_common() {
-    let mut play = announced([("kiki", 5), ("lala", 3), ("momo", 4)]);
-    raise(&mut play);
-    assert_eq!(play.state.level(), Level(3));
+    let mut fixture = announced([("kiki", 5), ("lala", 3), ("momo", 4)]);
+    raise(&mut fixture);
+    assert_eq!(fixture.state.level(), Level(3));
 }
 
 /// When it returns, it must read the log with the version that it has.
 #[test]
 fn a_member_that_is_down_holds_the_level() {
-    let mut play = announced([("kiki", 2), ("lala", 2), ("momo", 1)]);
-    play.ok(gone("momo", 1));
-    assert_eq!(raise(&mut play), None);
+    let mut fixture = announced([("kiki", 2), ("lala", 2), ("momo", 1)]);
+    fixture.ok(gone("momo", 1));
+    assert_eq!(raise(&mut fixture), None);
 }
 
 #[test]
 fn one_that_has_joined_and_never_started_holds_the_level() {
-    let mut play = Play::empty();
-    play.issue("t", None, 1000);
-    play.ok(join("t", "secret", "lala"));
-    play.start("kiki", 1, "boot-1");
-    announce(&mut play, "kiki", 2);
-    assert_eq!(raise(&mut play), None);
-    assert_eq!(play.state.below(NEWER).into_iter().collect::<Vec<_>>(), ["lala".into()]);
+    let mut fixture = Play::empty();
+    fixture.issue("t", None, 1000);
+    fixture.ok(join("t", "secret", "lala"));
+    fixture.start("kiki", 1, "boot-1");
+    announce(&mut fixture, "kiki", 2);
+    assert_eq!(raise(&mut fixture), None);
+    assert_eq!(fixture.state.below(NEWER).into_iter().collect::<Vec<_>>(), ["lala".into()]);
 }
 
 #[test]
 fn a_server_that_has_not_joined_does_not_hold_it() {
-    let mut play = Play::empty();
-    play.start("kiki", 1, "boot-1");
-    announce(&mut play, "kiki", 2);
-    assert!(matches!(raise(&mut play), Some(Reply::Applied { .. })));
+    let mut fixture = Play::empty();
+    fixture.start("kiki", 1, "boot-1");
+    announce(&mut fixture, "kiki", 2);
+    assert!(matches!(raise(&mut fixture), Some(Reply::Applied { .. })));
 }
 
 /// The level announced before a restart may have come from another version.
 #[test]
 fn a_restart_voids_the_announced_level() {
-    let mut play = announced([("kiki", 2), ("lala", 2), ("momo", 2)]);
-    let (level, read) = next_level(&play.state).unwrap();
-    play.start("lala", 2, "boot-1");
-    assert_eq!(next_level(&play.state), None);
+    let mut fixture = announced([("kiki", 2), ("lala", 2), ("momo", 2)]);
+    let (level, read) = next_level(&fixture.state).unwrap();
+    fixture.start("lala", 2, "boot-1");
+    assert_eq!(next_level(&fixture.state), None);
     // R12: the leader decided before it knew.
-    let late = Proposal { read, ..proposal(&play.state, Command::RaiseLevel { level }) };
-    assert!(matches!(refusal(&apply(&mut play.state, &late)), Refusal::MovedOn { .. }));
+    let late = Proposal { read, ..proposal(&fixture.state, Command::RaiseLevel { level }) };
+    assert!(matches!(refusal(&apply(&mut fixture.state, &late)), Refusal::MovedOn { .. }));
     let speaks = SupportedVersion { level: NEWER, version: "0.2.0".into() };
     let older = Command::Announce { server: "lala".into(), incarnation: Incarnation(1), speaks };
-    assert!(matches!(play.refused(older), Refusal::OtherIncarnation { .. }));
+    assert!(matches!(fixture.refused(older), Refusal::OtherIncarnation { .. }));
 }
 
 #[test]
 fn a_program_that_became_too_old_is_refused_and_the_level_never_falls() {
-    let mut play = announced([("kiki", 2), ("lala", 2), ("momo", 2)]);
-    raise(&mut play);
-    play.start("lala", 2, "boot-1");
-    let reply = announce(&mut play, "lala", 1);
+    let mut fixture = announced([("kiki", 2), ("lala", 2), ("momo", 2)]);
+    raise(&mut fixture);
+    fixture.start("lala", 2, "boot-1");
+    let reply = announce(&mut fixture, "lala", 1);
     assert!(matches!(refusal(&reply), Refusal::TooOld { speaks: Level(1), .. }), "{reply:?}");
-    assert_eq!(play.state.level(), NEWER);
-    let refused = play.refused(Command::RaiseLevel { level: Level(1) });
+    assert_eq!(fixture.state.level(), NEWER);
+    let refused = fixture.refused(Command::RaiseLevel { level: Level(1) });
     assert!(matches!(refused, Refusal::NotYet { .. }));
 }
 
 #[cfg(not(feature = "level-1"))]
 #[test]
 fn a_command_is_refused_until_the_registry_has_its_level() {
-    let mut play = Play::web_on_kiki();
-    let stop = stop_with_words();
-    let before = play.state.clone();
-    assert!(matches!(refusal(&apply(&mut play.state, &stop)), Refusal::NotYet { needs: NEWER, .. }));
-    assert_eq!(play.state, before, "a refusal changes nothing");
+    let mut fixture = Play::web_on_kiki();
+    let stop = stop_with_reason();
+    let before = fixture.state.clone();
+    assert!(matches!(refusal(&apply(&mut fixture.state, &stop)), Refusal::NotYet { needs: NEWER, .. }));
+    assert_eq!(fixture.state, before, "a refusal changes nothing");
     for server in ["kiki", "lala", "momo"] {
-        announce(&mut play, server, 2);
+        announce(&mut fixture, server, 2);
     }
-    raise(&mut play);
-    assert!(matches!(apply(&mut play.state, &stop), Reply::Applied { .. }));
-    assert_eq!(play.state.history.back().unwrap().reason.as_deref(), Some("new disks"));
+    raise(&mut fixture);
+    assert!(matches!(apply(&mut fixture.state, &stop), Reply::Applied { .. }));
+    assert_eq!(fixture.state.history.back().unwrap().reason.as_deref(), Some("new disks"));
 }
 
 /// A level-1 binary cannot parse an entry with an unknown variant; the feature level exists to prevent that.
 #[cfg(not(feature = "level-1"))]
 #[test]
 fn only_what_needs_the_second_level_has_words_of_it() {
-    let stop = stop_with_words();
+    let stop = stop_with_reason();
     assert_eq!(needs(&stop.command, stop.reason.as_ref()), NEWER);
     assert_eq!(needs(&stop.command, None), Level::BASE);
     assert!(KNOWN > NEWER);
@@ -166,19 +166,19 @@ fn a_configuration_needs_the_level_of_what_stands_in_it() {
         needs(&Command::RemoveServer { server: "momo".into(), config, text: None }, None),
         Level::TYPES
     );
-    let mut play = announced([("kiki", 4), ("lala", 4), ("momo", 3)]);
-    raise(&mut play);
-    let refused = play.refused(push.clone());
+    let mut fixture = announced([("kiki", 4), ("lala", 4), ("momo", 3)]);
+    raise(&mut fixture);
+    let refused = fixture.refused(push.clone());
     assert_eq!(
         refused.to_string(),
         "this needs feature level 4, but the cluster is at level 3: momo must be upgraded first"
     );
-    assert!(!play.state.is_soon_at(Level::TYPES), "momo has said so");
-    announce(&mut play, "momo", 4);
-    assert!(play.state.is_soon_at(Level::TYPES), "nobody has raised it yet");
-    raise(&mut play);
-    assert!(!play.state.is_soon_at(Level::TYPES));
-    play.ok(push);
+    assert!(!fixture.state.is_soon_at(Level::TYPES), "momo has said so");
+    announce(&mut fixture, "momo", 4);
+    assert!(fixture.state.is_soon_at(Level::TYPES), "nobody has raised it yet");
+    raise(&mut fixture);
+    assert!(!fixture.state.is_soon_at(Level::TYPES));
+    fixture.ok(push);
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn an_operators_own_text_needs_the_sixth_level() {
 #[cfg(not(feature = "level-1"))]
 #[test]
 fn giving_up_is_recorded_in_a_form_that_all_members_read() {
-    let said = |kind: FailureKind| {
+    let report_with = |kind: FailureKind| {
         let failed = Some(FailedResource { resource: "db".into(), kind, monitor: None });
         let report = GroupReport {
             epoch: Epoch(1),
@@ -204,8 +204,11 @@ fn giving_up_is_recorded_in_a_form_that_all_members_read() {
         needs(&Command::Report { group: web(), report }, None)
     };
     let kind = FailureKind::Misconfigured;
-    assert_eq!((said(kind), said(kind.at(Level::ROLES))), (Level::ROLES, Level::ROLES));
-    assert_eq!((kind.at(Level::SET_ASIDE), said(FailureKind::Start)), (FailureKind::Start, Level::BASE));
+    assert_eq!((report_with(kind), report_with(kind.at(Level::ROLES))), (Level::ROLES, Level::ROLES));
+    assert_eq!(
+        (kind.at(Level::SET_ASIDE), report_with(FailureKind::Start)),
+        (FailureKind::Start, Level::BASE)
+    );
 }
 
 #[cfg(not(feature = "level-1"))]
@@ -234,13 +237,13 @@ fn a_program_of_the_first_level_has_no_words_of_the_second() {
 #[test]
 #[cfg(not(feature = "level-1"))]
 fn parts_are_no_change_and_unassembled_parts_are_refused() {
-    let mut play = announced([("kiki", KNOWN.0), ("lala", KNOWN.0), ("momo", KNOWN.0)]);
-    raise(&mut play);
-    let (of, before) = (ProposalId(7), play.state.clone());
+    let mut fixture = announced([("kiki", KNOWN.0), ("lala", KNOWN.0), ("momo", KNOWN.0)]);
+    raise(&mut fixture);
+    let (of, before) = (ProposalId(7), fixture.state.clone());
     let part = |number| Command::Part { of, number, text: "{".into() };
     let kept = Reply::Applied { revision: before.revision, raft_id: None };
-    assert_eq!(play.say(part(0)), kept);
-    assert_eq!(play.refused(part(2)), Refusal::NotWhole);
-    assert_eq!(play.refused(Command::Whole { of }), Refusal::NotWhole);
-    assert_eq!(play.state.history, before.history);
+    assert_eq!(fixture.submit(part(0)), kept);
+    assert_eq!(fixture.refused(part(2)), Refusal::NotWhole);
+    assert_eq!(fixture.refused(Command::Whole { of }), Refusal::NotWhole);
+    assert_eq!(fixture.state.history, before.history);
 }

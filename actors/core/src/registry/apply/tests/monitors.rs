@@ -31,11 +31,11 @@ fn found(server: &str, state: MonitorState) -> Command {
 
 impl Play {
     fn watched() -> Self {
-        let mut play = Self::all_up();
-        play.configure(|config| {
+        let mut fixture = Self::all_up();
+        fixture.configure(|config| {
             config.monitors.insert("watch".into(), monitor());
         });
-        play
+        fixture
     }
 
     fn finding(&self, server: &str) -> Option<MonitorState> {
@@ -46,52 +46,55 @@ impl Play {
 
 #[test]
 fn each_server_reports_its_monitor_results() {
-    let mut play = Play::watched();
-    let first = play.ok(found("kiki", MonitorState::Normal));
-    play.ok(found("lala", MonitorState::Error));
-    assert_eq!(play.state.history.back().unwrap().what, "monitor watch is Error on lala");
+    let mut fixture = Play::watched();
+    let first = fixture.ok(found("kiki", MonitorState::Normal));
+    fixture.ok(found("lala", MonitorState::Error));
+    assert_eq!(fixture.state.history.back().unwrap().what, "monitor watch is Error on lala");
     assert_eq!(
-        (play.finding("kiki"), play.finding("lala")),
+        (fixture.finding("kiki"), fixture.finding("lala")),
         (Some(MonitorState::Normal), Some(MonitorState::Error))
     );
-    let reports = play.revision_of(&Key::MonitorReports("watch".into()));
-    play.ok(found("lala", MonitorState::Error));
-    assert_eq!(play.revision_of(&Key::MonitorReports("watch".into())), reports, "the same again");
-    play.ok(found("kiki", MonitorState::Error));
-    let kiki = &play.state.monitors[&"watch".into()].reports[&"kiki".into()];
-    assert_eq!((kiki.created, kiki.modified), (first, play.state.revision));
+    let reports = fixture.revision_of(&Key::MonitorReports("watch".into()));
+    fixture.ok(found("lala", MonitorState::Error));
+    assert_eq!(fixture.revision_of(&Key::MonitorReports("watch".into())), reports, "the same again");
+    fixture.ok(found("kiki", MonitorState::Error));
+    let kiki = &fixture.state.monitors[&"watch".into()].reports[&"kiki".into()];
+    assert_eq!((kiki.created, kiki.modified), (first, fixture.state.revision));
 
-    assert_eq!(play.refused(found("nobody", MonitorState::Normal)), Refusal::NoSuchServer("nobody".into()));
-    play.configure(|config| config.monitors.clear());
     assert_eq!(
-        play.state.history.back().unwrap().keys,
+        fixture.refused(found("nobody", MonitorState::Normal)),
+        Refusal::NoSuchServer("nobody".into())
+    );
+    fixture.configure(|config| config.monitors.clear());
+    assert_eq!(
+        fixture.state.history.back().unwrap().keys,
         [Key::MonitorConfig("watch".into()), Key::MonitorReports("watch".into())]
     );
-    assert_eq!(play.refused(found("kiki", MonitorState::Normal)), Refusal::NoSuchMonitor("watch".into()));
+    assert_eq!(fixture.refused(found("kiki", MonitorState::Normal)), Refusal::NoSuchMonitor("watch".into()));
 }
 
 #[test]
 fn monitor_results_of_a_down_server_are_unknown() {
     for end in [gone("kiki", 1), stopped("kiki", 1)] {
-        let mut play = Play::watched();
-        play.ok(found("kiki", MonitorState::Error));
-        play.ok(found("lala", MonitorState::Error));
-        play.ok(end);
-        assert_eq!(play.finding("kiki"), Some(MonitorState::Unknown));
-        assert_eq!((play.finding("lala"), play.finding("momo")), (Some(MonitorState::Error), None));
-        let late = play.refused(found("kiki", MonitorState::Error));
+        let mut fixture = Play::watched();
+        fixture.ok(found("kiki", MonitorState::Error));
+        fixture.ok(found("lala", MonitorState::Error));
+        fixture.ok(end);
+        assert_eq!(fixture.finding("kiki"), Some(MonitorState::Unknown));
+        assert_eq!((fixture.finding("lala"), fixture.finding("momo")), (Some(MonitorState::Error), None));
+        let late = fixture.refused(found("kiki", MonitorState::Error));
         assert_eq!(late, Refusal::ServerDown("kiki".into()));
     }
 }
 
 #[test]
 fn other_rules_begin_without_findings() {
-    let mut play = Play::watched();
-    play.ok(found("kiki", MonitorState::Error));
-    play.configure(|config| config.settings.comment = "changed".into());
-    assert_eq!(play.finding("kiki"), Some(MonitorState::Error));
-    play.configure(|config| config.monitors.get_mut(&"watch".into()).unwrap().retries = 9);
-    assert_eq!(play.finding("kiki"), None);
+    let mut fixture = Play::watched();
+    fixture.ok(found("kiki", MonitorState::Error));
+    fixture.configure(|config| config.settings.comment = "changed".into());
+    assert_eq!(fixture.finding("kiki"), Some(MonitorState::Error));
+    fixture.configure(|config| config.monitors.get_mut(&"watch".into()).unwrap().retries = 9);
+    assert_eq!(fixture.finding("kiki"), None);
 }
 
 fn suspend(until: Option<WallTime>) -> Command {
@@ -105,69 +108,69 @@ fn fail(server: &str) -> Command {
 impl Play {
     /// A cluster whose feature level supports operators' monitor commands.
     fn in_hand() -> Self {
-        let mut play = Self::watched();
-        play.read_all_words();
-        play
+        let mut fixture = Self::watched();
+        fixture.raise_to_newest_level();
+        fixture
     }
 }
 
 #[test]
 fn a_suspended_monitor_stays_so_under_other_rules_until_that_is_lifted() {
-    let mut play = Play::in_hand();
+    let mut fixture = Play::in_hand();
     let resume = || Command::MonitorResume { monitor: "watch".into() };
-    assert_eq!(play.refused(resume()), Refusal::MonitorNotSuspended("watch".into()));
-    play.ok(suspend(None));
+    assert_eq!(fixture.refused(resume()), Refusal::MonitorNotSuspended("watch".into()));
+    fixture.ok(suspend(None));
     let until = Some(WallTime(7));
-    let last = play.ok(suspend(until));
-    play.configure(|config| config.monitors.get_mut(&"watch".into()).unwrap().retries = 9);
-    let told = play.state.monitors[&"watch".into()].suspended.clone().unwrap();
-    assert_eq!((told.value, told.modified), (Suspension { until }, last));
-    assert_eq!(play.refused(fail("kiki")), Refusal::MonitorSuspended("watch".into()));
-    play.ok(resume());
-    assert_eq!(play.state.history.back().unwrap().keys, [Key::MonitorSuspension("watch".into())]);
-    assert_eq!(play.state.monitors[&"watch".into()].suspended, None);
+    let last = fixture.ok(suspend(until));
+    fixture.configure(|config| config.monitors.get_mut(&"watch".into()).unwrap().retries = 9);
+    let suspension = fixture.state.monitors[&"watch".into()].suspended.clone().unwrap();
+    assert_eq!((suspension.value, suspension.modified), (Suspension { until }, last));
+    assert_eq!(fixture.refused(fail("kiki")), Refusal::MonitorSuspended("watch".into()));
+    fixture.ok(resume());
+    assert_eq!(fixture.state.history.back().unwrap().keys, [Key::MonitorSuspension("watch".into())]);
+    assert_eq!(fixture.state.monitors[&"watch".into()].suspended, None);
     let other = Command::MonitorSuspend { monitor: "wach".into(), until: None };
-    assert_eq!(play.refused(other), Refusal::NoSuchMonitor("wach".into()));
+    assert_eq!(fixture.refused(other), Refusal::NoSuchMonitor("wach".into()));
 }
 
 #[test]
 fn r12_a_suspension_ends_by_its_time_unless_it_was_prolonged() {
-    let mut play = Play::in_hand();
-    play.ok(suspend(None));
-    assert_eq!(over(&play.state, WallTime(u64::MAX)), []);
-    play.ok(suspend(Some(WallTime(200))));
-    assert_eq!(over(&play.state, WallTime(199)), []);
-    let [decision] = over(&play.state, WallTime(200)).try_into().unwrap();
+    let mut fixture = Play::in_hand();
+    fixture.ok(suspend(None));
+    assert_eq!(over(&fixture.state, WallTime(u64::MAX)), []);
+    fixture.ok(suspend(Some(WallTime(200))));
+    assert_eq!(over(&fixture.state, WallTime(199)), []);
+    let [decision] = over(&fixture.state, WallTime(200)).try_into().unwrap();
     let end = |state: &State| {
         let (read, reason) = (decision.read.clone(), Some(decision.reason.clone()));
         Proposal { read, reason, ..proposal(state, decision.command.clone()) }
     };
-    let mut prolonged = play.clone();
+    let mut prolonged = fixture.clone();
     prolonged.ok(suspend(Some(WallTime(300))));
     let late = end(&prolonged.state);
     assert!(matches!(refusal(&apply(&mut prolonged.state, &late)), Refusal::MovedOn { .. }));
-    let end = end(&play.state);
-    assert!(matches!(apply(&mut play.state, &end), Reply::Applied { .. }));
-    assert_eq!(play.state.monitors[&"watch".into()].suspended, None);
+    let end = end(&fixture.state);
+    assert!(matches!(apply(&mut fixture.state, &end), Reply::Applied { .. }));
+    assert_eq!(fixture.state.monitors[&"watch".into()].suspended, None);
 }
 
 #[test]
 fn a_monitor_failure_can_be_injected_where_it_probes() {
-    let mut play = Play::in_hand();
+    let mut fixture = Play::in_hand();
     let nowhere = Refusal::DoesNotLook { monitor: "watch".into(), server: "kiki".into() };
-    assert_eq!(play.refused(fail("kiki")), nowhere);
-    play.ok(found("kiki", MonitorState::Unused));
-    assert_eq!(play.refused(fail("kiki")), nowhere);
-    play.ok(found("kiki", MonitorState::Normal));
-    let said = play.ok(fail("kiki"));
-    assert_eq!(play.revision_of(&Key::MonitorFailure("watch".into())), said);
-    assert_ne!(play.ok(fail("kiki")), said, "once more");
-    assert_eq!(play.refused(fail("nobody")), Refusal::NoSuchServer("nobody".into()));
-    play.ok(suspend(None));
-    play.configure(|config| config.monitors.clear());
+    assert_eq!(fixture.refused(fail("kiki")), nowhere);
+    fixture.ok(found("kiki", MonitorState::Unused));
+    assert_eq!(fixture.refused(fail("kiki")), nowhere);
+    fixture.ok(found("kiki", MonitorState::Normal));
+    let revision = fixture.ok(fail("kiki"));
+    assert_eq!(fixture.revision_of(&Key::MonitorFailure("watch".into())), revision);
+    assert_ne!(fixture.ok(fail("kiki")), revision, "once more");
+    assert_eq!(fixture.refused(fail("nobody")), Refusal::NoSuchServer("nobody".into()));
+    fixture.ok(suspend(None));
+    fixture.configure(|config| config.monitors.clear());
     let monitor = || "watch".into();
     assert_eq!(
-        play.state.history.back().unwrap().keys,
+        fixture.state.history.back().unwrap().keys,
         [
             Key::MonitorConfig(monitor()),
             Key::MonitorReports(monitor()),

@@ -18,8 +18,8 @@ use crate::{
 };
 
 impl State {
-    pub(super) fn outcome(&mut self, resource: ResourceName, outcome: Outcome) {
-        let answers = match outcome {
+    pub(super) fn on_outcome(&mut self, resource: ResourceName, on_outcome: Outcome) {
+        let answers = match on_outcome {
             Outcome::Probed(_) => Some(RequestKind::Probe),
             Outcome::Started(_) | Outcome::Unfit(_) | Outcome::Misconfigured(_) => Some(RequestKind::Start),
             Outcome::Reloaded(..) => Some(RequestKind::Reload),
@@ -27,24 +27,24 @@ impl State {
             Outcome::Ended(_) | Outcome::Checked(_) | Outcome::Missing(_) => None,
         };
         if let Some(ask) = answers {
-            if self.asked.get(&resource).map(|asked| asked.ask) != Some(ask) {
+            if self.pending.get(&resource).map(|asked| asked.ask) != Some(ask) {
                 return; // superseded
             }
-            self.asked.remove(&resource);
+            self.pending.remove(&resource);
         }
-        match outcome {
+        match on_outcome {
             Outcome::Probed(Err(error)) => {
                 // Unknown does not mean stopped: probe again, and begin nothing until the state is known.
                 tracing::warn!(%resource, error, "the probe failed; probing again");
                 let at = self.context.ports.clock.now();
-                self.asked.insert(resource, PendingRequest { ask: RequestKind::Probe, at, again: true });
+                self.pending.insert(resource, PendingRequest { ask: RequestKind::Probe, at, again: true });
             }
             Outcome::Probed(Ok(true)) if self.begun => {}
             Outcome::Probed(Ok(false)) if self.begun => {
-                self.ended(resource, "it is no longer running".into());
+                self.on_exit(resource, "it is no longer running".into());
             }
             Outcome::Probed(Ok(runs)) => {
-                self.found.insert(resource, runs);
+                self.probe_results.insert(resource, runs);
                 self.begin();
             }
             Outcome::Started(Ok(())) => self.on_event(Event::Started(resource)),
@@ -61,13 +61,13 @@ impl State {
                     Reload::ByAStart => self.on_event(Event::LearnsByAStart(resource.clone())),
                     Reload::NotTaken => {}
                 }
-                if !self.asked.contains_key(&resource) {
-                    self.ask(&resource, RequestKind::Probe); // restores the watch, with the new parameters
+                if !self.pending.contains_key(&resource) {
+                    self.send_request(&resource, RequestKind::Probe); // restores the watch, with the new parameters
                 }
             }
             Outcome::Stopped(Ok(())) => {
                 self.on_event(Event::Stopped(resource.clone()));
-                if !self.life.config().resources.contains_key(&resource) {
+                if !self.lifecycle.config().resources.contains_key(&resource) {
                     self.shared.agents.forget(&(self.group.clone(), resource)); // it has left the group
                 }
             }
@@ -76,12 +76,12 @@ impl State {
             Outcome::Stopped(Err(why)) => self.on_event(Event::StopFailed(resource, why)),
             // It was running when probed, but exited before the group began: treat it as stopped.
             Outcome::Ended(_) if !self.begun => {
-                self.found.entry(resource).and_modify(|runs| *runs = false);
+                self.probe_results.entry(resource).and_modify(|runs| *runs = false);
             }
-            Outcome::Ended(how) if self.is_suspended() => self.unwatched.push((resource, how)),
+            Outcome::Ended(how) if self.is_suspended() => self.suspended_exits.push((resource, how)),
             Outcome::Ended(how) => {
                 self.emit_event("resource-ended", format!("{resource} ended: {how}"));
-                self.ended(resource, how);
+                self.on_exit(resource, how);
             }
             Outcome::Missing(what) => self.on_event(Event::Missing(resource, what)),
             // Checks are ignored before the group has begun, during its release, and while the cluster is
@@ -91,16 +91,16 @@ impl State {
                 self.on_event(Event::Checked(resource, state, detail))
             }
             // A resource that is still starting was not stopped intentionally.
-            Outcome::Checked(CheckResult::StoppedOnPurpose(why)) if self.life.settles(&resource) => {
+            Outcome::Checked(CheckResult::StoppedOnPurpose(why)) if self.lifecycle.settles(&resource) => {
                 self.on_event(Event::Checked(resource, CheckedState::Failed(why), String::new()));
             }
-            Outcome::Checked(CheckResult::StoppedOnPurpose(why)) => self.stopped_on_purpose(resource, why),
+            Outcome::Checked(CheckResult::StoppedOnPurpose(why)) => self.on_intentional_stop(resource, why),
         }
     }
 
     /// Handles a process exit: by the recovery of its local `pid` monitors, or else by the resource's own
     /// unless `watch` is off.
-    pub(super) fn ended(&mut self, resource: ResourceName, how: String) {
+    pub(super) fn on_exit(&mut self, resource: ResourceName, how: String) {
         let registry = self.context.state();
         let me = self.context.me();
         let watches = |config: &MonitorConfig| {
@@ -109,21 +109,22 @@ impl State {
                 && (config.servers.is_empty() || config.servers.contains(me))
         };
         let mut monitors = registry.monitors.values().map(|entry| &entry.config.value).filter(|c| watches(c));
-        let mends = |config| concerns(&registry, config, me).iter().any(|(group, _)| *group == self.group);
-        let by_a_monitor = monitors.any(mends);
-        self.shared.live.ended(&(self.group.clone(), resource.clone()), how.clone());
-        let kind = self.life.config().resources.get(&resource).map(|config| &config.kind);
+        let recovers_group =
+            |config| concerns(&registry, config, me).iter().any(|(group, _)| *group == self.group);
+        let by_a_monitor = monitors.any(recovers_group);
+        self.shared.live.record_exit(&(self.group.clone(), resource.clone()), how.clone());
+        let kind = self.lifecycle.config().resources.get(&resource).map(|config| &config.kind);
         let unwatched = matches!(kind, Some(ResourceKind::Exec(exec)) if !exec.wait && !exec.watch);
         // Monitors cover running resources, not starting ones.
-        if (!by_a_monitor || self.life.settles(&resource)) && !unwatched {
+        if (!by_a_monitor || self.lifecycle.settles(&resource)) && !unwatched {
             self.on_event(Event::Ended(resource, how));
         }
     }
 
     /// A standalone resource that was stopped outside the cluster stays stopped. In a group, which has other
     /// resources to keep running, that is an ordinary failure.
-    fn stopped_on_purpose(&mut self, resource: ResourceName, why: String) {
-        if self.life.config().instance.is_none() {
+    fn on_intentional_stop(&mut self, resource: ResourceName, why: String) {
+        if self.lifecycle.config().instance.is_none() {
             self.on_event(Event::Checked(resource, CheckedState::Failed(why.clone()), why));
             return;
         }

@@ -70,7 +70,7 @@ impl State {
                 GroupState::Error => "has failed",
                 GroupState::Unknown => "is being probed",
             };
-            self.emit_event(kind_of(report.state), format!("{} {text}", self.group));
+            self.emit_event(event_kind(report.state), format!("{} {text}", self.group));
         }
         let failed = |name: &&ResourceName| {
             let is_bad =
@@ -79,7 +79,7 @@ impl State {
             let now = report.resources.get(*name);
             now.is_some_and(|now| is_bad(now.state)) && !before.is_some_and(|before| is_bad(before.state))
         };
-        let why = self.in_their_words(report.resources.keys().filter(failed));
+        let why = self.failure_reason(report.resources.keys().filter(failed));
         self.reporting.last = Some(report.clone());
         self.reporting.under_way = true;
         let (context, me) = (self.context.clone(), self.me.clone());
@@ -92,7 +92,7 @@ impl State {
         });
     }
 
-    pub(super) fn reported(&mut self, outcome: Result<Revision, RegistryError>) {
+    pub(super) fn on_reported(&mut self, outcome: Result<Revision, RegistryError>) {
         let reporting = &mut self.reporting;
         reporting.under_way = false;
         match outcome {
@@ -120,65 +120,66 @@ impl State {
 
     /// Reports the missing prerequisite. One proposal is in flight at a time, and the latest value wins.
     pub(super) fn report_missing_prerequisite(&mut self) {
-        let lack: MissingPrerequisite = self.life.lack().map(|(name, what)| (name.clone(), what.clone()));
-        let is_known = self.lacking.said.as_ref() == Some(&lack);
-        let knows_the_word = self.context.state().level() >= Level::PATIENCE;
-        if is_known || self.lacking.under_way || self.releasing.is_some() || !knows_the_word {
+        let missing: MissingPrerequisite =
+            self.lifecycle.lack().map(|(name, what)| (name.clone(), what.clone()));
+        let is_known = self.prerequisite_reporting.said.as_ref() == Some(&missing);
+        let is_supported = self.context.state().level() >= Level::PATIENCE;
+        if is_known || self.prerequisite_reporting.under_way || self.releasing.is_some() || !is_supported {
             return;
         }
-        let of = |lack: &MissingPrerequisite| lack.as_ref().map(|(name, _)| name.clone());
-        let before = self.lacking.said.as_ref().and_then(of);
-        let any = || self.life.resources().next().map(|(name, ..)| name.clone());
-        let Some(resource) = of(&lack).or(before).or_else(any) else { return };
-        if let Some((name, what)) = &lack {
+        let of = |missing: &MissingPrerequisite| missing.as_ref().map(|(name, _)| name.clone());
+        let before = self.prerequisite_reporting.said.as_ref().and_then(of);
+        let any = || self.lifecycle.resources().next().map(|(name, ..)| name.clone());
+        let Some(resource) = of(&missing).or(before).or_else(any) else { return };
+        if let Some((name, what)) = &missing {
             self.emit_event("resource-waits", format!("{name} waits: {what}"));
         }
-        self.lacking.under_way = true;
+        self.prerequisite_reporting.under_way = true;
         let (context, me) = (self.context.clone(), self.me.clone());
-        let (server, what) = (context.me().clone(), lack.as_ref().map(|(_, what)| what.clone()));
+        let (server, what) = (context.me().clone(), missing.as_ref().map(|(_, what)| what.clone()));
         let command = Command::Lacks { group: self.group.clone(), epoch: self.epoch, resource, server, what };
         tokio::spawn(async move {
             let author = Author::Server(context.me().clone());
             let outcome = propose(&context, author, command, None, Vec::new()).await;
-            let _ = me.cast(GroupMsg::LackTold(outcome.is_ok().then_some(lack)));
+            let _ = me.cast(GroupMsg::LackTold(outcome.is_ok().then_some(missing)));
         });
     }
 
-    pub(super) fn on_prerequisite_reported(&mut self, said: Option<MissingPrerequisite>) {
-        self.lacking.under_way = false;
-        let got_through = said.is_some();
-        self.lacking.said = said;
+    pub(super) fn on_prerequisite_reported(&mut self, reported: Option<MissingPrerequisite>) {
+        self.prerequisite_reporting.under_way = false;
+        let got_through = reported.is_some();
+        self.prerequisite_reporting.said = reported;
         if got_through {
             self.report_missing_prerequisite(); // otherwise again at the next tick
         }
     }
 
     /// The resources' own failure messages, for the history: a check's `HTTP 403`, for example.
-    pub(super) fn in_their_words<'a>(
+    pub(super) fn failure_reason<'a>(
         &self,
         resources: impl IntoIterator<Item = &'a ResourceName>,
     ) -> Option<Reason> {
         if self.context.state().level() < Level::OWN_WORDS {
             return None;
         }
-        let said = |name: &ResourceName| {
-            let (.., detail) = self.life.resources().find(|(known, ..)| *known == name)?;
+        let details = |name: &ResourceName| {
+            let (.., detail) = self.lifecycle.resources().find(|(known, ..)| *known == name)?;
             let detail: Vec<&str> = detail.split(char::is_control).filter(|part| !part.is_empty()).collect();
             (!detail.is_empty()).then(|| format!("{name}: {}", detail.join(" ")))
         };
-        let said: Vec<String> = resources.into_iter().filter_map(said).collect();
-        let said: String = said.join("; ").chars().take(MAX_DETAIL_CHARS).collect();
-        if said.is_empty() { None } else { Reason::said(said) }
+        let details: Vec<String> = resources.into_iter().filter_map(details).collect();
+        let details: String = details.join("; ").chars().take(MAX_DETAIL_CHARS).collect();
+        if details.is_empty() { None } else { Reason::said(details) }
     }
 
     fn make_report(&self) -> GroupReport {
         let wall = self.context.ports.clock.wall();
-        let next_try = self.next_try(wall);
+        let next_try = self.retry_hint(wall);
         let before = self.reporting.last.as_ref();
-        let resources = self.life.resources().map(|(name, state, detail)| {
+        let resources = self.lifecycle.resources().map(|(name, state, detail)| {
             let same = before.and_then(|b| b.resources.get(name)).filter(|r| r.state == state);
             let since = same.map_or(wall, |r| r.since);
-            let failed = self.life.failed().is_some_and(|failed| failed.resource == *name);
+            let failed = self.lifecycle.failed().is_some_and(|failed| failed.resource == *name);
             let detail = match next_try.as_ref().filter(|_| failed) {
                 Some(next) if detail.is_empty() => next.clone(),
                 Some(next) => format!("{detail}; {next}"),
@@ -189,9 +190,9 @@ impl State {
         GroupReport {
             epoch: self.epoch,
             server: self.context.me().clone(),
-            state: self.life.state(),
+            state: self.lifecycle.state(),
             resources: resources.collect(),
-            failed: self.life.failed().map(|failed| FailedResource {
+            failed: self.lifecycle.failed().map(|failed| FailedResource {
                 kind: failed.kind.at(self.context.state().level()),
                 ..failed.clone()
             }),
@@ -199,14 +200,14 @@ impl State {
     }
 
     /// Describes when a failed group is retried, and how to retry it now.
-    fn next_try(&self, wall: WallTime) -> Option<String> {
-        if self.life.failed()?.kind == FailureKind::Misconfigured {
+    fn retry_hint(&self, wall: WallTime) -> Option<String> {
+        if self.lifecycle.failed()?.kind == FailureKind::Misconfigured {
             return Some(format!(
                 "not retried on any server until its configuration changes, or `tasuki group reset {}`",
                 self.group
             ));
         }
-        let after = self.life.next_try()?.since(self.context.ports.clock.now());
+        let after = self.lifecycle.next_try()?.since(self.context.ports.clock.now());
         let at = WallTime(wall.0 + u64::try_from(after.as_millis()).unwrap_or(u64::MAX / 2)).to_string();
         let at = at.get(11..19).unwrap_or(&at).to_owned();
         Some(format!("next try at {at} UTC, or now with `tasuki group reset {}`", self.group))
@@ -218,7 +219,7 @@ impl State {
         if self.release != Release::Due {
             return;
         }
-        debug_assert!(self.life.resources().all(|(_, state, _)| state == ResourceState::Offline));
+        debug_assert!(self.lifecycle.resources().all(|(_, state, _)| state == ResourceState::Offline));
         self.release = Release::UnderWay;
         let (context, me, group) = (self.context.clone(), self.me.clone(), self.group.clone());
         let command =
@@ -244,7 +245,7 @@ async fn clean_up(context: &Context, group: &GroupName) -> Result<(), AgentError
     Ok(())
 }
 
-fn kind_of(state: GroupState) -> &'static str {
+fn event_kind(state: GroupState) -> &'static str {
     match state {
         GroupState::Online => "group-online",
         GroupState::OnlinePending => "group-starting",

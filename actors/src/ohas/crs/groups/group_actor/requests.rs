@@ -44,73 +44,73 @@ const LOST: Duration = Duration::from_millis(500);
 const LONG: Duration = Duration::from_secs(60);
 
 impl State {
-    pub(super) fn ask(&mut self, resource: &ResourceName, ask: RequestKind) {
-        let Some(order) = self.resource_request(resource, ask) else { return };
-        if matches!(ask, RequestKind::Start | RequestKind::Reload) {
-            let addresses = order.environment.get(ADDRESSES).cloned().unwrap_or_default();
+    pub(super) fn send_request(&mut self, resource: &ResourceName, send_request: RequestKind) {
+        let Some(request) = self.resource_request(resource, send_request) else { return };
+        if matches!(send_request, RequestKind::Start | RequestKind::Reload) {
+            let addresses = request.environment.get(ADDRESSES).cloned().unwrap_or_default();
             self.addresses.insert(resource.clone(), addresses);
         }
         let at = self.context.ports.clock.now();
-        self.asked.insert(resource.clone(), PendingRequest { ask, at, again: false });
+        self.pending.insert(resource.clone(), PendingRequest { ask: send_request, at, again: false });
         let key = (self.group.clone(), resource.clone());
-        let agent = self.shared.agents.ensure(&self.context, &key, Role::of(&order.kind), &self.tell);
+        let agent = self.shared.agents.ensure(&self.context, &key, Role::of(&request.kind), &self.sink);
         // If the actor has not started yet, the request is repeated once it has.
-        agent.cast(match ask {
-            RequestKind::Probe => ResourceMsg::Probe(order),
-            RequestKind::Start => ResourceMsg::Start(order),
-            RequestKind::Reload => ResourceMsg::Reload(order),
-            RequestKind::Stop => ResourceMsg::Stop(order),
+        agent.cast(match send_request {
+            RequestKind::Probe => ResourceMsg::Probe(request),
+            RequestKind::Start => ResourceMsg::Start(request),
+            RequestKind::Reload => ResourceMsg::Reload(request),
+            RequestKind::Stop => ResourceMsg::Stop(request),
         });
     }
 
     /// Repeats requests whose actor is missing or whose answer is long overdue, because a message to an actor
     /// that is starting or being replaced is lost. The operations are idempotent.
-    pub(super) fn ask_again(&mut self) {
+    pub(super) fn resend_requests(&mut self) {
         let now = self.context.ports.clock.now();
         // A start that waits for a link has no timeout.
-        let waits = |resource: &ResourceName| self.life.lack().is_some_and(|(name, _)| name == resource);
+        let waits = |resource: &ResourceName| self.lifecycle.lack().is_some_and(|(name, _)| name == resource);
         let is_lost = |(resource, asked): &(&ResourceName, &PendingRequest)| {
             let key = (self.group.clone(), (*resource).clone());
-            let patience = self.answer_timeout(resource, asked.ask);
+            let timeout = self.reply_timeout(resource, asked.ask);
             let since = now.since(asked.at);
-            let overdue = since > patience && !waits(resource);
+            let overdue = since > timeout && !waits(resource);
             asked.again || overdue || since > LOST && self.shared.agents.actor(&key).is_none()
         };
         let lost: Vec<(ResourceName, RequestKind)> = self
-            .asked
+            .pending
             .iter()
             .filter(is_lost)
             .map(|(resource, asked)| (resource.clone(), asked.ask))
             .collect();
         for (resource, ask) in lost {
             tracing::warn!(group = %self.group, %resource, ?ask, "no answer; asking again");
-            self.ask(&resource, ask);
+            self.send_request(&resource, ask);
         }
     }
 
     /// Passes address changes to running programs that read their listen addresses from a file.
-    pub(super) fn follow_addresses(&mut self) {
+    pub(super) fn update_addresses(&mut self) {
         if !self.begun || self.releasing.is_some() || self.is_suspended() {
             return;
         }
-        let resources = self.life.config().resources.iter();
-        let told = resources.filter(|(_, resource)| EndPointsFile::of(resource).is_some());
-        let told: Vec<ResourceName> = told.map(|(name, _)| name.clone()).collect();
-        if told.is_empty() {
+        let resources = self.lifecycle.config().resources.iter();
+        let listeners = resources.filter(|(_, resource)| EndPointsFile::of(resource).is_some());
+        let listeners: Vec<ResourceName> = listeners.map(|(name, _)| name.clone()).collect();
+        if listeners.is_empty() {
             return;
         }
         let now = address_list(&addresses_of(&self.context.state(), &self.group, self.context.me()));
-        for resource in told {
+        for resource in listeners {
             // Also when the last addresses are unknown, after a restart of this actor.
-            if !self.asked.contains_key(&resource) && self.addresses.get(&resource) != Some(&now) {
+            if !self.pending.contains_key(&resource) && self.addresses.get(&resource) != Some(&now) {
                 self.on_event(Event::OtherAddresses(resource));
             }
         }
     }
 
     /// When an answer is overdue: the operation's timeout, the same again for killing it, and a margin.
-    fn answer_timeout(&self, resource: &ResourceName, ask: RequestKind) -> Duration {
-        let config = self.life.config().resources.get(resource);
+    fn reply_timeout(&self, resource: &ResourceName, ask: RequestKind) -> Duration {
+        let config = self.lifecycle.config().resources.get(resource);
         let (start, stop) = config.map(|config| config.kind.limits()).unwrap_or_default();
         let limit = match ask {
             RequestKind::Probe => Duration::ZERO,
@@ -121,11 +121,13 @@ impl State {
     }
 
     fn resource_request(&self, resource: &ResourceName, ask: RequestKind) -> Option<ResourceRequest> {
-        let config = if ask == RequestKind::Reload { self.life.wanted() } else { self.life.config() };
+        let config =
+            if ask == RequestKind::Reload { self.lifecycle.wanted() } else { self.lifecycle.config() };
         let (registry, me) = (self.context.state(), self.context.me());
         let of = config.resources.get(resource)?;
         // Apart from its end points, such a program keeps the configuration that it was started with.
-        let runs = self.life.config().resources.get(resource).filter(|_| EndPointsFile::of(of).is_some());
+        let runs =
+            self.lifecycle.config().resources.get(resource).filter(|_| EndPointsFile::of(of).is_some());
         let kind = registry.as_run(runs.unwrap_or(of).kind.on(me), me);
         let previous = registry.groups.get(&self.group).and_then(|g| g.ownership.value.previous.clone());
         let mut environment = variables(&CallContext {
@@ -137,15 +139,15 @@ impl State {
             event: self.event,
             previous: previous.as_ref(),
             stopping: self.releasing.as_ref(),
-            restarting: self.life.is_restarting(resource),
-            with_group: self.life.restarts_whole_group(),
+            restarting: self.lifecycle.is_restarting(resource),
+            with_group: self.lifecycle.restarts_whole_group(),
             after: registry.after_stop(self.context.me()),
             returned: false,
             addresses: addresses_of(&registry, &self.group, self.context.me()),
         });
         environment.extend(registry.told_of_roles(&kind, resource, me));
         if OcfAgent::of(kind.type_name()).is_some() {
-            let needs = self.life.order().all_needs(resource).into_iter().map(ResourceName::as_str);
+            let needs = self.lifecycle.order().all_needs(resource).into_iter().map(ResourceName::as_str);
             environment.insert(NEEDS.to_owned(), needs.collect::<Vec<_>>().join(" "));
         }
         let at_lease_end = config.on_quorum_loss.of(kind.only_reads());
