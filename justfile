@@ -19,12 +19,12 @@ fix:
 
 # Failover over the real actors, in one process.
 sim:
-    cargo test -p tasuki-sim --test twins failover -- --nocapture
+    cargo test -p tasuki-sim --test clusters failover -- --nocapture
 
 # Mutation tests: disables each safety rule in turn until the simulator detects it; about 15 minutes.
-bite:
+mutations:
     cargo build -p tasuki-sim --examples
-    TASUKI_BITE=all cargo test -p tasuki-sim --test bites -- --nocapture
+    TASUKI_MUTATIONS=all cargo test -p tasuki-sim --test mutations -- --nocapture
 
 # Checks the quorum, lease and mirror models with larger bounds than CI; takes minutes and gigabytes.
 model:
@@ -44,13 +44,13 @@ vm-mirror:
 # Every partition pattern of three and five real servers; takes minutes.
 pictures:
     cargo build -p tasuki
-    cargo test -p tasuki-tests --test hosts -- fault_pictures fault_paused --nocapture --include-ignored --test-threads=1
+    cargo test -p tasuki-tests --test hosts -- fault_partitions fault_paused --nocapture --include-ignored --test-threads=1
 
 # Mirrored disks: forced split brain, slow replica verification and paused resyncs.
 mirror-apart:
     cargo build -p tasuki
     cargo build -p tasuki-tests --examples
-    cargo test -p tasuki-tests --test hosts fault_mirror_apart -- --include-ignored --nocapture --test-threads=1
+    cargo test -p tasuki-tests --test hosts fault_mirror_split_brain -- --include-ignored --nocapture --test-threads=1
 
 # PostgreSQL on a mirrored disk, with 30 power losses of the active server; about 10 minutes.
 mirror-postgres:
@@ -84,5 +84,5 @@ bench:
 # Regenerates the golden files; review the diff before you commit it.
 golden:
     UPDATE=1 cargo test -p tasuki-tests --test structure
-    UPDATE=1 cargo test -p tasuki-sim --test twins supervision_tree
+    UPDATE=1 cargo test -p tasuki-sim --test clusters supervision_tree
     UPDATE=1 cargo test -p tasuki

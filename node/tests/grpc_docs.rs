@@ -1,5 +1,5 @@
 //! `docs/grpc.md` matches the `.proto` files: every service, call and field with its comment, the required
-//! roles, and the error statuses. `UPDATE=1 cargo test -p tasuki --test faces grpc_docs` regenerates the part
+//! roles, and the error statuses. `UPDATE=1 cargo test -p tasuki --test frontends grpc_docs` regenerates the part
 //! below its marker.
 
 use std::{collections::BTreeMap, env, fmt::Write as _, fs, path::PathBuf};
@@ -12,7 +12,7 @@ use crate::grpc::{
     files::{self, Between, Call, File, Kind, Message, Package},
 };
 
-const MARK: &str = "<!-- What follows is written by `UPDATE=1 cargo test -p tasuki --test faces grpc_docs` from \
+const MARK: &str = "<!-- What follows is written by `UPDATE=1 cargo test -p tasuki --test frontends grpc_docs` from \
                     the .proto files. -->\n";
 
 #[test]

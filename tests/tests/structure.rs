@@ -7,7 +7,7 @@ mod manual;
 mod nothing_left_out;
 mod promises;
 mod public_paths;
-mod registry_words;
+mod registry_names;
 mod safety_rules;
 mod script_templates;
 mod workspace;

@@ -10,7 +10,7 @@ use tasuki_core::{
 
 use crate::{
     Test,
-    place::{Server, await_true},
+    environment::{Server, await_true},
 };
 
 pub const TESTS: &[Test] = &[

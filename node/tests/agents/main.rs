@@ -4,8 +4,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod end_points;
+mod environment;
 mod ocf;
-mod place;
 mod script;
 
 use std::{panic, process::ExitCode};
@@ -25,7 +25,7 @@ fn main() -> ExitCode {
         all().for_each(|(name, _)| println!("{name}: test"));
         return ExitCode::SUCCESS;
     }
-    if let Err(why) = place::leave_the_machine() {
+    if let Err(why) = environment::leave_the_machine() {
         println!("skipped, because {why}");
         return ExitCode::SUCCESS;
     }

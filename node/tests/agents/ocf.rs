@@ -6,7 +6,7 @@ use tasuki_actors::ports::{AgentError, Reload, ResourceRequest};
 
 use crate::{
     Test,
-    place::{Server, has, order, run},
+    environment::{Server, has, order, run},
 };
 
 pub const TESTS: &[Test] = &[
@@ -370,7 +370,7 @@ fn ipaddr2() {
         &[("parameters.ip", "10.77.0.88"), ("parameters.cidr_netmask", "24"), ("parameters.nic", "d0")],
     );
     lives(&server, &request, || run("ip", "addr show dev d0").contains("10.77.0.88/24"));
-    let wrong = crate::place::order("ocf:heartbeat:IPaddr2", &[("parameters.ip", "10.77.0.888")]);
+    let wrong = crate::environment::order("ocf:heartbeat:IPaddr2", &[("parameters.ip", "10.77.0.888")]);
     let error = server.start(&wrong).unwrap_err();
     assert!(matches!(error, AgentError::Misconfigured(_)), "{error}");
 }

@@ -4,7 +4,7 @@ use tasuki_actors::ports::{AgentError, ResourceRequest};
 
 use crate::{
     Test,
-    place::{Server, order},
+    environment::{Server, order},
 };
 
 pub const TESTS: &[Test] = &[

@@ -5,8 +5,8 @@
 //! simulate --runs 100 --minutes 5      a search: prints each failing seed and its violation
 //! simulate --kept tests/sim/seeds.txt  the regression seeds
 //! simulate --planted R1 --runs 50      a search with one rule disabled (not in release builds)
-//! simulate --bite --runs 50            mutation test of every rule: which seed detects it, and how
-//! simulate --bite --rule R16           mutation test of one rule
+//! simulate --mutations --runs 50            mutation test of every rule: which seed detects it, and how
+//! simulate --mutations --rule R16           mutation test of one rule
 //! ```
 //!
 //! `--servers`, `--tie-break` (none, files, witness, fence, ping), `--profile` (`any`, or one of `profile`),
@@ -111,10 +111,10 @@ fn parse() -> Result<Arguments, String> {
         match arg.as_str() {
             "--trace" => parsed.trace = true,
             "--auto" => parsed.automatic = true,
-            "--bite" => parsed.mutation_test = true,
+            "--mutations" => parsed.mutation_test = true,
             _ => {}
         }
-        if ["--trace", "--auto", "--bite"].contains(&arg.as_str()) {
+        if ["--trace", "--auto", "--mutations"].contains(&arg.as_str()) {
             continue;
         }
         let value = args.next().ok_or_else(|| format!("{arg} needs a value"))?;

@@ -18,7 +18,7 @@ pub struct Mutation {
     pub within: Option<u64>,
 }
 
-/// Mutations that need more runs are tested by `just bite`, not in CI.
+/// Mutations that need more runs are tested by `just mutations`, not in CI.
 pub const MAX_CI_RUNS: u64 = 12;
 
 impl Mutation {

@@ -1,17 +1,17 @@
 //! Tests of in-process clusters with the real actors and Raft, one file per subject. They use tokio's paused
-//! time, so waiting costs nothing. `cargo test -p tasuki-sim --test twins failover` runs one file.
+//! time, so waiting costs nothing. `cargo test -p tasuki-sim --test clusters failover` runs one file.
 
 #![allow(clippy::unwrap_used)]
 
+mod adaptive_detect;
 mod claims;
-mod comes_back;
 mod engine;
 mod failover;
-mod far_away;
 mod fencing;
-mod knob;
+mod latency;
 mod mirror;
-mod outside;
+mod prerequisites;
+mod recovery;
 mod sizes;
 mod supervision_tree;
 mod two_servers;

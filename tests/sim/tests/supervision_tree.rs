@@ -1,6 +1,6 @@
 //! The live supervision tree matches its diagram and the directory layout of `tasuki-actors`.
 //!
-//! `UPDATE=1 cargo test -p tasuki-sim --test twins supervision_tree` regenerates the diagram.
+//! `UPDATE=1 cargo test -p tasuki-sim --test clusters supervision_tree` regenerates the diagram.
 
 use std::{
     collections::BTreeSet,

@@ -102,5 +102,5 @@ async fn a_witness_has_nothing_that_could_hold_a_lease_or_run_a_group() {
 
 #[tokio::test(start_paused = true)]
 async fn r9_with_the_least_detect_a_loss_stops_nothing_on_the_other() {
-    crate::knob::nothing_else_stops(pair()).await;
+    crate::adaptive_detect::nothing_else_stops(pair()).await;
 }

@@ -1,7 +1,7 @@
 //! Registry invariants for any sequence of commands, valid or not.
 
+mod desired_state;
 mod script;
-mod wishes;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -19,7 +19,7 @@ use tasuki_core::{
     time::WallTime,
 };
 
-use super::wishes::config;
+use super::desired_state::config;
 
 pub const SERVERS: [&str; 4] = ["kiki", "lala", "momo", "nobody"];
 pub const GROUPS: [&str; 6] = ["web", "mail", "db#1", "db#2", "disk#2", "none"];

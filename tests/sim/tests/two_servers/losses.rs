@@ -112,5 +112,5 @@ async fn without_a_tie_break_two_that_lose_each_other_stop() {
 
 #[tokio::test(start_paused = true)]
 async fn r9_with_the_least_detect_the_tie_is_broken_within_the_survivors_lease() {
-    crate::knob::nothing_else_stops(super::with(2, witness())).await;
+    crate::adaptive_detect::nothing_else_stops(super::with(2, witness())).await;
 }

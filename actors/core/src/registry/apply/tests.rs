@@ -28,7 +28,6 @@ use crate::{
 
 mod access;
 mod alerts;
-mod anew;
 mod certified;
 mod claims;
 mod cluster;
@@ -36,6 +35,7 @@ mod configuration;
 mod facts;
 mod failures;
 mod fencing;
+mod forced_recovery;
 mod instances;
 mod joining;
 mod keys;

@@ -176,7 +176,7 @@ fn words(line: &str) -> Vec<String> {
 async fn clpstat_prints_what_the_reference_prints() {
     let cluster = Cluster::example().await;
     let whole = cluster.ok("clpstat").await;
-    let reference = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/faces/reference-clpstat.txt");
+    let reference = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/compat/reference-clpstat.txt");
     let reference = fs::read_to_string(reference).unwrap();
     // The manual prints a server state that its own table lacks. This cluster has no serial link, and no
     // watchdog for `userw`.
@@ -190,13 +190,13 @@ async fn clpstat_prints_what_the_reference_prints() {
     for line in expected {
         assert!(ours.any(|one| one == line), "{line:?} is not where it should be: {whole}");
     }
-    golden("faces/clpstat.txt", &whole);
+    golden("compat/clpstat.txt", &whole);
     assert_eq!(cluster.ok("clpstat -s").await, whole);
     assert_eq!(cluster.ok("clpstat --local").await, whole);
     for part in ["g", "m", "n", "i"] {
-        golden(&format!("faces/clpstat-{part}.txt"), &cluster.ok(&format!("clpstat -{part}")).await);
+        golden(&format!("compat/clpstat-{part}.txt"), &cluster.ok(&format!("clpstat -{part}")).await);
     }
-    golden("faces/clpstat-long.txt", &cluster.ok("clpstat --long").await);
+    golden("compat/clpstat-long.txt", &cluster.ok("clpstat --long").await);
     let both = cluster.ok("clpstat -gn").await;
     assert_eq!(both, cluster.ok("clpstat -g").await + &cluster.ok("clpstat -n").await);
     // Parse it as users' scripts do.
@@ -300,7 +300,7 @@ async fn clpcfctrl_pushes_a_directory_and_a_bad_file_changes_nothing() {
 
     let changed = EXAMPLE.replace("WebManager group", "for operators");
     fs::write(dir.join("clp.conf"), changed).unwrap();
-    golden("faces/clpcfctrl.txt", &cluster.ok(&push).await);
+    golden("compat/clpcfctrl.txt", &cluster.ok(&push).await);
     assert!(cluster.ok("clpstat").await.contains("Online           for operators"));
     let pull = push.replace("--push", "--pull");
     refused(cluster.typed(&pull).await, "TSK-1670");

@@ -1,7 +1,7 @@
 //! Pins the serialized names of the registry's log entries and snapshots: every type, variant and field.
 //!
 //! A new name needs a new feature level, because a member with an older program would reject or drop it
-//! (`docs/upgrade.md`). Add it with `UPDATE=1 cargo test -p tasuki-tests --test structure registry_words`.
+//! (`docs/upgrade.md`). Add it with `UPDATE=1 cargo test -p tasuki-tests --test structure registry_names`.
 //! No name may ever disappear, and `UPDATE=1` does not accept that. A Rust name may change if
 //! `#[serde(rename = "…")]` keeps the serialized one.
 
@@ -140,7 +140,7 @@ fn no_serialized_name_disappears_and_a_new_one_has_a_level() {
     let now = serialized_names(&sources.collect::<Vec<_>>());
     assert!(now.contains("Command.WatchdogArmed"), "the sources were not understood");
 
-    let golden = root.join("golden/registry_words.txt");
+    let golden = root.join("golden/registry_names.txt");
     let pinned: BTreeSet<String> = fs::read_to_string(&golden).unwrap().lines().map(str::to_owned).collect();
     let gone: Vec<_> = pinned.difference(&now).collect();
     assert!(gone.is_empty(), "stored registries use these names: {gone:#?}");

@@ -1,6 +1,6 @@
 //! Mutation tests of the simulator: disabling a rule must be detected within the number of runs that
 //! `tasuki_sim::mutations` states. `docs/decisions/015-simulator.md` lists every rule and the extent of its
-//! search. Slow ones run only under `just bite`, which sets `TASUKI_BITE`.
+//! search. Slow ones run only under `just mutations`, which sets `TASUKI_MUTATIONS`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -11,7 +11,7 @@ use tasuki_sim::mutations::{MUTATIONS, Mutation};
 /// The run that detected the mutation and its violation, or why it was missed.
 fn search(mutation: &Mutation, within: u64) -> Result<String, String> {
     let mut command = Command::new(tasuki_sim::program());
-    command.args(["--bite", "--rule", mutation.rule, "--runs", &within.to_string()]);
+    command.args(["--mutations", "--rule", mutation.rule, "--runs", &within.to_string()]);
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() { Ok(text.lines().last().unwrap_or_default().into()) } else { Err(text) }
@@ -19,11 +19,11 @@ fn search(mutation: &Mutation, within: u64) -> Result<String, String> {
 
 #[test]
 fn a_rule_that_is_taken_out_is_noticed() {
-    let all = std::env::var_os("TASUKI_BITE").is_some();
+    let all = std::env::var_os("TASUKI_MUTATIONS").is_some();
     let stated = MUTATIONS.iter().filter_map(|mutation| Some((mutation.within?, mutation)));
     let (mut tried, late): (Vec<_>, Vec<_>) = stated.partition(|(_, mutation)| all || mutation.is_quick());
     for (_, mutation) in late {
-        println!("{:<20} is left to just bite", mutation.rule);
+        println!("{:<20} is left to just mutations", mutation.rule);
     }
     assert!(!tried.is_empty());
     // Quickest first.

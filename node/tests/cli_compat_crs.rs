@@ -3,7 +3,7 @@
 use tasuki_core::reason::Reason;
 
 use crate::{
-    cli_faces::{Cluster, EXAMPLE, made},
+    cli_compat::{Cluster, EXAMPLE, made},
     support::golden,
 };
 
@@ -98,7 +98,7 @@ async fn output_matches_what_scripts_expect() {
         "crsctl get css disktimeout",
         "crsctl query css votedisk",
     ];
-    golden("faces/crsctl.txt", &session(&cluster, &lines).await);
+    golden("compat/crsctl.txt", &session(&cluster, &lines).await);
     let lines = [
         "srvctl status vip",
         "srvctl status vip -n lala",
@@ -109,9 +109,9 @@ async fn output_matches_what_scripts_expect() {
         "srvctl config scan",
         "srvctl status service -d orcl -s apps1",
     ];
-    golden("faces/srvctl.txt", &session(&cluster, &lines).await);
+    golden("compat/srvctl.txt", &session(&cluster, &lines).await);
     golden(
-        "faces/olsnodes.txt",
+        "compat/olsnodes.txt",
         &session(&cluster, &["olsnodes", "olsnodes -n -p -i -s -t", "oifcfg getif"]).await,
     );
 }
