@@ -13,7 +13,7 @@ use tasuki_core::membership::verdict::{Input, Verdict, decide, is_deaf, keeps_st
 
 use crate::{context::Context, follow::TaskGuard};
 
-/// The view, the lease or the tie-break has changed.
+/// The view, the voters, the lease or the tie-break has changed.
 #[derive(Debug)]
 pub struct Reevaluate;
 
@@ -23,7 +23,7 @@ pub struct State {
     context: Arc<Context>,
     last_verdict: Option<std::mem::Discriminant<Verdict>>,
     heartbeats_blocked: bool,
-    _follow: [TaskGuard; 3],
+    _follow: [TaskGuard; 4],
 }
 
 impl Actor for ArbiterActor {
@@ -38,6 +38,7 @@ impl Actor for ArbiterActor {
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
             TaskGuard::changes(context.view.subscribe(), me.clone(), || Reevaluate),
+            TaskGuard::changes(context.raft_status.subscribe(), me.clone(), || Reevaluate),
             TaskGuard::changes(context.lease.subscribe(), me.clone(), || Reevaluate),
             TaskGuard::changes(context.tie_break.waits.subscribe(), me, || Reevaluate),
         ];
@@ -149,5 +150,22 @@ mod tests {
         assert_eq!(observe(&["lala", "mimi"], whole).await, (String::new(), false));
         assert_eq!(observe(&[], short).await, ("verdict-wait".into(), true));
         assert_eq!(observe(&["mimi"], short).await, ("verdict-stay".into(), false));
+    }
+
+    /// The tie-break may end before Raft's status shows the new voters. A leader that stayed quiet then would hold
+    /// back the round that renews its own lease.
+    #[tokio::test(start_paused = true)]
+    async fn r16_the_winner_of_a_tie_break_resumes_its_rounds_as_the_only_voter() {
+        let context = mock::node(mock::with_a_group(), &Machine::new());
+        mock::start(ArbiterActor, context.clone()).await;
+        let is_quiet_with = async |voters: &[&str]| {
+            let voters = voters.iter().map(|voter| (*voter).into()).collect();
+            context.raft_status.send_replace(RaftStatus { voters, ..RaftStatus::default() });
+            mock::settle().await;
+            context.still.load(Ordering::Relaxed)
+        };
+        context.lease.send_replace(Some(context.ports.clock.now() + context.timing().lease / 4));
+        assert!(is_quiet_with(&["kiki", "lala"]).await);
+        assert!(!is_quiet_with(&["kiki"]).await);
     }
 }
