@@ -82,9 +82,11 @@ fn both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
     trio.servers.iter_mut().for_each(|server| server.set("TASUKI_WEB", "on"));
     let area =
         |server: &str, what: &str| trio.folder().join(format!("{server}-{what}")).display().to_string();
+    // The ceiling makes a resync last eight seconds; without it, it can be over before the page has loaded.
     let disk = format!(
         "\n[[group]]\nname = \"shop\"\nservers = [\"kiki\", \"lala\"]\n\n[[group.resource]]\nname = \"md\"\n\
          type = \"mirror_disk\"\ndata = \"{}\"\nmetadata = \"{}\"\nsize = \"256 MiB\"\nmount = \"{}\"\n\
+         resync = {{ ceiling = \"32 MiB\" }}\n\
          per_server = {{ lala = {{ data = \"{}\", metadata = \"{}\" }} }}\n",
         area("kiki", "data"),
         area("kiki", "meta"),
