@@ -9,6 +9,8 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
+use crate::task;
+
 /// A task that is aborted on drop.
 pub struct TaskGuard(JoinHandle<()>);
 
@@ -20,7 +22,7 @@ impl Drop for TaskGuard {
 
 impl TaskGuard {
     pub fn task(task: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(tokio::spawn(task))
+        Self(task::spawn(task))
     }
 
     /// Sends one message per event, skipping events lost to lag.
@@ -58,7 +60,7 @@ impl TaskGuard {
         M: Message,
     {
         watched.mark_unchanged();
-        Self(tokio::spawn(async move {
+        Self(task::spawn(async move {
             while watched.changed().await.is_ok() {
                 if actor.cast(make()).is_err() {
                     return;
@@ -95,7 +97,7 @@ impl Alarm {
     /// Creates a disarmed timer.
     pub fn of<M: Message>(actor: ActorRef<M>, make: impl Fn() -> M + Send + 'static) -> Self {
         let (set, mut at) = watch::channel(None::<Instant>);
-        tokio::spawn(async move {
+        task::spawn(async move {
             loop {
                 let next = *at.borrow_and_update();
                 let rearmed = match next {

@@ -30,6 +30,8 @@ use tokio::{
     time::Instant,
 };
 
+use crate::task;
+
 /// Minimum number of records retained, space permitting.
 const KEEP: usize = 2000;
 /// Size limit of each of the two files.
@@ -64,7 +66,7 @@ impl Journal {
     pub fn start(dir: Option<PathBuf>) -> Self {
         let (rounds, mut to_write) = mpsc::unbounded_channel::<Round>();
         let Some(dir) = dir else { return Self { rounds, inputs: Arc::new(Semaphore::new(0)) } };
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut open: Option<Decisions> = None;
             let mut rest = Instant::now();
             while let Some(mut round) = to_write.recv().await {

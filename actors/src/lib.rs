@@ -37,6 +37,7 @@ mod propose;
 mod reconciler;
 mod status;
 pub mod supervise;
+mod task;
 pub mod threads;
 
 pub use context::{NodeOptions, StoreLocation};

@@ -35,6 +35,7 @@ use crate::{
     propose,
     status::{Accepted, Event, NodeStatus, RegistryError},
     supervise::{Supervisor, SupervisorMsg, TreeNode},
+    task,
     threads::Threads,
 };
 
@@ -77,7 +78,7 @@ pub async fn start_on(
         let routing = route(context.clone(), parts.sync.clone(), incoming, Handle::current());
         tasks.push(match &context.threads.sync {
             Some(sync) => sync.spawn(routing),
-            None => tokio::spawn(routing),
+            None => task::spawn(routing),
         });
     }
     let inner = Inner { context, parts, root, tasks: Mutex::new(tasks) };

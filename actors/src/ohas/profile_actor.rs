@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{config::profile::Profile, ids::Revision};
 
-use crate::{context::Context, follow::TaskGuard};
+use crate::{context::Context, follow::TaskGuard, task};
 
 /// Retry interval after a failed save.
 const TRY_AGAIN: Duration = Duration::from_secs(5);
@@ -82,7 +82,7 @@ impl State {
         let Some(profile) = Profile::of(&registry) else { return };
         self.busy = true;
         let (store, me) = (self.context.ports.profile.clone(), me.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let sequence = profile.sequence;
             let outcome = store.keep(profile).await;
             let _ = me.cast(ProfileMsg::Kept(sequence, outcome));

@@ -19,6 +19,7 @@ use crate::{
     context::Context,
     follow::{Alarm, TaskGuard},
     propose::propose,
+    task,
 };
 
 #[derive(Debug)]
@@ -121,7 +122,7 @@ impl State {
                 continue;
             }
             let (context, claims, me) = (self.context.clone(), self.claims.clone(), me.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if let Err(why) = claims.end_job(id).await {
                     let _ = me.cast(ClaimsMsg::JobLeft(id, why));
                     return;

@@ -24,6 +24,7 @@ use crate::{
     context::{Context, Leadership},
     follow::TaskGuard,
     propose::propose,
+    task,
 };
 
 #[derive(Debug)]
@@ -160,7 +161,7 @@ impl State {
         }
         self.in_flight.insert(what.clone(), decision.command.clone());
         let (context, me) = (self.context.clone(), me.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let author = Author::Leader(context.me().clone());
             let Decision { command, reason, read } = decision;
             let outcome = propose(&context, author, command, Some(reason), read).await;

@@ -27,6 +27,7 @@ use crate::{
     follow::TaskGuard,
     propose::propose,
     status::{Event, RegistryError},
+    task,
 };
 
 /// Retry interval while there is no quorum.
@@ -166,7 +167,7 @@ impl State {
         let Some(alert) = first.filter(|_| !self.busy && has_leader && is_read) else { return };
         self.busy = true;
         let (context, me) = (self.context.clone(), me.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let command = Command::Alerts { command: AlertCommand::Note { alert } };
             let author = Author::Server(context.me().clone());
             let settled = match propose(&context, author, command, None, Vec::new()).await {

@@ -20,6 +20,7 @@ use crate::{
     context::Context,
     follow::TaskGuard,
     propose::{propose, read},
+    task,
 };
 
 /// Polling interval for pending notifications.
@@ -89,7 +90,7 @@ impl State {
             None => {}
             Some(Action::Send) => {
                 let (context, me) = (self.context.clone(), me.clone());
-                tokio::spawn(async move {
+                task::spawn(async move {
                     let result = deliver(&context, outlet).await;
                     let _ = me.cast(NoticeMsg::Told(outlet, result)); // it may have ended
                 });

@@ -12,7 +12,10 @@ use tasuki_core::{
 use tokio::{sync::mpsc, task::JoinHandle};
 
 use super::mirror_actor::MirrorMsg;
-use crate::ports::volumes::{VolumeError, VolumePath};
+use crate::{
+    ports::volumes::{VolumeError, VolumePath},
+    task,
+};
 
 /// Retry interval for detaching a busy device.
 const DETACH_RETRY: Duration = Duration::from_secs(1);
@@ -48,7 +51,7 @@ impl PathQueue {
     /// Results are sent to `actor`.
     pub fn to(path: Arc<dyn VolumePath>, actor: ActorRef<MirrorMsg>) -> Self {
         let (queue, mut requests) = mpsc::unbounded_channel();
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             while let Some(request) = requests.recv().await {
                 execute(&path, &actor, request).await;
             }
@@ -97,14 +100,14 @@ async fn execute(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, reques
         }
         PathRequest::Attach(epoch) => {
             let (path, actor) = (path.clone(), actor.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let attached = attach(&*path, epoch).await;
                 let _gone = actor.cast(MirrorMsg::Attached(attached));
             });
         }
         PathRequest::Detach => {
             let (path, actor) = (path.clone(), actor.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if detach(&*path, &actor).await {
                     let _gone = actor.cast(MirrorMsg::Event(Event::Detached));
                 }
@@ -112,7 +115,7 @@ async fn execute(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, reques
         }
         PathRequest::LetGo => {
             let (path, actor) = (path.clone(), actor.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if !detach(&*path, &actor).await {
                     return;
                 }

@@ -21,6 +21,7 @@ use crate::{
     ports::volumes::{OpenedVolume, VerifyReport, VolumeEvent, VolumePath},
     reconciler::Reconcile,
     supervise::{Slot, SupervisorMsg},
+    task,
 };
 
 /// The mirror actors of one node, and the state that outlives them.
@@ -204,7 +205,7 @@ impl Inner {
 }
 
 fn close(path: Arc<dyn VolumePath>) {
-    tokio::spawn(async move { path.close().await });
+    task::spawn(async move { path.close().await });
 }
 
 #[cfg(test)]

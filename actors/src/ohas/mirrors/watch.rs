@@ -6,7 +6,10 @@ use ractor::ActorRef;
 use tokio::{task::JoinHandle, time};
 
 use super::mirror_actor::MirrorMsg;
-use crate::ports::volumes::{VolumeEvent, VolumePath};
+use crate::{
+    ports::volumes::{VolumeEvent, VolumePath},
+    task,
+};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -15,7 +18,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until the data path ends, and reports that to the actor as a data path event.
 pub fn watch(path: Arc<dyn VolumePath>, actor: ActorRef<MirrorMsg>) -> JoinHandle<()> {
-    tokio::spawn(async move {
+    task::spawn(async move {
         loop {
             time::sleep(INTERVAL).await;
             let mut answer = path.answers();

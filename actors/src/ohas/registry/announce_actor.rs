@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::registry::{Author, Command, State as Registry};
 
-use crate::{context::Context, follow::TaskGuard, propose::propose};
+use crate::{context::Context, follow::TaskGuard, propose::propose, task};
 
 #[derive(Debug)]
 pub enum AnnounceMsg {
@@ -75,7 +75,7 @@ impl State {
         };
         self.announcing = true;
         let (context, me) = (self.context.clone(), me.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let author = Author::Server(context.me().clone());
             if let Err(error) = propose(&context, author, command, None, Vec::new()).await {
                 tracing::debug!(%error, "cannot announce this node's version or key yet");

@@ -28,6 +28,7 @@ use super::{
 use crate::{
     context::Context,
     follow::{Alarm, TaskGuard, until_beat},
+    task,
 };
 
 #[derive(Debug)]
@@ -118,7 +119,7 @@ impl Actor for MembersActor {
                 state.context.tell("raft-members", "cluster", text);
             }
             let (context, reading) = (state.context.clone(), state.reading.clone());
-            state.step = Some(tokio::spawn(async move {
+            state.step = Some(task::spawn(async move {
                 let done = step.perform(&context, &raft, reading, term).await;
                 let _ = me.cast(MembersMsg::Done(Box::new(done)));
             }));

@@ -33,6 +33,7 @@ use crate::{
     propose::propose,
     status::{RaftStatus, RegistryError},
     supervise::Slot,
+    task,
 };
 
 #[derive(Debug)]
@@ -261,7 +262,7 @@ impl State {
         self.reporting = true;
         let (server, incarnation) = (self.context.me().clone(), presence.incarnation);
         let (context, me) = (self.context.clone(), me.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let command = Command::WatchdogArmed { server: server.clone(), incarnation, timeout };
             if let Err(error) = propose(&context, Author::Server(server), command, None, Vec::new()).await {
                 tracing::info!(%error, "cannot report the watchdog yet");
@@ -285,7 +286,7 @@ impl State {
         let has_unreported = leftovers.keys().any(|group| !known.leftovers.contains_key(group));
         if !std::mem::replace(&mut self.reporting, true) {
             let (context, me) = (self.context.clone(), me.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let server = context.me().clone();
                 let command = Command::Leftovers { server: server.clone(), leftovers };
                 if let Err(error) = propose(&context, Author::Server(server), command, None, Vec::new()).await
@@ -324,7 +325,7 @@ impl State {
         let read = vec![(key, revision)];
         let command = Command::ServerStarted { server: server.clone(), incarnation, boot };
         let (context, me) = (self.context.clone(), me.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let outcome = propose(&context, Author::Server(server), command, None, read).await;
             let _ = me.cast(PresenceMsg::Presented(incarnation, outcome.map(|_| ())));
         });
@@ -339,7 +340,7 @@ impl State {
             self.context.tell("server-waits", format!("server/{}", self.context.me()), text);
         }
         let (context, lease, me) = (self.context.clone(), self.lease.clone(), me.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             lease_call::ask_for_admission(&context, &lease, new).await;
             tokio::time::sleep(context.timing().beat).await;
             let _ = me.cast(PresenceMsg::AskAgain); // the actor may have ended
@@ -369,7 +370,7 @@ impl State {
                 ExitAction::Away(_) | ExitAction::Reset => "is stopping",
             };
             context.tell("server-leaving", server, what);
-            tokio::spawn(async move {
+            task::spawn(async move {
                 leave(&context, &lease).await;
                 if let ExitAction::Away(after) = farewell {
                     context.ports.guard.leave(after);

@@ -26,6 +26,7 @@ use crate::{
     context::{Context, NodeOptions, StoreLocation},
     ohas::witness::raft_times,
     propose::propose,
+    task,
 };
 
 /// Raft has stopped, and why.
@@ -91,7 +92,7 @@ impl Actor for RaftActor {
             raft.found(member_of(&context.options.config, context.me())).await?;
         }
         let forward = context.clone();
-        let states = tokio::spawn(async move {
+        let states = task::spawn(async move {
             loop {
                 let now = state.borrow_and_update().clone();
                 forward.registry.send_replace(now);
@@ -101,7 +102,7 @@ impl Actor for RaftActor {
             }
         });
         let forward = context.clone();
-        let indexes = tokio::spawn(async move {
+        let indexes = task::spawn(async move {
             loop {
                 let now = *applied.borrow_and_update();
                 forward.applied.send_replace(now);
@@ -111,7 +112,7 @@ impl Actor for RaftActor {
             }
         });
         let (forward, followed) = (context.clone(), raft.clone());
-        let status = tokio::spawn(async move {
+        let status = task::spawn(async move {
             let why = followed.follow(|status| {
                 forward.raft_status.send_if_modified(|old| {
                     let changed = *old != status;
@@ -122,9 +123,9 @@ impl Actor for RaftActor {
             let _ = me.cast(Stopped(why.await)); // the actor may be stopping itself
         });
         let kept = raft.clone();
-        let gate = tokio::spawn(async move { kept.keep_gate().await });
+        let gate = task::spawn(async move { kept.keep_gate().await });
         context.raft.send_replace(Some(raft.clone()));
-        let found = tokio::spawn(initialise(context.clone()));
+        let found = task::spawn(initialise(context.clone()));
         Ok(State { context, raft, tasks: vec![states, indexes, status, gate, found] })
     }
 

@@ -23,6 +23,7 @@ use crate::{
     ports::Swap,
     propose::propose,
     supervise::Slot,
+    task,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,7 +110,7 @@ impl Claim {
         self.continue_alone(self.own.number + 1, false, None, &why).await?;
         // Record the fencing afterwards, so that the takeover need not wait for lease expiry (R13).
         let (context, server) = (self.context.clone(), self.other.clone());
-        tokio::spawn(async move { record_fence(&context, server, by).await });
+        task::spawn(async move { record_fence(&context, server, by).await });
         Ok(())
     }
 

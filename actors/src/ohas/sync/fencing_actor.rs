@@ -33,6 +33,7 @@ use crate::{
     propose::{propose, read},
     status::RegistryError,
     supervise::Slot,
+    task,
 };
 
 #[derive(Debug)]
@@ -190,7 +191,7 @@ impl State {
         let missing = devices.iter().any(|device| !self.registered.contains(device));
         if self.unfence_task.is_none() && (back || missing) && may_unfence(&self.context, &registry) {
             let (context, lease, me) = (self.context.clone(), self.lease.clone(), me.clone());
-            self.unfence_task = Some(Task(tokio::spawn(async move {
+            self.unfence_task = Some(Task(task::spawn(async move {
                 let message = match unfence(&context, &lease, &devices).await {
                     Ok(()) => FencingMsg::Registered(devices),
                     Err(why) => {
@@ -219,7 +220,7 @@ impl State {
         }
         let (context, lease, me) = (self.context.clone(), self.lease.clone(), me.clone());
         let devices: Vec<FenceName> = self.registered.iter().cloned().collect();
-        self.reregister_task = Some(Task(tokio::spawn(async move {
+        self.reregister_task = Some(Task(task::spawn(async move {
             for device in devices {
                 let kept = run_action(&context, &lease, &device, FenceAction::Keep, context.me()).await;
                 if let Err(why) = kept {
@@ -242,7 +243,7 @@ impl State {
             return;
         }
         let (me, target) = (me.clone(), server.clone());
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             let ended = work.await;
             let _ = me.cast(FencingMsg::Ended(target, incarnation, ended)); // the actor may have ended
         });

@@ -47,6 +47,7 @@ use crate::{
     follow::{Alarm, TaskGuard},
     status::RegistryError,
     supervise::Slot,
+    task,
 };
 
 pub enum LeaseMsg {
@@ -424,7 +425,7 @@ impl State {
         }
         let Ok(permit) = self.rpc_permits.1.clone().try_acquire_owned() else { return };
         let (context, me, limit) = (self.context.clone(), me.clone(), self.timing.lease);
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Some(grant) = lease_call::ask(context, request, limit).await {
                 let _ = me.cast(LeaseMsg::Granted(grant)); // the actor may have ended
             }

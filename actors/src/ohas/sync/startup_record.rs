@@ -13,7 +13,7 @@ use tasuki_core::{
 };
 
 use super::vote_actor::VoteMsg;
-use crate::{context::Context, ohas::registry::register, ports::RegisterError};
+use crate::{context::Context, ohas::registry::register, ports::RegisterError, task};
 
 /// Maximum retry delay.
 const LONGEST: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ impl StartupRecord {
         {
             self.in_flight = true;
             let (context, me) = (context.clone(), me.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let answer = register::read(&context, &location).await;
                 let _ = me.cast(VoteMsg::Named(answer)); // the actor may have ended
             });

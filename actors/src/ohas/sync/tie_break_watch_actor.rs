@@ -11,7 +11,7 @@ use tasuki_core::membership::tie_break::Record;
 
 use crate::{
     context::Context, follow::TaskGuard, ohas::registry::register, ports::RegisterError,
-    status::TieBreakReading,
+    status::TieBreakReading, task,
 };
 
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl State {
         }
         self.in_flight = true;
         let (context, me) = (self.context.clone(), me.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let answer = register::read(&context, &location).await;
             let _ = me.cast(WatchMsg::Answered(name, answer));
         });

@@ -29,6 +29,7 @@ use crate::{
     ohas::registry::{raft_node::RaftNode, register},
     ports::RegisterError,
     supervise::Slot,
+    task,
 };
 
 #[derive(Debug)]
@@ -164,7 +165,7 @@ impl State {
             );
             self.set_wait_reason(Some("asked".into()));
         }
-        tokio::spawn(async move {
+        task::spawn(async move {
             let outcome = claim.attempt(&kind).await;
             let _ = me.cast(VoteMsg::Claimed(outcome));
         });

@@ -31,6 +31,7 @@ use crate::{
     follow::TaskGuard,
     ports::{DiskBeat, VotingFileError},
     supervise::{Child, Slot, SupervisorMsg},
+    task,
 };
 
 /// The state of a voting file.
@@ -312,7 +313,7 @@ impl State {
             evicts: evicted(&self.context, now),
         };
         let (context, path, me) = (self.context.clone(), self.path.clone(), me.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let began = context.ports.clock.now();
             let outcome = context.ports.voting_files.exchange(&path, &own).await;
             let took = context.ports.clock.now().since(began);

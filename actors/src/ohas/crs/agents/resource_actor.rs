@@ -33,6 +33,7 @@ use crate::{
     context::Context,
     ports::{AgentError, Reload, ResourceRequest, RunStatus},
     supervise::Slot,
+    task,
 };
 
 #[derive(Clone, Debug)]
@@ -135,7 +136,7 @@ impl Actor for ResourceActor {
             }
             sink(ResourceNotice::Outcome(resource.clone(), epoch, outcome));
         };
-        state.operation = Some(tokio::spawn(async move {
+        state.operation = Some(task::spawn(async move {
             let agent = &context.ports.agent;
             let missing = match &message {
                 ResourceMsg::Probe(request) | ResourceMsg::Start(request) => agent.missing(request),

@@ -13,7 +13,7 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-use crate::{context::Context, ports::ResourceRequest, propose::propose, status::RegistryError};
+use crate::{context::Context, ports::ResourceRequest, propose::propose, status::RegistryError, task};
 
 /// Identifies a reported outage by group, epoch, resource and first revision. A recurrence is a new outage
 /// and needs new answers.
@@ -56,7 +56,7 @@ impl AvailabilityChecks {
                 let requests = resource_requests(context, config, &outage);
                 let missing: Vec<Missing> =
                     requests.filter_map(|request| context.ports.agent.missing(&request)).collect();
-                tokio::spawn(check_availability(context.clone(), outage, missing))
+                task::spawn(check_availability(context.clone(), outage, missing))
             });
         }
     }

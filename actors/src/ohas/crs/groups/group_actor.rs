@@ -45,6 +45,7 @@ use crate::{
     propose::propose,
     status::RegistryError,
     supervise::Slot,
+    task,
 };
 
 #[derive(Debug)]
@@ -359,7 +360,7 @@ impl State {
     /// Proposes in the background, so that updating a counter does not delay a restart.
     fn propose_in_background(&self, command: Command, why: Option<Reason>) {
         let context = self.context.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let author = Author::Server(context.me().clone());
             if let Err(error) = propose(&context, author, command, why, Vec::new()).await {
                 tracing::warn!(%error, "cannot update a failure counter");

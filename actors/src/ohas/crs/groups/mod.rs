@@ -32,6 +32,7 @@ use crate::{
     follow::TaskGuard,
     ohas::crs::agents::{Agents, ResourceKey},
     supervise::{Child, Intensity, Slot, Strategy, SupervisorMsg, SupervisorSpec},
+    task,
 };
 
 /// The group actors of one node.
@@ -249,7 +250,7 @@ impl State {
                 continue;
             }
             let context = self.context.clone();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let text = format!("{resource} outlived the lease, and this server no longer owns {group}");
                 context.tell("left-over-ended", format!("group/{group}"), text);
                 if let Err(error) = context.ports.agent.end_left(&group, &resource, epoch).await {
@@ -262,7 +263,7 @@ impl State {
 
 fn find_survivors(context: &Arc<Context>, me: ActorRef<GroupsMsg>) {
     let context = context.clone();
-    tokio::spawn(async move {
+    task::spawn(async move {
         match context.ports.agent.left_at_lease_end().await {
             Ok(left) => {
                 let left = left.into_iter().map(|(group, name, epoch)| ((group, name), epoch)).collect();

@@ -22,7 +22,7 @@ use tasuki_core::{
     },
 };
 
-use crate::context::Context;
+use crate::{context::Context, task};
 
 /// The groups already handled since this node started.
 #[derive(Default)]
@@ -43,7 +43,7 @@ impl RecoverCommands {
                 continue;
             }
             for command in recover_commands(context, registry, group) {
-                tokio::spawn(recover(context.clone(), command));
+                task::spawn(recover(context.clone(), command));
             }
         }
     }

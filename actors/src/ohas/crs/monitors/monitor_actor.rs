@@ -35,6 +35,7 @@ use crate::{
     propose::propose,
     status::RegistryError,
     supervise::Slot,
+    task,
 };
 
 #[derive(Debug)]
@@ -416,7 +417,7 @@ impl State {
         }
         self.reporting.in_flight = Some(report.clone());
         let (context, me, monitor) = (self.context.clone(), self.me.clone(), self.name.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let server = context.me().clone();
             let author = Author::Server(server.clone());
             let command = Command::MonitorReport { monitor, server, report };

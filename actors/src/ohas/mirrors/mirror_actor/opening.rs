@@ -23,6 +23,7 @@ use super::{
 use crate::{
     ports::volumes::{OpenedVolume, VolumeError, VolumePath, VolumeSpec},
     propose::read,
+    task,
 };
 
 /// Delay before a failed open is retried.
@@ -66,7 +67,7 @@ impl State {
         let repairing = self.repairing;
         let at = listen_addresses(&self.context.config(), &disk, self.context.me());
         self.listen_addresses.clone_from(&at);
-        self.opening = Some(tokio::spawn(async move {
+        self.opening = Some(task::spawn(async move {
             let registry = loop {
                 match read(&context).await {
                     Ok(registry) if registry.lineage.is_some() => break registry,
@@ -128,7 +129,7 @@ impl State {
                     );
                 }
                 let me = self.me.clone();
-                self.opening = Some(tokio::spawn(async move {
+                self.opening = Some(task::spawn(async move {
                     tokio::time::sleep(OPEN_RETRY_DELAY).await;
                     let _gone = me.cast(MirrorMsg::OpenAgain);
                 }));
@@ -150,7 +151,7 @@ impl State {
         if let Some(before) = self.event_task.take() {
             before.abort();
         }
-        self.event_task = Some(tokio::spawn(async move {
+        self.event_task = Some(task::spawn(async move {
             let mut events = events.lock().await;
             while let Some(event) = events.recv().await {
                 if me.cast(MirrorMsg::Path(event)).is_err() {
@@ -193,7 +194,7 @@ impl State {
             watching.abort(); // it holds the path too
         }
         let me = self.me.clone();
-        self.opening = Some(tokio::spawn(async move {
+        self.opening = Some(task::spawn(async move {
             path.close().await;
             drop(path); // and with it its hold on the areas
             let _gone = me.cast(MirrorMsg::OpenAgain);

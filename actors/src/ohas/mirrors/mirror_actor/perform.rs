@@ -12,7 +12,7 @@ use super::{
     super::{event_text, path_queue::PathRequest, wiring::listen_addresses},
     MirrorMsg, Phase, State,
 };
-use crate::{propose::propose, status::RegistryError};
+use crate::{propose::propose, status::RegistryError, task};
 
 impl State {
     pub(super) fn perform(&mut self, action: Action) {
@@ -106,7 +106,7 @@ impl State {
 
     pub(super) fn propose(&self, command: VolumeCommand, read: Option<Revision>) {
         let (context, me, volume) = (self.context.clone(), self.me.clone(), self.volume.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let whole = Command::Volume { volume: volume.clone(), command: command.clone() };
             let read = vec![(Key::Volume(volume.clone()), read.unwrap_or_default())];
             let author = Author::Server(context.me().clone());
@@ -135,7 +135,7 @@ impl State {
             Wake::Patience => timing.beat,
         };
         let me = self.me.clone();
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             tokio::time::sleep(after).await;
             let _gone = me.cast(MirrorMsg::Event(Event::Woken(set_timer)));
         });

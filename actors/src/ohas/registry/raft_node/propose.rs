@@ -16,6 +16,7 @@ use tasuki_storage::raft_types::Registry;
 use tokio::sync::watch;
 
 use super::RaftNode;
+use crate::task;
 
 /// A request to the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -132,7 +133,7 @@ impl RaftNode {
                     let (reply_tx, answer) = watch::channel(None);
                     proposals.insert(id, answer.clone());
                     let raft = self.clone();
-                    tokio::spawn(async move {
+                    task::spawn(async move {
                         let result = raft.propose(proposal, limit).await;
                         // A definite failure may be retried, since this server may lead by then. So may a
                         // truncated entry, since the registry deduplicates it.

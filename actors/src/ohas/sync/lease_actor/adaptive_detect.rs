@@ -6,7 +6,7 @@ use tasuki_core::{
 };
 
 use super::State;
-use crate::propose::propose;
+use crate::{propose::propose, task};
 
 impl State {
     /// Proposes a new `detect` if it is automatic and a change is due.
@@ -25,7 +25,7 @@ impl State {
             return;
         };
         let context = self.context.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let text = setting.to_string();
             let command = Command::SetKnob { setting };
             let author = Author::Leader(context.me().clone());

@@ -9,7 +9,7 @@ use tasuki_core::{
 };
 
 use super::{LeaseMsg, State};
-use crate::{context::Context, ohas::registry::raft_node::RaftNode};
+use crate::{context::Context, ohas::registry::raft_node::RaftNode, task};
 
 impl State {
     /// Stands for election if it is this server's turn, or sets a timer if the turn comes before the next
@@ -23,7 +23,7 @@ impl State {
         let now = self.context.ports.clock.now();
         if now >= turn {
             let (raft, alone) = (raft.clone(), electorate.is_alone());
-            tokio::spawn(async move { raft.stand(alone).await });
+            task::spawn(async move { raft.stand(alone).await });
         } else if turn.since(now) < self.timing.beat {
             me.send_after(turn.since(now), || LeaseMsg::Turn);
         }

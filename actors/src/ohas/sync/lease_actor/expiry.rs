@@ -12,7 +12,7 @@ use tasuki_core::{
 };
 
 use super::{LeaseMsg, State};
-use crate::propose::propose;
+use crate::{propose::propose, task};
 
 impl State {
     /// Sets a timer, so that a takeover does not wait for the next tick.
@@ -77,7 +77,7 @@ impl State {
     /// For decisions that the grantor repeats until the registry shows them.
     pub(super) fn propose_and_forget(&self, command: Command, read: Vec<(Key, Revision)>) {
         let context = self.context.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let author = Author::Leader(context.me().clone());
             if let Err(error) = propose(&context, author, command, None, read).await {
                 tracing::debug!(%error, "a decision about leases was not committed");
@@ -89,7 +89,7 @@ impl State {
         let (context, me) = (self.context.clone(), me.clone());
         let key = Key::Presence(server.clone());
         let read = vec![(key.clone(), context.state().revision_of(&key))];
-        tokio::spawn(async move {
+        task::spawn(async move {
             let author = Author::Leader(context.me().clone());
             let outcome = propose(&context, author, command, Some(reason), read).await.map(|_| ());
             let _ = me.cast(LeaseMsg::Judged(server, outcome));

@@ -17,12 +17,15 @@ use tasuki_core::{
 };
 
 use super::{LeaseMsg, State};
-use crate::ohas::{
-    registry::raft_node::RaftNode,
-    sync::{
-        lease_call,
-        links::{LinkMessage, heard_on, send_over},
+use crate::{
+    ohas::{
+        registry::raft_node::RaftNode,
+        sync::{
+            lease_call,
+            links::{LinkMessage, heard_on, send_over},
+        },
     },
+    task,
 };
 
 impl State {
@@ -98,7 +101,7 @@ impl State {
         let Ok(permit) = self.round_permits.clone().try_acquire_owned() else { return };
         self.last_round = self.context.ports.clock.now();
         let (me, sent, limit, known) = (me.clone(), self.last_round, self.timing.lease, self.grantor.term());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let round = tokio::time::timeout(limit, raft.confirm_leadership(known)).await;
             if let Ok(Ok(term)) = round {
                 let _ = me.cast(LeaseMsg::Confirmed(sent, term));
@@ -133,7 +136,7 @@ impl State {
     /// R2a: asks the voters how long the leases of earlier leaders can last.
     fn query_previous_leases(&self, me: &ActorRef<LeaseMsg>, term: Term) {
         let (context, me, limit) = (self.context.clone(), me.clone(), self.timing.lease);
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Some(sent) = lease_call::youngest(context, term, limit).await {
                 let _ = me.cast(LeaseMsg::Youngest(term, sent)); // the actor may have ended
             }

@@ -11,7 +11,7 @@ use tasuki_core::{
 };
 
 use super::{GroupMsg, State};
-use crate::{context::Context, ports::AgentError, propose::propose, status::RegistryError};
+use crate::{context::Context, ports::AgentError, propose::propose, status::RegistryError, task};
 
 /// Maximum characters of failure detail, because the history holds thousands of changes.
 const MAX_DETAIL_CHARS: usize = 300;
@@ -85,7 +85,7 @@ impl State {
         let (context, me) = (self.context.clone(), self.me.clone());
         let read = vec![(Key::Report(self.group.clone()), self.reporting.replaces)];
         let command = Command::Report { group: self.group.clone(), report };
-        tokio::spawn(async move {
+        task::spawn(async move {
             let author = Author::Server(context.me().clone());
             let outcome = propose(&context, author, command, why, read).await;
             let _ = me.cast(GroupMsg::Reported(outcome.map(|accepted| accepted.revision)));
@@ -138,7 +138,7 @@ impl State {
         let (context, me) = (self.context.clone(), self.me.clone());
         let (server, what) = (context.me().clone(), missing.as_ref().map(|(_, what)| what.clone()));
         let command = Command::Lacks { group: self.group.clone(), epoch: self.epoch, resource, server, what };
-        tokio::spawn(async move {
+        task::spawn(async move {
             let author = Author::Server(context.me().clone());
             let outcome = propose(&context, author, command, None, Vec::new()).await;
             let _ = me.cast(GroupMsg::LackTold(outcome.is_ok().then_some(missing)));
@@ -224,7 +224,7 @@ impl State {
         let (context, me, group) = (self.context.clone(), self.me.clone(), self.group.clone());
         let command =
             Command::Released { group: group.clone(), epoch: self.epoch, server: context.me().clone() };
-        tokio::spawn(async move {
+        task::spawn(async move {
             let author = Author::Server(context.me().clone());
             let outcome = match clean_up(&context, &group).await {
                 Ok(()) => propose(&context, author, command, None, Vec::new()).await.map(|_| ()),
