@@ -21,10 +21,23 @@ pub(crate) fn shell_syntax_in_line(line: &str) -> Option<String> {
 }
 
 /// The same, for a command given as a list of arguments.
-pub(crate) fn shell_syntax_in_args(words: &[String]) -> Option<String> {
-    let plain = |text: &String| Word { text: text.clone(), unquoted: text.clone(), expandable: text.clone() };
-    let words: Vec<Word> = words.iter().map(plain).collect();
+pub(crate) fn shell_syntax_in_args(args: &[String]) -> Option<String> {
+    let has_exec = args.iter().any(|arg| arg.starts_with("-exec"));
+    let words: Vec<Word> = args.iter().map(|arg| list_argument(arg, has_exec)).collect();
     if invokes_shell(&words) { None } else { find_shell_syntax(&words) }
+}
+
+/// A list has no quotes, so an argument's shape decides what is literal: a trailing `;`, and an argument with
+/// spaces unless it begins with shell syntax. A lone `;` is literal only if it may end `find -exec`.
+fn list_argument(text: &str, has_exec: bool) -> Word {
+    let unprotected = if text == ";" && !has_exec {
+        text
+    } else if text.contains(char::is_whitespace) && !text.starts_with(['$', '`', '~', '>']) {
+        ""
+    } else {
+        text.trim_end_matches(';')
+    };
+    Word { text: text.to_owned(), unquoted: unprotected.to_owned(), expandable: unprotected.to_owned() }
 }
 
 fn invokes_shell(words: &[Word]) -> bool {
@@ -128,5 +141,27 @@ mod tests {
         }
         let list = ["sh", "-c", "> log; x $HOME;"].map(str::to_owned);
         assert_eq!(shell_syntax_in_args(&list), None);
+    }
+
+    fn in_list(args: &[&str]) -> Option<String> {
+        let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
+        shell_syntax_in_args(&args)
+    }
+
+    #[test]
+    fn a_list_argument_with_spaces_or_a_trailing_semicolon_is_literal() {
+        assert_eq!(in_list(&["nginx", "-g", "daemon off;"]), None);
+        assert_eq!(in_list(&["psql", "-c", "CHECKPOINT;"]), None);
+        assert_eq!(in_list(&["mysql", "-e", "SELECT 1 FROM `orders`"]), None);
+        assert_eq!(in_list(&["awk", "{ print $NF }"]), None);
+        assert_eq!(in_list(&["logger", "<3> disk full"]), None);
+        assert_eq!(in_list(&["find", "/tmp", "-exec", "rm", "{}", ";"]), None);
+    }
+
+    #[test]
+    fn shell_syntax_in_a_list_is_detected() {
+        for arg in [">", "> log", "2>&1", "&&", ";", "$HOME", "$HOME/my files", "$(date +%F)", "~", "~/a b"] {
+            assert_eq!(in_list(&["x.sh", "daemon off;", arg, "log"]).as_deref(), Some(arg));
+        }
     }
 }
