@@ -101,8 +101,9 @@ async fn run(
         return ended;
     }
     let line = first_line(printed);
-    let suffix = if line.is_empty() { String::new() } else { format!("; it printed: {line}") };
-    Err(ExecError::Timeout { what: format!("{what}{suffix}"), limit: check.limit })
+    // `what` is the subject of the error's sentence, so the output goes in parentheses.
+    let what = if line.is_empty() { what } else { format!("{what} (it printed: {line})") };
+    Err(ExecError::Timeout { what, limit: check.limit })
 }
 
 /// Kills a program and its process group on drop. Must be dropped before the child is reaped, after which its

@@ -526,7 +526,7 @@ fn probe_timeout() {
     let limit = Duration::from_millis(500);
     let error =
         block_on(run_check(looking(&script, &environment, limit), dirs.path(), ())).unwrap_err().to_string();
-    assert!(error.contains("check.sh; it printed: asking ran longer than 500ms"), "{error}");
+    assert_eq!(error, format!("TSK-1304: {} (it printed: asking) ran longer than 500ms", script[0]));
     eventually("all of it is killed", || (!runs("sleep\u{0}876")).then_some(()));
 }
 
