@@ -46,7 +46,7 @@ use links::Links;
 use nbd_kernel::NbdDevice;
 use record::{Record, backend_name};
 use ublk::UblkDevice;
-use users::who_uses;
+use users::{find_users, who_uses};
 
 use crate::block::VolumeHandle;
 
@@ -233,15 +233,14 @@ impl Device {
         let end = Instant::now() + A_MOMENT;
         loop {
             let node = self.record.node.clone();
-            let users = spawn_blocking(move || who_uses(&node)).await.map_err(io::Error::other)?;
+            let users = spawn_blocking(move || find_users(&node)).await.map_err(io::Error::other)?;
             let users = match users {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
                 users => users?,
             };
-            // Only an open descriptor may go away by itself.
-            let lasting = users.iter().any(|user| !user.starts_with("open in"));
+            let lasting = users.iter().any(|user| !user.is_transient());
             if users.is_empty() || lasting || Instant::now() >= end {
-                return Ok(users);
+                return Ok(users.iter().map(ToString::to_string).collect());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -1,6 +1,7 @@
 //! Finds the users of a block device, for messages and so that a device in use is not removed.
 
 use std::{
+    fmt,
     fs::{self, OpenOptions},
     io,
     os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt},
@@ -9,12 +10,52 @@ use std::{
 
 use nix::libc;
 
+/// One user of a block device.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum DeviceUser {
+    /// A mount point, in any namespace.
+    Mount(String),
+    /// Another process that has it open.
+    Process {
+        name: String,
+        pid: String,
+    },
+    /// A device stacked on it.
+    Holder(String),
+    Swap,
+    /// An exclusive holder that `/proc` and `/sys` do not show.
+    Hidden,
+}
+
+impl DeviceUser {
+    /// Whether it may go away by itself, as a brief open does.
+    pub(super) fn is_transient(&self) -> bool {
+        matches!(self, Self::Process { .. })
+    }
+}
+
+impl fmt::Display for DeviceUser {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Mount(path) => write!(f, "mounted at {path}"),
+            Self::Process { name, pid } => write!(f, "open in {name} (process {pid})"),
+            Self::Holder(device) => write!(f, "below {device}"),
+            Self::Swap => f.write_str("swap"),
+            Self::Hidden => f.write_str("held exclusively by a user that is not visible from here"),
+        }
+    }
+}
+
 /// Describes each user: mounts in any namespace, stacked devices, swap, and other processes that have it
 /// open. Reads `/proc` and `/sys`.
 ///
 /// # Errors
 /// If the device cannot be examined.
 pub fn who_uses(node: &Path) -> io::Result<Vec<String>> {
+    Ok(find_users(node)?.iter().map(ToString::to_string).collect())
+}
+
+pub(super) fn find_users(node: &Path) -> io::Result<Vec<DeviceUser>> {
     let meta = fs::metadata(node)?;
     let (major, minor) = (libc::major(meta.rdev()), libc::minor(meta.rdev()));
     let mut users = Vec::new();
@@ -26,26 +67,26 @@ pub fn who_uses(node: &Path) -> io::Result<Vec<String>> {
         }
         // A process may exit during the scan.
         for mount in mounts(&process.path(), major, minor, node) {
-            let text = format!("mounted at {mount}");
-            if !users.contains(&text) {
-                users.push(text);
+            let user = DeviceUser::Mount(mount);
+            if !users.contains(&user) {
+                users.push(user);
             }
         }
         if id != own && has_open(&process.path(), meta.rdev()) {
             let name = fs::read_to_string(process.path().join("comm")).unwrap_or_default();
-            users.push(format!("open in {} (process {id})", name.trim()));
+            users.push(DeviceUser::Process { name: name.trim().to_owned(), pid: id });
         }
     }
     let holders = format!("/sys/dev/block/{major}:{minor}/holders");
     for holder in fs::read_dir(holders).into_iter().flatten().flatten() {
-        users.push(format!("below {}", holder.file_name().to_string_lossy()));
+        users.push(DeviceUser::Holder(holder.file_name().to_string_lossy().into_owned()));
     }
     let swaps = fs::read_to_string("/proc/swaps").unwrap_or_default();
     if swaps.lines().any(|line| line.split_whitespace().next().is_some_and(|path| Path::new(path) == node)) {
-        users.push("swap".to_owned());
+        users.push(DeviceUser::Swap);
     }
     if users.is_empty() && is_held_exclusively(node)? {
-        users.push("held exclusively by a user that is not visible from here".to_owned());
+        users.push(DeviceUser::Hidden);
     }
     Ok(users)
 }
