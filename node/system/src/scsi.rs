@@ -375,15 +375,4 @@ mod tests {
         assert_eq!(error, "not a SCSI disk: it does not accept SCSI commands");
         assert_eq!(ready(tempfile::tempfile().unwrap(), Duration::from_secs(1)), Err(error));
     }
-
-    #[test]
-    fn a_real_disk_is_told_from_what_it_answers() {
-        // A target with persistent reservations: the kernel's `scsi_debug` disks, if there are any.
-        let disks = std::fs::read_dir("/sys/bus/pseudo/drivers/scsi_debug");
-        if disks.is_err() {
-            println!("skipped, because this kernel has no scsi_debug disks");
-            return;
-        }
-        println!("skipped, because the disks of scsi_debug are tried in virtual machines only");
-    }
 }
