@@ -1,0 +1,129 @@
+//! A group's entry: its desired state, its ownership, and the start and stop history of its resources.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Failures, GroupReport};
+use crate::{
+    config::GroupConfig,
+    ids::{Epoch, ResourceName, Revision, ServerName},
+    reason::Reason,
+    registry::{Item, Shared},
+    time::WallTime,
+};
+
+/// One group's configuration and runtime state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupEntry {
+    /// `None` if it was removed from the configuration while it was still running.
+    pub config: Option<Shared<Item<GroupConfig>>>,
+    pub target: Item<Target>,
+    /// Its owner and epoch.
+    pub ownership: Item<Ownership>,
+    /// The state that its owner last reported.
+    pub report: Option<Shared<Item<GroupReport>>>,
+    /// Its failure counters.
+    pub failures: Item<Failures>,
+    /// The start and stop history of its resources.
+    #[serde(default)]
+    pub facts: Shared<BTreeMap<ResourceName, Item<Facts>>>,
+}
+
+/// The start and stop history of one resource.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Facts {
+    /// How often it came online: INCARNATION.
+    pub starts: u64,
+    /// The revision at which it last came online.
+    pub rose: Revision,
+    /// The revision at which it last left ONLINE.
+    pub left_online: Revision,
+    /// The revision at which it last ceased to be ONLINE or INTERMEDIATE.
+    pub fell: Revision,
+    /// The same two revisions for each server on which it was up. Its dependants there need them even if it
+    /// now runs elsewhere.
+    #[serde(default)]
+    pub falls: BTreeMap<ServerName, Fall>,
+    /// When it came online last: LAST_RESTART.
+    pub last_restart: WallTime,
+    /// Where that was: LAST_SERVER.
+    pub last_server: Option<ServerName>,
+    /// How long its last start took, in milliseconds.
+    pub start_took: Option<u64>,
+    /// How long its last stop took, in milliseconds.
+    pub stop_took: Option<u64>,
+}
+
+/// When a resource last went down on one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fall {
+    /// The revision at which it last left ONLINE.
+    pub left_online: Revision,
+    /// The revision at which it last ceased to be ONLINE or INTERMEDIATE.
+    pub fell: Revision,
+}
+
+/// A group's desired state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Target {
+    Online,
+    Offline,
+}
+
+/// A group's owner and epoch.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ownership {
+    /// Grows with each owner.
+    pub epoch: Epoch,
+    /// The owner: it alone may run the group. Cleared only by its own `Released`, or when it is
+    /// gone (R13).
+    pub owner: Option<ServerName>,
+    /// Why and when the owner got it.
+    pub assigned: Option<GroupAssignment>,
+    /// The owner should stop the group and release it.
+    pub release: Option<Vacate>,
+    /// Why it has no owner, and where it should go next.
+    pub vacated: Option<Vacate>,
+    /// The previous owner.
+    pub previous: Option<ServerName>,
+}
+
+/// Why and when a group was assigned.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "Assigned")]
+pub struct GroupAssignment {
+    pub reason: Reason,
+    /// The event that its scripts are given.
+    pub event: StartEvent,
+    pub at: WallTime,
+}
+
+/// Why a group leaves, or left, its owner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Vacate {
+    /// The destination, if one was chosen.
+    pub to: Option<ServerName>,
+    pub reason: Reason,
+    /// The event that its scripts will be given at the next start.
+    pub event: StartEvent,
+}
+
+impl Vacate {
+    /// Whether the unit stopped with a dependency and waits for it, without having been sent elsewhere.
+    #[must_use]
+    pub fn waits_there(&self) -> bool {
+        self.to.is_none() && matches!(self.reason, Reason::DependencyStopped { .. })
+    }
+}
+
+/// The value of `CLP_EVENT` for programs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StartEvent {
+    /// Cluster start, group start, move, restart on the same server.
+    Start,
+    /// After a server's death or a failure.
+    Failover,
+}

@@ -1,0 +1,90 @@
+//! A server's entry: its configuration, presence, fencing and standby.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    config::ServerConfig,
+    ids::{BootId, Incarnation, RaftId, Revision},
+    reason::Reason,
+    registry::{Item, fencing::Fencing, level::SupportedVersion},
+    time::WallTime,
+};
+
+/// One server's configuration and runtime state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerEntry {
+    pub config: Item<ServerConfig>,
+    /// `None` until it has joined.
+    pub presence: Option<Item<Presence>>,
+    /// Its last fencing.
+    #[serde(default)]
+    pub fencing: Option<Item<Fencing>>,
+    /// Needs level 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<Item<Standby>>,
+}
+
+/// A server on standby hands its groups over and gets no others. It keeps its vote.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standby {
+    /// The end, by the leader's clock; `None` until an operator ends it.
+    pub until: Option<WallTime>,
+    /// Also stop the groups that can run nowhere else.
+    pub force: bool,
+}
+
+/// The runtime state of a server that has joined.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Presence {
+    pub raft_id: RaftId,
+    /// Its present incarnation; zero until it first started.
+    pub incarnation: Incarnation,
+    /// The change that accepted that incarnation.
+    pub started: Revision,
+    /// The boot of that incarnation.
+    pub boot: Option<BootId>,
+    /// Whether that incarnation may hold a lease.
+    pub up: bool,
+    /// Whether it is active or leaving.
+    pub mode: ServerMode,
+    /// Why it is not up.
+    pub down_because: Option<Reason>,
+    /// The timeout of the watchdog that this incarnation's guard has armed.
+    #[serde(default)]
+    pub watchdog: Option<Duration>,
+    /// The version and feature level that this incarnation announced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub speaks: Option<SupportedVersion>,
+    /// The previous incarnation did not stop cleanly. Recorded from level 5 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub after_loss: bool,
+    /// The resources that it could not stop when a lease expired (R42). Needs level 11.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub leftovers: super::leftovers::Leftovers,
+}
+
+/// Whether a server takes part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ServerMode {
+    /// Takes groups.
+    Active,
+    /// Hands its groups over and then stops.
+    Leaving(AfterStop),
+}
+
+/// What the machine does after its server has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AfterStop {
+    /// The machine stays up.
+    Nothing,
+    /// Reboot the machine.
+    Reboot,
+    /// Power the machine off.
+    PowerOff,
+    /// Reset the machine; of a single server: at once, without stopping anything first.
+    Reset,
+}
