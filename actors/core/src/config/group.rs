@@ -1,0 +1,125 @@
+//! A failover group's configuration.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{InstanceOf, QuorumLoss, ResourceConfig, StartDependency, StopDependency};
+use crate::ids::{PoolName, ResourceName, ServerName};
+
+/// One failover group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupConfig {
+    pub comment: String,
+    /// Servers that may run it; the first is its home.
+    pub servers: Vec<ServerName>,
+    /// Whether it starts with the cluster.
+    pub startup: Startup,
+    pub failover: Automatic,
+    pub failback: Automatic,
+    pub resources: BTreeMap<ResourceName, ResourceConfig>,
+    /// Whether it shares its server with other exclusive groups.
+    #[serde(default)]
+    pub exclusive: Exclusive,
+    /// How one of its servers is chosen.
+    #[serde(default)]
+    pub placement: Placement,
+    /// Restricts it to servers in these pools; empty means any server.
+    #[serde(default)]
+    pub pools: Vec<PoolName>,
+    /// Its weight in balanced placement.
+    #[serde(default = "one")]
+    pub load: u32,
+    /// Whether it may be started.
+    #[serde(default = "yes")]
+    pub enabled: bool,
+    /// Its start dependencies on resources outside the group.
+    #[serde(default)]
+    pub start: Vec<StartDependency>,
+    /// Its stop dependencies on resources outside the group.
+    #[serde(default)]
+    pub stop: Vec<StopDependency>,
+    /// Set if the group was generated for an instance.
+    #[serde(default)]
+    pub instance: Option<InstanceOf>,
+    /// The action when its server loses its lease.
+    #[serde(default)]
+    pub on_quorum_loss: QuorumLoss,
+}
+
+fn one() -> u32 {
+    1
+}
+
+fn yes() -> bool {
+    true
+}
+
+impl Default for GroupConfig {
+    fn default() -> Self {
+        Self {
+            comment: String::new(),
+            servers: Vec::new(),
+            startup: Startup::Always,
+            failover: Automatic::Auto,
+            failback: Automatic::Manual,
+            resources: BTreeMap::new(),
+            on_quorum_loss: QuorumLoss::Stop,
+            exclusive: Exclusive::No,
+            placement: Placement::Ordered,
+            pools: Vec::new(),
+            load: 1,
+            enabled: true,
+            start: Vec::new(),
+            stop: Vec::new(),
+            instance: None,
+        }
+    }
+}
+
+/// Whether a group or resource starts with the cluster (or, bound to a server, with that server).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Startup {
+    /// Regardless of its earlier desired state.
+    #[default]
+    #[serde(alias = "auto")]
+    Always,
+    /// If its desired state was online.
+    Restore,
+    /// An operator starts it.
+    #[serde(alias = "manual")]
+    Never,
+}
+
+/// How one of the allowed servers is chosen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Placement {
+    /// The first eligible server in the list.
+    #[default]
+    Ordered,
+    /// The one with the least load.
+    Balanced,
+}
+
+/// Whether a group keeps its server to itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Exclusive {
+    #[default]
+    No,
+    /// It avoids servers with another exclusive group, but shares one after a failover if there is no
+    /// alternative.
+    Normal,
+    /// It never shares a server with another exclusive group, even if it then cannot run.
+    Complete,
+}
+
+/// Whether an action is automatic or left to an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Automatic {
+    Auto,
+    Manual,
+}
