@@ -11,8 +11,8 @@ use crate::{
 };
 
 impl State {
-    /// The keys that have an object, in order, except `Fencing`, `TieBreak`, `Alerts` and the aggregate
-    /// `Configuration`.
+    /// The keys that have an object, in order. Two are left out: `Configuration` only repeats other objects,
+    /// and `Alerts` is a log that grows without a change of its revision.
     #[must_use]
     pub fn keys(&self) -> Vec<Key> {
         let mut keys = Vec::new();
@@ -21,9 +21,11 @@ impl State {
         keys.extend(self.level.as_ref().map(|_| Key::Level));
         keys.extend(self.access.as_ref().map(|_| Key::Access));
         keys.extend(self.knob.as_ref().map(|_| Key::Knob));
+        keys.extend(self.tie_break.as_ref().map(|_| Key::TieBreak));
         for (name, server) in &self.servers {
             keys.push(Key::ServerConfig(name.clone()));
             keys.extend(server.presence.as_ref().map(|_| Key::Presence(name.clone())));
+            keys.extend(server.fencing.as_ref().map(|_| Key::Fencing(name.clone())));
             keys.extend(server.standby.as_ref().map(|_| Key::Standby(name.clone())));
         }
         for (name, group) in &self.groups {

@@ -7,6 +7,7 @@ use crate::{
     membership::{
         fencing::{Fences, FencingTask, duties},
         reset::{WatchdogFenceError, reset_by, with_watchdog},
+        tie_break::{Mode, Record},
     },
     registry::fencing::{Fencing, FencingState},
     time::Timestamp,
@@ -190,4 +191,19 @@ fn r10_a_watchdog_confirms_only_for_the_incarnation_whose_guard_has_armed_it() {
     assert_eq!(reset_by(&fixture.state, &kiki, until), Err(WatchdogFenceError::NoWatchdog(kiki)));
     fixture.ok(gone("kiki", 2));
     assert_eq!(fixture.refused(armed(2)), Refusal::ServerDown("kiki".into()));
+}
+
+#[test]
+fn a_fencing_and_the_tie_break_note_are_listed_once_they_exist() {
+    let listed = |fixture: &Play| {
+        let keys = fixture.state.keys();
+        [Key::Fencing("kiki".into()), Key::TieBreak].map(|key| keys.contains(&key))
+    };
+    let mut fixture = with_device();
+    assert_eq!(listed(&fixture), [false, false]);
+    fixture.ok(request(1));
+    assert_eq!(listed(&fixture), [true, false]);
+    let record = Record { lineage: fixture.state.lineage.clone().unwrap(), number: 1, mode: Mode::Majority };
+    fixture.ok(Command::NoteTieBreak { record, made: true, place: "witness".to_owned() });
+    assert_eq!(listed(&fixture), [true, true]);
 }
