@@ -136,7 +136,7 @@ fn package(dir: &Path) -> PathBuf {
 }
 
 /// The page's machines in their initial state, and the router to the clients.
-struct Stage {
+struct Testbed {
     machines: Vec<Option<SystemdContainer>>,
     router: Machine,
     root: PathBuf,
@@ -144,7 +144,7 @@ struct Stage {
     _dir: tempfile::TempDir,
 }
 
-impl Stage {
+impl Testbed {
     fn set() -> Result<Self, String> {
         for (tool, there) in [("dpkg-deb", "--version"), ("nft", "-v"), ("ip", "-V"), ("losetup", "-V")] {
             Command::new(tool).arg(there).output().map_err(|_| format!("there is no {tool}"))?;
@@ -279,7 +279,7 @@ impl Stage {
 #[test]
 fn following_the_page_gives_a_database_that_outlives_its_server() {
     let _turn = turn::alone();
-    let mut stage = match Stage::set() {
+    let mut stage = match Testbed::set() {
         Ok(stage) => stage,
         Err(why) => {
             println!("skipped, because {why}");
@@ -327,7 +327,7 @@ fn following_the_page_gives_a_database_that_outlives_its_server() {
         stage.typed(&typed, "");
     }
     let is_served =
-        |stage: &Stage| stage.asks(&client, "SELECT number FROM orders").is_ok_and(|number| number == "7");
+        |stage: &Testbed| stage.asks(&client, "SELECT number FROM orders").is_ok_and(|number| number == "7");
     stage.on("kiki").within(LIMIT, "a database that was stopped is started again", || is_served(&stage));
     stage.on("kiki").within(LIMIT, "either could have it", || stage.is_whole("kiki"));
     let has_it = |name: &&str| stage.on(name).is("mountpoint -q /oracle");

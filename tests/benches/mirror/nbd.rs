@@ -4,7 +4,7 @@ use std::process::Command;
 
 use crate::{
     Bench, SIZE,
-    pair::{Pair, Way},
+    pair::{Pair, Transport},
     qemu::{Kind, Qemu},
 };
 
@@ -47,8 +47,8 @@ impl Bench {
             return;
         }
         let alone = Pair::new(self, None);
-        let plain = Pair::new(self, Some(Way::Plain));
-        let pair = Pair::new(self, Some(Way::Tls));
+        let plain = Pair::new(self, Some(Transport::Plain));
+        let pair = Pair::new(self, Some(Transport::Tls));
         let mut targets = vec![
             ("NBD export without a mirror", nbd(&alone.export(&self.dir.join("alone.nbd")), "data")),
             ("NBD export, mirrored", nbd(&pair.export(&self.dir.join("pair.nbd")), "data")),

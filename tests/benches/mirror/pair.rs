@@ -29,7 +29,7 @@ use crate::{Bench, SIZE};
 
 /// The transport between the servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Transport {
     /// gRPC with mutual TLS, as in a cluster.
     Tls,
     /// Plain TCP, as the baseline.
@@ -57,12 +57,12 @@ pub struct Pair {
 }
 
 impl Pair {
-    pub fn new(bench: &Bench, transport: Option<Way>) -> Self {
+    pub fn new(bench: &Bench, transport: Option<Transport>) -> Self {
         Self::with(bench, transport, SIZE, &Options::default())
     }
 
     /// A volume larger than the usual size is sparse.
-    pub fn with(bench: &Bench, transport: Option<Way>, size: u64, options: &Options) -> Self {
+    pub fn with(bench: &Bench, transport: Option<Transport>, size: u64, options: &Options) -> Self {
         let kind =
             format!("{transport:?}-{:?}", Instant::now()).replace(|it: char| !it.is_alphanumeric(), "");
         let (kiki, lala) = (ServerName::from("kiki"), ServerName::from("lala"));
@@ -83,7 +83,9 @@ impl Pair {
             let management = Management::create(Arc::new(management), &owner, Geometry::of(size)).unwrap();
             let peers = transport.map(|_| peer.clone()).into_iter().collect::<BTreeSet<_>>();
             let dialer: Arc<dyn Dialer> = match transport {
-                Some(Way::Tls) => Arc::new(MirrorDialer::new(cluster.kiki.clone(), PATIENT, Cuts::none())),
+                Some(Transport::Tls) => {
+                    Arc::new(MirrorDialer::new(cluster.kiki.clone(), PATIENT, Cuts::none()))
+                }
                 _ => Arc::new(stream::TcpDialer),
             };
             Volume::open(Arc::new(data), management, &peers, options.clone(), dialer).unwrap()
@@ -92,8 +94,8 @@ impl Pair {
         let other = transport.map(|transport| {
             let other = open(&lala, &kiki).0;
             let (at, listener) = match transport {
-                Way::Tls => listen(&cluster.lala, &other),
-                Way::Plain => (listen_plainly(&other), None),
+                Transport::Tls => listen(&cluster.lala, &other),
+                Transport::Plain => (listen_plainly(&other), None),
             };
             (at, (other, listener))
         });

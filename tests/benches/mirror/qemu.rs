@@ -29,7 +29,7 @@ pub struct Qemu {
     /// The socket of the export, which is named `q`.
     pub socket: String,
     daemons: Vec<Child>,
-    _qmp: Words,
+    _qmp: QmpConnection,
 }
 
 impl Qemu {
@@ -61,8 +61,10 @@ impl Qemu {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut near = near.spawn().unwrap();
-        let mut qmp =
-            Words { to: near.stdin.take().unwrap(), from: BufReader::new(near.stdout.take().unwrap()) };
+        let mut qmp = QmpConnection {
+            to: near.stdin.take().unwrap(),
+            from: BufReader::new(near.stdout.take().unwrap()),
+        };
         daemons.push(near);
         if kind == Kind::Mirror {
             qmp.execute("qmp_capabilities", &json!({}), "return");
@@ -93,12 +95,12 @@ fn far(file: &str, port: u16) -> Child {
 }
 
 /// A control connection to a daemon.
-struct Words {
+struct QmpConnection {
     to: ChildStdin,
     from: BufReader<ChildStdout>,
 }
 
-impl Words {
+impl QmpConnection {
     /// Sends a command and waits for a reply or event of the kind `until`.
     fn execute(&mut self, what: &str, arguments: &Value, until: &str) {
         writeln!(self.to, "{}", json!({ "execute": what, "arguments": arguments })).unwrap();

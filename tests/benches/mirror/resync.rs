@@ -7,7 +7,7 @@ use tasuki_volume::path::Options;
 
 use crate::{
     BLOCK, Bench, PACKED, RESYNC, SIZE,
-    pair::{Pair, Way},
+    pair::{Pair, Transport},
 };
 
 impl Bench {
@@ -25,7 +25,7 @@ impl Bench {
             to.sync_data().unwrap();
             (SIZE >> 20) as f64 / began.elapsed().as_secs_f64()
         });
-        let mut pair = Pair::new(self, Some(Way::Tls));
+        let mut pair = Pair::new(self, Some(Transport::Tls));
         let filled = SIZE / 2;
         let writes = (0..filled >> 20).map(|at| {
             let mut bytes = vec![at as u8 | 1; 1 << 20];
@@ -44,7 +44,7 @@ impl Bench {
         let megabytes = 256_u64;
         for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {
             let options = Options { compression, ..Options::default() };
-            let mut pair = Pair::with(self, Some(Way::Tls), SIZE, &options);
+            let mut pair = Pair::with(self, Some(Transport::Tls), SIZE, &options);
             let mut state = 1_u64;
             let writes = (0..megabytes).map(|at| {
                 let mut bytes = vec![7; 1 << 20];
@@ -67,7 +67,7 @@ impl Bench {
         let title =
             format!("resync of a sparse volume of {} GiB, one block in a hundred written", size >> 30);
         let mut table = self.table(&title, "seconds");
-        let mut pair = Pair::with(self, Some(Way::Tls), size, &Options::default());
+        let mut pair = Pair::with(self, Some(Transport::Tls), size, &Options::default());
         let blocks = size / BLOCK as u64;
         let writes = (0..blocks / 100).map(|at| {
             let block = at.wrapping_mul(0x9E37_79B9_7F4A_7C15) % blocks;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::{
     BLOCK, Bench, STREAM_LEVEL,
-    pair::{Pair, Way, flush, write},
+    pair::{Pair, Transport, flush, write},
     scattered_offset,
 };
 
@@ -49,9 +49,10 @@ impl Bench {
             })
         });
         table.line("own file and one behind plain TCP", || self.plain_tcp());
-        for (name, transport) in
-            [("mirrored volume, gRPC with TLS", Way::Tls), ("mirrored volume, plain TCP", Way::Plain)]
-        {
+        for (name, transport) in [
+            ("mirrored volume, gRPC with TLS", Transport::Tls),
+            ("mirrored volume, plain TCP", Transport::Plain),
+        ] {
             let pair = Pair::new(self, Some(transport));
             table.line(name, || self.one_after_the_other(&pair));
         }

@@ -13,12 +13,12 @@ use std::{
 use super::{Cluster, GROUP, SERVERS};
 use crate::numbers::Times;
 
-type Looks = BTreeMap<String, Vec<Instant>>;
+type ProbeTimes = BTreeMap<String, Vec<Instant>>;
 
 /// The server runs until the creating process exits.
 pub struct ProbeTarget {
     port: u16,
-    probes: Arc<Mutex<Looks>>,
+    probes: Arc<Mutex<ProbeTimes>>,
 }
 
 impl ProbeTarget {
@@ -28,7 +28,7 @@ impl ProbeTarget {
             .lab()
             .with_machine(server, |machine| machine.on_network(|| TcpListener::bind("127.0.0.1:0")))???;
         let port = listener.local_addr()?.port();
-        let probes: Arc<Mutex<Looks>> = Arc::default();
+        let probes: Arc<Mutex<ProbeTimes>> = Arc::default();
         let noted = probes.clone();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -71,12 +71,12 @@ impl ProbeTarget {
         (several.len(), Times::new(late))
     }
 
-    fn lock_probes(&self) -> std::sync::MutexGuard<'_, Looks> {
+    fn lock_probes(&self) -> std::sync::MutexGuard<'_, ProbeTimes> {
         self.probes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn serve(mut stream: TcpStream, probes: &Mutex<Looks>) -> io::Result<()> {
+fn serve(mut stream: TcpStream, probes: &Mutex<ProbeTimes>) -> io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let asked = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
     probes.lock().unwrap_or_else(PoisonError::into_inner).entry(asked).or_default().push(Instant::now());

@@ -60,7 +60,7 @@ pub fn read(head: &str) -> ClusterConfig {
                 config.types.insert(name.into(), of);
             }
             ["pool", name, ref rest @ ..] => {
-                let tokens = Words::new(rest);
+                let tokens = Tokens::new(rest);
                 let pool = PoolConfig {
                     comment: String::new(),
                     min: tokens.number("min").unwrap_or(0),
@@ -71,10 +71,10 @@ pub fn read(head: &str) -> ClusterConfig {
                 config.pools.insert(name.into(), pool);
             }
             ["group", name, ref rest @ ..] => {
-                config.groups.insert(name.into(), group(name, &Words::new(rest)));
+                config.groups.insert(name.into(), group(name, &Tokens::new(rest)));
             }
             ["resource", name, ref rest @ ..] => {
-                config.resources.insert(name.into(), definition(&Words::new(rest)));
+                config.resources.insert(name.into(), definition(&Tokens::new(rest)));
             }
             _ => panic!("what is {line:?}?"),
         }
@@ -90,13 +90,13 @@ pub fn read(head: &str) -> ClusterConfig {
 }
 
 /// Words, lists after `on` or `favors`, and values after `=`.
-struct Words<'a> {
+struct Tokens<'a> {
     flags: Vec<&'a str>,
     lists: BTreeMap<&'a str, Vec<&'a str>>,
     values: BTreeMap<&'a str, String>,
 }
 
-impl<'a> Words<'a> {
+impl<'a> Tokens<'a> {
     fn new(tokens: &[&'a str]) -> Self {
         let mut read = Self { flags: Vec::new(), lists: BTreeMap::new(), values: BTreeMap::new() };
         let mut list = None;
@@ -201,7 +201,7 @@ fn count(token: &str) -> Option<u32> {
     token.strip_prefix('x')?.parse().ok()
 }
 
-fn group(name: &str, tokens: &Words<'_>) -> GroupConfig {
+fn group(name: &str, tokens: &Tokens<'_>) -> GroupConfig {
     let has = if tokens.value("has").is_empty() { name } else { tokens.value("has") };
     let members = has.split(',').map(|text| text.split_once(':').unwrap_or((text, "exec")));
     let (mut start, mut stop) = (tokens.start(), tokens.stop());
@@ -287,7 +287,7 @@ fn member(type_name: &str) -> ResourceConfig {
     }
 }
 
-fn definition(tokens: &Words<'_>) -> ResourceDefinition {
+fn definition(tokens: &Tokens<'_>) -> ResourceDefinition {
     let (on, favors) = (tokens.names("on"), tokens.names("favors"));
     let placement = match (on.is_empty(), favors.is_empty()) {
         (false, _) => PlacementPolicy::Restricted,
@@ -318,7 +318,7 @@ fn definition(tokens: &Words<'_>) -> ResourceDefinition {
             failback: Automatic::Auto,
             start,
             stop,
-            ..definition(&Words::new(&[]))
+            ..definition(&Tokens::new(&[]))
         };
     }
     ResourceDefinition {

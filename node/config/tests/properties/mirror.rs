@@ -10,15 +10,15 @@ use tasuki_core::config::{
 
 use super::{duration, final_action};
 
-type Places = (Option<u64>, bool, bool, bool, Vec<String>);
-type Words = (InitialCopy, OnDiskFailure, Compression, Option<DeviceBackend>);
+type DiskStorage = (Option<u64>, bool, bool, bool, Vec<String>);
+type DiskModes = (InitialCopy, OnDiskFailure, Compression, Option<DeviceBackend>);
 type Rates = (u64, u64, bool, bool);
 
 /// The settings that do not depend on the rest of the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
-    storage: Places,
-    modes: Words,
+    storage: DiskStorage,
+    modes: DiskModes,
     rates: Rates,
     times: (Duration, Duration, Duration),
     last: tasuki_core::config::FinalAction,

@@ -77,16 +77,16 @@ impl Register {
     /// One server's connection to the record.
     #[must_use]
     pub fn reached_from(self: &Arc<Self>, server: &ServerName) -> Arc<dyn TieBreakRegister> {
-        Arc::new(Way { register: self.clone(), from: server.clone() })
+        Arc::new(RegisterClient { register: self.clone(), from: server.clone() })
     }
 }
 
-struct Way {
+struct RegisterClient {
     register: Arc<Register>,
     from: ServerName,
 }
 
-impl Way {
+impl RegisterClient {
     async fn reach(&self) -> Result<(), RegisterError> {
         if !self.register.inner().cut.contains(&self.from) {
             return Ok(());
@@ -97,7 +97,7 @@ impl Way {
 }
 
 #[async_trait]
-impl TieBreakRegister for Way {
+impl TieBreakRegister for RegisterClient {
     async fn read(&self, location: &RegisterLocation) -> Result<Option<Record>, RegisterError> {
         self.reach().await?;
         Ok(self.register.inner().records.get(&key(location)).cloned())

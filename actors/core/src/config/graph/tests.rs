@@ -42,7 +42,7 @@ fn cluster(lines: &[&str]) -> ClusterConfig {
     for line in lines {
         let mut words = line.split_whitespace();
         let (kind, name) = (words.next().unwrap(), words.next().unwrap());
-        let rest = Words(words.collect());
+        let rest = Tokens(words.collect());
         match kind {
             "group" => {
                 config.groups.insert(name.into(), group(name, &rest));
@@ -72,9 +72,9 @@ fn cluster(lines: &[&str]) -> ClusterConfig {
     config
 }
 
-struct Words<'a>(Vec<&'a str>);
+struct Tokens<'a>(Vec<&'a str>);
 
-impl<'a> Words<'a> {
+impl<'a> Tokens<'a> {
     fn get(&self, word: &str) -> Option<&'a str> {
         self.0.iter().find_map(|given| given.strip_prefix(word)?.strip_prefix('='))
     }
@@ -118,7 +118,7 @@ fn member(type_name: &str) -> ResourceConfig {
     }
 }
 
-fn group(name: &str, words: &Words<'_>) -> GroupConfig {
+fn group(name: &str, words: &Tokens<'_>) -> GroupConfig {
     let mut members = words.list("has");
     if members.is_empty() {
         members.push(name);
@@ -144,7 +144,7 @@ fn group(name: &str, words: &Words<'_>) -> GroupConfig {
     }
 }
 
-fn definition(kind: &str, words: &Words<'_>) -> ResourceDefinition {
+fn definition(kind: &str, words: &Tokens<'_>) -> ResourceDefinition {
     let local = kind == "local";
     let hosting = words.list("on");
     let type_name = words.get("type").unwrap_or(if local { "local_resource" } else { "exec" });

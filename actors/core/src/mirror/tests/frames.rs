@@ -7,7 +7,7 @@ use super::{
     disk::name,
     path::{Copying, Leg, Path},
     settings::Gap,
-    streams::{Frame, Word},
+    streams::{Frame, FrameReply},
     world::World,
 };
 use crate::mirror::{DiskState, state::Event};
@@ -43,7 +43,7 @@ impl World {
         true
     }
 
-    fn take(&mut self, from: Side, to: Side, frame: Frame) -> Option<Word> {
+    fn take(&mut self, from: Side, to: Side, frame: Frame) -> Option<FrameReply> {
         let extents = self.settings.extents;
         Some(match frame {
             Frame::Write { id, extent, record } => {
@@ -51,15 +51,15 @@ impl World {
                 if record && self.settings.gap != Some(Gap::NotRecorded) {
                     self.record(to, from, &[extent]);
                 }
-                Word::Written(id)
+                FrameReply::Written(id)
             }
             Frame::Flush(id) => {
                 self.servers[to].disk.flush();
-                Word::Flushed(id)
+                FrameReply::Flushed(id)
             }
             Frame::Sync(sent) => {
                 self.servers[to].disk.flush();
-                Word::Synced(sent)
+                FrameReply::Synced(sent)
             }
             Frame::Begin(run) => {
                 self.servers[to].disk.state = DiskState::Inconsistent;
@@ -67,15 +67,15 @@ impl World {
                 let log = self.servers[to].disk.log.clone();
                 let maps = &self.process(to)?.path.maps;
                 let named = (0..extents).filter(|extent| maps[from].contains(*extent));
-                Word::Ready(run, named.chain(log.into_iter().map(u64::from)).collect())
+                FrameReply::Ready(run, named.chain(log.into_iter().map(u64::from)).collect())
             }
             Frame::Block { run, extent, number } => {
                 self.servers[to].disk.write(extent, number);
-                Word::Copied(run, extent)
+                FrameReply::Copied(run, extent)
             }
             Frame::ResyncFlush(run) => {
                 self.servers[to].disk.flush();
-                Word::ResyncFlushed(run)
+                FrameReply::ResyncFlushed(run)
             }
             Frame::End(run, history) => {
                 let server = &mut self.servers[to];
@@ -85,7 +85,7 @@ impl World {
                 let process = server.process.as_mut()?;
                 process.path.maps[from].clear(0, extents);
                 server.disk.keep(from, &mut process.path.maps[from]);
-                Word::Ended(run)
+                FrameReply::Ended(run)
             }
         })
     }
@@ -101,23 +101,23 @@ impl World {
         if let Some(process) = self.process(from) {
             let path = &mut process.path;
             match reply {
-                Word::Written(id) | Word::Flushed(id) => {
+                FrameReply::Written(id) | FrameReply::Flushed(id) => {
                     if let Some(flight) = path.flights.iter_mut().find(|flight| flight.id == id) {
                         flight.legs[to] = Leg::Done;
                     }
-                    if matches!(reply, Word::Flushed(_)) {
+                    if matches!(reply, FrameReply::Flushed(_)) {
                         // Writes sent before the flush are durable on the peer.
                         path.sent[to].retain(|_, number| *number > id);
                     }
                 }
-                Word::Synced(sent) => {
+                FrameReply::Synced(sent) => {
                     let older = |extent: &u64, number: &u64| sent.get(extent).is_none_or(|at| at < number);
                     path.sent[to].retain(|extent, number| older(extent, number));
                 }
-                Word::Ready(run, named) if run == path.run[to] => self.ready(from, to, &named),
-                Word::Copied(run, extent) if run == path.run[to] => self.copied(from, to, extent),
-                Word::ResyncFlushed(run) if run == path.run[to] => self.resync_flushed(from, to),
-                Word::Ended(run) if run == path.run[to] && path.resync[to] == Copying::Ending => {
+                FrameReply::Ready(run, named) if run == path.run[to] => self.ready(from, to, &named),
+                FrameReply::Copied(run, extent) if run == path.run[to] => self.copied(from, to, extent),
+                FrameReply::ResyncFlushed(run) if run == path.run[to] => self.resync_flushed(from, to),
+                FrameReply::Ended(run) if run == path.run[to] && path.resync[to] == Copying::Ending => {
                     path.resync[to] = Copying::No;
                     let incarnation = process.incarnation;
                     self.mail(from, incarnation, Event::Synced { peer: name(to) });

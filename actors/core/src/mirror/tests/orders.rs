@@ -17,7 +17,7 @@ use crate::{
 };
 
 #[derive(Clone, Debug)]
-pub enum Order {
+pub enum PathCommand {
     StoreEpoch(Epoch),
     StoreStep(Generation, ServerName),
     SetPeer(Side, PeerMode),
@@ -38,10 +38,10 @@ impl World {
         let incarnation = process.incarnation;
         let failed = self.servers[side].disk.failed;
         match request.clone() {
-            Order::StoreEpoch(_) if failed => {
+            PathCommand::StoreEpoch(_) if failed => {
                 self.mail(side, incarnation, Event::DiskFailed { why: "test".into() });
             }
-            Order::StoreEpoch(epoch) => {
+            PathCommand::StoreEpoch(epoch) => {
                 self.end_older(side, epoch);
                 let disk = &mut self.servers[side].disk;
                 disk.epoch = disk.epoch.max(epoch);
@@ -52,40 +52,40 @@ impl World {
                 }
                 self.mail(side, incarnation, Event::EpochStored);
             }
-            Order::StoreStep(generation, by) => self.store_step(side, generation, &by),
+            PathCommand::StoreStep(generation, by) => self.store_step(side, generation, &by),
             _ if self.waits(side, &request) => {
                 if let Some(process) = self.process(side) {
                     process.orders.push_front(request);
                 }
                 return false;
             }
-            Order::SetPeer(peer, mode) => {
+            PathCommand::SetPeer(peer, mode) => {
                 if self.set_peer(side, peer, mode) {
                     self.mail(side, incarnation, Event::PeerSet { peer: name(peer), mode });
                 }
             }
-            Order::StartResync { peer, full } => self.start_resync(side, peer, full),
-            Order::StopResync(peer) => {
+            PathCommand::StartResync { peer, full } => self.start_resync(side, peer, full),
+            PathCommand::StopResync(peer) => {
                 if let Some(process) = self.process(side) {
                     process.path.resync[peer] = Copying::No;
                 }
             }
-            Order::PauseResync(peer, rest) => {
+            PathCommand::PauseResync(peer, rest) => {
                 if let Some(process) = self.process(side) {
                     process.path.resting[peer] = rest;
                 }
             }
-            Order::Attach => {
+            PathCommand::Attach => {
                 self.attach(side);
                 self.mail(side, incarnation, Event::Attached);
             }
-            Order::Detach => {
+            PathCommand::Detach => {
                 if let Some(process) = self.process(side) {
                     process.path.detaching = true;
                 }
             }
-            Order::GoDiskless(peer) => self.go_diskless(side, peer),
-            Order::LetGo { released } => {
+            PathCommand::GoDiskless(peer) => self.go_diskless(side, peer),
+            PathCommand::LetGo { released } => {
                 self.let_go(side);
                 if let Some(process) = self.process(side) {
                     process.phase = Phase::Closed;
@@ -99,8 +99,9 @@ impl World {
     }
 
     /// Whether the action needs a reply from a frozen peer.
-    fn waits(&self, side: Side, request: &Order) -> bool {
-        let (Order::SetPeer(peer, PeerMode::Required) | Order::GoDiskless(peer)) = *request else {
+    fn waits(&self, side: Side, request: &PathCommand) -> bool {
+        let (PathCommand::SetPeer(peer, PeerMode::Required) | PathCommand::GoDiskless(peer)) = *request
+        else {
             return false;
         };
         self.servers[peer].frozen && self.stands(side, peer)

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use super::{
     Side, brief,
     disk::{Disk, name},
-    orders::Order,
+    orders::PathCommand,
     path::Path,
     settings::Settings,
     world::{Asked, World, group, volume},
@@ -29,7 +29,7 @@ pub struct Process {
     pub machine: Mirror,
     pub path: Path,
     pub mailbox: VecDeque<Event>,
-    pub orders: VecDeque<Order>,
+    pub orders: VecDeque<PathCommand>,
     pub wakes: BTreeSet<Wake>,
     /// How much of the registry is applied here.
     pub shown: usize,
@@ -140,20 +140,20 @@ impl World {
         let mut enqueue = |enqueue| process.orders.push_back(enqueue);
         match action {
             Action::StoreEpoch(epoch) => {
-                enqueue(Order::StoreEpoch(epoch));
+                enqueue(PathCommand::StoreEpoch(epoch));
                 process.epoch = epoch;
             }
-            Action::StoreStep { generation, by } => enqueue(Order::StoreStep(generation, by)),
-            Action::SetPeer { peer, mode } => enqueue(Order::SetPeer(side_of(&peer), mode)),
+            Action::StoreStep { generation, by } => enqueue(PathCommand::StoreStep(generation, by)),
+            Action::SetPeer { peer, mode } => enqueue(PathCommand::SetPeer(side_of(&peer), mode)),
             Action::StartResync { peer, full, .. } => {
-                enqueue(Order::StartResync { peer: side_of(&peer), full });
+                enqueue(PathCommand::StartResync { peer: side_of(&peer), full });
             }
-            Action::StopResync { peer } => enqueue(Order::StopResync(side_of(&peer))),
-            Action::PauseResync { peer, rest } => enqueue(Order::PauseResync(side_of(&peer), rest)),
+            Action::StopResync { peer } => enqueue(PathCommand::StopResync(side_of(&peer))),
+            Action::PauseResync { peer, rest } => enqueue(PathCommand::PauseResync(side_of(&peer), rest)),
             Action::Tell(note) => self.note(side, note),
-            Action::Attach => enqueue(Order::Attach),
-            Action::Detach => enqueue(Order::Detach),
-            Action::GoDiskless { through } => enqueue(Order::GoDiskless(side_of(&through))),
+            Action::Attach => enqueue(PathCommand::Attach),
+            Action::Detach => enqueue(PathCommand::Detach),
+            Action::GoDiskless { through } => enqueue(PathCommand::GoDiskless(side_of(&through))),
             Action::Connect { peer, epoch } => {
                 process.path.calling[side_of(&peer)] = Some(epoch);
                 process.path.refusals[side_of(&peer)] = None;
@@ -179,10 +179,10 @@ impl World {
                 process.trouble = true;
                 if process.phase != Phase::Closing {
                     process.phase = Phase::Closing;
-                    process.orders.push_back(Order::LetGo { released: false });
+                    process.orders.push_back(PathCommand::LetGo { released: false });
                 }
             }
-            Action::Demoted => enqueue(Order::LetGo { released: true }),
+            Action::Demoted => enqueue(PathCommand::LetGo { released: true }),
             Action::Wake(wake) => drop(process.wakes.insert(wake)),
         }
     }

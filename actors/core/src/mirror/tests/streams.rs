@@ -57,7 +57,7 @@ impl Frame {
 }
 
 #[derive(Clone, Debug)]
-pub enum Word {
+pub enum FrameReply {
     Written(u64),
     Flushed(u64),
     Synced(BTreeMap<u64, u64>),
@@ -74,7 +74,7 @@ pub struct Stream {
     pub to: Side,
     pub epoch: Epoch,
     pub down: VecDeque<Frame>,
-    pub up: VecDeque<Word>,
+    pub up: VecDeque<FrameReply>,
     /// The primary has not noticed a disconnection.
     pub open_from: bool,
     pub open_to: bool,

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::mirror::state::{Action, Event, ResyncRequest, Wake};
 
 /// A row's key: subject, state and event.
-pub type Place = (String, String, &'static str);
+pub type RowKey = (String, String, &'static str);
 
 /// The resulting states and actions.
 pub type Followed = (BTreeSet<String>, BTreeSet<String>);
 
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    pub rows: BTreeMap<Place, Followed>,
+    pub rows: BTreeMap<RowKey, Followed>,
 }
 
 impl Table {

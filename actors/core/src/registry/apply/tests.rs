@@ -58,9 +58,9 @@ mod volumes;
 mod waiting;
 
 /// A registry of kiki, lala and momo with the groups `web` (kiki, lala) and `mail` (lala, kiki),
-/// played by hand.
+/// driven by hand.
 #[derive(Clone)]
-struct Play {
+struct Fixture {
     state: State,
 }
 
@@ -146,7 +146,7 @@ fn refusal(reply: &Reply) -> &Refusal {
     }
 }
 
-impl Play {
+impl Fixture {
     /// Initialised and configured; only kiki has joined.
     fn empty() -> Self {
         let mut fixture = Self { state: State::default() };

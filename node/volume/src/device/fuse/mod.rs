@@ -23,7 +23,7 @@ use tokio::{
 
 pub(super) use mount::open_dev_fuse;
 
-use self::server::{OneFile, Stage, serve};
+use self::server::{FileState, OneFile, serve};
 use super::loop_device::{self, LoopDevice};
 use crate::block::VolumeHandle;
 
@@ -36,7 +36,7 @@ pub(super) struct FileDevice {
     device: Option<Arc<LoopDevice>>,
     node: PathBuf,
     server: JoinHandle<()>,
-    stage: watch::Receiver<Stage>,
+    stage: watch::Receiver<FileState>,
     file: Arc<OneFile>,
 }
 
@@ -52,7 +52,7 @@ impl FileDevice {
         let file = Arc::new(OneFile::new(handle.size.clone()));
         // Use the backing disk's block size, so that a file system created there still fits.
         let block = handle.block.clamp(512, 4096).next_power_of_two();
-        let (stage_tx, stage) = watch::channel(Stage::Serving);
+        let (stage_tx, stage) = watch::channel(FileState::Serving);
         let server = tokio::spawn(serve(kernel, handle, file.clone(), stage_tx));
         let name = loop_device::name_of(name);
         let made = spawn_blocking(move || {
@@ -79,8 +79,8 @@ impl FileDevice {
     /// Waits until the device is gone, and returns the reason.
     pub(super) async fn wait_gone(&self) -> String {
         let mut stage = self.stage.clone();
-        match stage.wait_for(|stage| *stage != Stage::Serving).await.as_deref() {
-            Ok(Stage::Ended(why)) => why.clone(),
+        match stage.wait_for(|stage| *stage != FileState::Serving).await.as_deref() {
+            Ok(FileState::Ended(why)) => why.clone(),
             Ok(_) => format!("{} was detached by another program", self.node.display()),
             Err(_) => "the task that served it has stopped".to_owned(),
         }
@@ -100,7 +100,7 @@ impl FileDevice {
             spawn_blocking(move || device.sync_and_detach()).await.map_err(io::Error::other)??;
         }
         let mut stage = self.stage.clone();
-        let released = stage.wait_for(|stage| *stage != Stage::Serving);
+        let released = stage.wait_for(|stage| *stage != FileState::Serving);
         Ok(tokio::time::timeout(LETTING_GO, released).await.is_ok())
     }
 

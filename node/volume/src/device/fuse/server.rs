@@ -36,7 +36,7 @@ const TURN: usize = 32;
 
 /// The state of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum FileState {
     Serving,
     /// Its last descriptor was closed.
     Released,
@@ -65,21 +65,21 @@ pub(crate) async fn serve(
     kernel: OwnedFd,
     handle: VolumeHandle,
     file: Arc<OneFile>,
-    stage: watch::Sender<Stage>,
+    stage: watch::Sender<FileState>,
 ) {
     flusher::set_io_flusher();
     let why = match polled::register(kernel) {
         Ok(kernel) => serve_requests(Arc::new(kernel), &handle, &file, &stage).await,
         Err(error) => error.to_string(),
     };
-    stage.send_replace(Stage::Ended(why));
+    stage.send_replace(FileState::Ended(why));
 }
 
 async fn serve_requests(
     kernel: Arc<AsyncFd<OwnedFd>>,
     handle: &VolumeHandle,
     file: &OneFile,
-    stage: &watch::Sender<Stage>,
+    stage: &watch::Sender<FileState>,
 ) -> String {
     let buffers = Arc::new(Buffers::default());
     let mut buffer = buffers.take();
@@ -197,7 +197,7 @@ fn reply_inline(
     number: u64,
     asked: FuseRequest,
     file: &OneFile,
-    stage: &watch::Sender<Stage>,
+    stage: &watch::Sender<FileState>,
 ) {
     let size = file.size.get();
     let good = |behind: &[u8]| reply(kernel, number, 0, behind);
@@ -215,7 +215,7 @@ fn reply_inline(
             let released = file.released.fetch_add(1, Ordering::Relaxed) + 1;
             // The first open is only a trial. The loop device's comes after it.
             if released > 1 && released == file.opened.load(Ordering::Relaxed) {
-                stage.send_replace(Stage::Released);
+                stage.send_replace(FileState::Released);
             }
         }
         FuseRequest::Destroy => good(&[]),

@@ -33,8 +33,8 @@ fn revoke(which: RevocationScope) -> Command {
 }
 
 /// All servers are up at the newest feature level; lala and momo have presented their keys.
-fn shown() -> Play {
-    let mut fixture = Play::all_up();
+fn shown() -> Fixture {
+    let mut fixture = Fixture::all_up();
     assert!(matches!(fixture.refused(show("lala", 2, "lala's")), Refusal::NotYet { .. }));
     fixture.raise_to_newest_level();
     fixture.ok(show("lala", 2, "lala's"));
@@ -42,7 +42,7 @@ fn shown() -> Play {
     fixture
 }
 
-pub(super) fn without(fixture: &Play, server: &str) -> Command {
+pub(super) fn without(fixture: &Fixture, server: &str) -> Command {
     let mut config = fixture.state.config().unwrap();
     config.servers.remove(&server.into());
     config.groups.values_mut().for_each(|group| group.servers.retain(|one| one.as_str() != server));
@@ -52,7 +52,7 @@ pub(super) fn without(fixture: &Play, server: &str) -> Command {
 #[test]
 fn a_member_is_known_by_the_key_that_it_has_shown() {
     let mut fixture = shown();
-    let known = |fixture: &Play, server: &str, name: &str| fixture.state.known(&server.into(), &key(name));
+    let known = |fixture: &Fixture, server: &str, name: &str| fixture.state.known(&server.into(), &key(name));
     assert_eq!(known(&fixture, "lala", "lala's"), CallerStatus::Member);
     assert_eq!(known(&fixture, "lala", "forged"), CallerStatus::Unknown);
     assert_eq!(
@@ -115,7 +115,7 @@ fn a_certificate_is_good_until_it_is_revoked() {
     for name in ["mei", "aoi", "rin"] {
         fixture.ok(give(name, 1000));
     }
-    let admits = |fixture: &Play, name: &str, of: &str| fixture.state.admits(name, &key(of));
+    let admits = |fixture: &Fixture, name: &str, of: &str| fixture.state.admits(name, &key(of));
     fixture.ok(revoke(RevocationScope::One(key("of mei"))));
     assert!(!admits(&fixture, "mei", "of mei") && admits(&fixture, "mei", "another of mei"));
 
@@ -144,7 +144,7 @@ fn a_certificate_is_renewed_in_its_last_third_or_with_the_authority() {
     let mut fixture = shown();
     fixture.ok(give("mei", 3000));
     let since = fixture.state.access.as_ref().unwrap().value.issued[&key("of mei")].since.0;
-    let wants = |fixture: &Play, of: &str, at| fixture.state.wants_renewal(&key(of), WallTime(at));
+    let wants = |fixture: &Fixture, of: &str, at| fixture.state.wants_renewal(&key(of), WallTime(at));
     let last_third = 3000 - (3000 - since) / 3;
     assert!(!wants(&fixture, "of mei", since) && !wants(&fixture, "of mei", last_third));
     assert!(wants(&fixture, "of mei", last_third + 1));

@@ -9,7 +9,7 @@ use crate::{
     registry::alerts::{ALERTS_LIMIT, Alert, AlertCommand, Severity},
 };
 
-impl Play {
+impl Fixture {
     /// A cluster at the newest feature level.
     fn alert() -> Self {
         let mut fixture = Self::all_up();
@@ -38,7 +38,7 @@ impl Play {
 
 #[test]
 fn a_lost_server_is_one_alert_and_its_return_another() {
-    let mut fixture = Play::alert();
+    let mut fixture = Fixture::alert();
     fixture.lost("lala", 1);
     let alert = fixture.state.alerts.kept.back().unwrap().clone();
     assert_eq!(
@@ -55,7 +55,7 @@ fn a_lost_server_is_one_alert_and_its_return_another() {
 
 #[test]
 fn a_monitor_that_finds_the_same_in_other_words_is_one_alert() {
-    let mut fixture = Play::alert();
+    let mut fixture = Fixture::alert();
     fixture.configure(|config| drop(config.monitors.insert("watch".into(), monitor())));
     let found = |state, detail: &str| Command::MonitorReport {
         monitor: "watch".into(),
@@ -73,7 +73,7 @@ fn a_monitor_that_finds_the_same_in_other_words_is_one_alert() {
 
 #[test]
 fn a_local_alert_is_recorded_once_and_again_when_it_recurs() {
-    let mut fixture = Play::alert();
+    let mut fixture = Fixture::alert();
     let full = "TSK-1787: the disk is full";
     for server in ["kiki", "momo", "kiki"] {
         fixture.note(server, "backup-failed", "registry", full);
@@ -91,7 +91,7 @@ fn a_local_alert_is_recorded_once_and_again_when_it_recurs() {
 
 #[test]
 fn all_know_who_has_seen_an_alert() {
-    let mut fixture = Play::alert();
+    let mut fixture = Fixture::alert();
     fixture.lost("lala", 1);
     let ids = BTreeSet::from([1, 7]);
     fixture.ok(Command::Alerts { command: AlertCommand::Seen { ids } });
@@ -102,7 +102,7 @@ fn all_know_who_has_seen_an_alert() {
 
 #[test]
 fn only_so_many_are_kept() {
-    let mut fixture = Play::alert();
+    let mut fixture = Fixture::alert();
     for number in 0..ALERTS_LIMIT + 3 {
         fixture.note("kiki", "clock-warning", "server/lala", &number.to_string());
         fixture.note("kiki", "clock-warning", "server/lala", &number.to_string());
@@ -116,7 +116,7 @@ fn only_so_many_are_kept() {
 
 #[test]
 fn a_registry_below_the_level_notes_nothing() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.lost("lala", 1);
     assert!(fixture.state.alerts.is_empty());
     let command = AlertCommand::Seen { ids: BTreeSet::new() };
@@ -125,7 +125,7 @@ fn a_registry_below_the_level_notes_nothing() {
 
 #[test]
 fn recipients_are_notified_once_of_alerts_after_their_configuration() {
-    let mut fixture = Play::alert();
+    let mut fixture = Fixture::alert();
     fixture.lost("lala", 1);
     let wanted = NotifyFilter { level: None, kinds: BTreeSet::from(["clock-warning".to_owned()]) };
     let programs =

@@ -30,17 +30,17 @@ fn uses(name: &str) -> Command {
     Command::Keys { command: KeysCommand::Uses { server: "lala".into(), key: key(name) } }
 }
 
-fn known(fixture: &Play, name: &str) -> CallerStatus {
+fn known(fixture: &Fixture, name: &str) -> CallerStatus {
     fixture.state.known(&"lala".into(), &key(name))
 }
 
-fn due(fixture: &Play, name: &str, until: WallTime, now: WallTime) -> CertificateStep {
+fn due(fixture: &Fixture, name: &str, until: WallTime, now: WallTime) -> CertificateStep {
     fixture.state.certificate_due(&"lala".into(), &key(name), until, now)
 }
 
 /// lala is known by its first key.
-fn shown() -> Play {
-    let mut fixture = Play::all_up();
+fn shown() -> Fixture {
+    let mut fixture = Fixture::all_up();
     fixture.raise_to_newest_level();
     fixture.ok(Command::ShowKey { server: "lala".into(), raft_id: RaftId(2), key: key("first") });
     fixture
@@ -133,7 +133,7 @@ fn one_member_changes_its_key_at_a_time_and_none_waits_for_ever() {
 
 #[test]
 fn no_key_changes_while_an_older_member_would_not_know_it() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     assert!(matches!(fixture.refused(certify("second", in_days(365))), Refusal::NotYet { .. }));
     assert_eq!(
         due(&fixture, "first", in_days(2_000_000), NOW),

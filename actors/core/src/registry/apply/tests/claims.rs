@@ -21,21 +21,21 @@ fn leave(place: ClaimTarget, id: u64) -> Command {
     Command::Claim { command: ClaimCommand::Leave { place, id: ClaimId(id) } }
 }
 
-fn ready() -> Play {
-    let mut fixture = Play::all_up();
+fn ready() -> Fixture {
+    let mut fixture = Fixture::all_up();
     fixture.raise_to_newest_level();
     fixture
 }
 
 /// The lock's holder and fencing token.
-fn held(fixture: &Play, name: &str) -> Option<(u64, Epoch)> {
+fn held(fixture: &Fixture, name: &str) -> Option<(u64, Epoch)> {
     let first = fixture.state.claims.at(&lock(name)).first()?;
     Some((first.id.0, first.token.unwrap()))
 }
 
 #[test]
 fn a_lock_goes_from_one_to_the_next_with_a_token_that_grows() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     let first = || enter(lock("backup"), 7, "kiki", 1);
     assert!(matches!(fixture.refused(first()), Refusal::NotYet { .. }));
     fixture.raise_to_newest_level();
@@ -152,7 +152,7 @@ proptest! {
         let mut play = ready();
         let (mut incarnation, mut last) = (1, Epoch(0));
         for (step, name, server, id) in steps {
-            let queues = |play: &Play| ["a", "b"].map(|name| play.state.claims.at(&lock(name)).to_vec());
+            let queues = |play: &Fixture| ["a", "b"].map(|name| play.state.claims.at(&lock(name)).to_vec());
             let before = queues(&play);
             let now = play.state.presence(&server.into()).unwrap().incarnation.0;
             play.submit(match step {

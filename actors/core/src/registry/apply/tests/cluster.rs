@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn modes_follow_each_other_in_order() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     let set = |mode| Command::SetMode { mode };
     let stop = ClusterMode::Stopping(AfterStop::Nothing);
     assert!(matches!(fixture.refused(set(ClusterMode::Running)), Refusal::WrongMode(_)));
@@ -19,7 +19,7 @@ fn modes_follow_each_other_in_order() {
     fixture.ok(set(ClusterMode::Running));
 }
 
-impl Play {
+impl Fixture {
     pub(super) fn stop_cluster(&mut self) {
         self.ok(Command::SetMode { mode: ClusterMode::Stopping(AfterStop::Reboot) });
     }
@@ -35,7 +35,7 @@ impl Play {
 
 #[test]
 fn a_cluster_that_was_shut_down_runs_again_with_its_first_server() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.stop_cluster();
     assert!(fixture.stops("kiki") && fixture.stops("lala") && fixture.stops("momo"));
     fixture.ok(release(1, None));
@@ -53,7 +53,7 @@ fn a_cluster_that_was_shut_down_runs_again_with_its_first_server() {
 
 #[test]
 fn a_server_that_is_back_early_waits_for_the_others_to_stop() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.stop_cluster();
     fixture.ok(stopped("kiki", 1));
     fixture.start("kiki", 2, "boot-2");
@@ -70,7 +70,7 @@ fn a_server_that_is_back_early_waits_for_the_others_to_stop() {
 fn a_leader_that_could_not_report_its_stop_does_not_keep_the_cluster_down() {
     // The last server to leave has no quorum to commit its departure, so it stays up in the registry.
     for back in [Some("boot-2"), None] {
-        let mut fixture = Play::all_up();
+        let mut fixture = Fixture::all_up();
         fixture.stop_cluster();
         fixture.ok(stopped("lala", 1));
         fixture.ok(stopped("momo", 1));
@@ -87,7 +87,7 @@ fn a_leader_that_could_not_report_its_stop_does_not_keep_the_cluster_down() {
 
 #[test]
 fn a_server_that_leaves_by_itself_still_stops_with_the_cluster() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.stop_cluster();
     fixture.ok(Command::ServerLeave { server: "kiki".into(), after: AfterStop::Nothing });
     assert!(fixture.stops("kiki"));
@@ -97,7 +97,7 @@ fn a_server_that_leaves_by_itself_still_stops_with_the_cluster() {
 
 #[test]
 fn rejoining_does_not_count_as_a_restart() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.issue("again", None, 1000);
     fixture.stop_cluster();
     fixture.ok(join("again", "secret", "kiki"));
@@ -106,7 +106,7 @@ fn rejoining_does_not_count_as_a_restart() {
 
 #[test]
 fn leaving_is_for_servers_that_are_up() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.ok(gone("kiki", 1));
     let leave = |server: &str| Command::ServerLeave { server: server.into(), after: AfterStop::Nothing };
     assert_eq!(fixture.refused(leave("kiki")), Refusal::ServerDown("kiki".into()));
@@ -115,7 +115,7 @@ fn leaving_is_for_servers_that_are_up() {
 
 #[test]
 fn history_records_author_action_and_objects() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let change = fixture.state.history.back().unwrap();
     assert_eq!(change.revision, fixture.state.revision);
     assert_eq!(change.what, "kiki owns web, epoch 1");

@@ -5,7 +5,7 @@ use crate::{membership::adaptive_detect::DetectSetting, timing::Timing};
 
 #[test]
 fn r35_a_new_configuration_changes_only_desired_state() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(report(1, "kiki", GroupState::Online));
     fixture.ok(Command::CountRetry {
         group: web(),
@@ -35,7 +35,7 @@ fn r35_a_new_configuration_changes_only_desired_state() {
 
 #[test]
 fn r35_only_what_differs_gets_a_new_revision() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     let before = fixture.state.clone();
     let mut new = config();
     new.groups.get_mut(&web()).unwrap().comment = "changed".into();
@@ -49,7 +49,7 @@ fn r35_only_what_differs_gets_a_new_revision() {
 
 #[test]
 fn r35_a_server_that_joined_stays_configured() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     let mut without = config();
     without.servers.remove(&"kiki".into());
     assert_eq!(fixture.refused(Command::SetConfig { config: without }), Refusal::ServerInUse("kiki".into()));
@@ -64,7 +64,7 @@ fn r35_a_server_that_joined_stays_configured() {
 
 #[test]
 fn r35_a_group_that_is_taken_out_is_released_first() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let mut without = config();
     without.groups.remove(&web());
     fixture.ok(Command::SetConfig { config: without.clone() });
@@ -84,7 +84,7 @@ fn r35_a_group_that_is_taken_out_is_released_first() {
 fn r35_the_epochs_of_a_group_do_not_come_again_with_its_name() {
     let mut without = config();
     without.groups.remove(&web());
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(Command::SetConfig { config: without.clone() });
     fixture.ok(released(1, "kiki"));
     fixture.ok(Command::SetConfig { config: config() });
@@ -100,7 +100,7 @@ fn r35_the_epochs_of_a_group_do_not_come_again_with_its_name() {
 
 #[test]
 fn r35_a_group_that_comes_back_while_it_is_released_is_wanted_again() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let mut without = config();
     without.groups.remove(&web());
     fixture.ok(Command::SetConfig { config: without });
@@ -113,10 +113,10 @@ fn r35_a_group_that_comes_back_while_it_is_released_is_wanted_again() {
 
 #[test]
 fn r9_an_automatic_value_holds_until_an_operator_sets_it() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.raise_to_newest_level();
     let automatic =
-        |fixture: &mut Play, is: bool| fixture.configure(|config| config.settings.timing.automatic = is);
+        |fixture: &mut Fixture, is: bool| fixture.configure(|config| config.settings.timing.automatic = is);
     automatic(&mut fixture, true);
     let began = fixture.state.timing();
     let setting =

@@ -17,7 +17,7 @@ fn db(epoch: u64, server: &str, state: ResourceState, since: u64) -> Command {
     }
 }
 
-impl Play {
+impl Fixture {
     fn facts(&self) -> Facts {
         self.state.groups[&web()].facts.get(&"db".into()).map(|item| item.value.clone()).unwrap_or_default()
     }
@@ -34,7 +34,7 @@ impl Play {
 
 #[test]
 fn a_start_counts_with_when_where_and_how_long() {
-    let (fixture, rose) = Play::db_on_kiki();
+    let (fixture, rose) = Fixture::db_on_kiki();
     let expected = Facts {
         starts: 1,
         rose,
@@ -49,7 +49,7 @@ fn a_start_counts_with_when_where_and_how_long() {
 
 #[test]
 fn a_resource_adopted_by_a_restarted_node_does_not_count_as_restarted() {
-    let (mut fixture, _) = Play::db_on_kiki();
+    let (mut fixture, _) = Fixture::db_on_kiki();
     let before = fixture.facts();
     fixture.start("kiki", 2, "boot-1");
     fixture.ok(db(1, "kiki", ResourceState::Unknown, 2000));
@@ -59,7 +59,7 @@ fn a_resource_adopted_by_a_restarted_node_does_not_count_as_restarted() {
 
 #[test]
 fn an_end_and_a_start_under_the_same_ownership_count() {
-    let (mut fixture, _) = Play::db_on_kiki();
+    let (mut fixture, _) = Fixture::db_on_kiki();
     let fell = fixture.ok(db(1, "kiki", ResourceState::OnlineFailure, 2000));
     assert_eq!((fixture.facts().fell, fixture.facts().left_online), (fell, fell));
     fixture.ok(db(1, "kiki", ResourceState::OnlinePending, 2100));
@@ -72,7 +72,7 @@ fn an_end_and_a_start_under_the_same_ownership_count() {
 
 #[test]
 fn intermediate_is_up_but_not_online() {
-    let (mut fixture, rose) = Play::db_on_kiki();
+    let (mut fixture, rose) = Fixture::db_on_kiki();
     let left = fixture.ok(db(1, "kiki", ResourceState::Intermediate, 2000));
     let facts = fixture.facts();
     assert_eq!((facts.starts, facts.rose, facts.left_online, facts.fell), (1, rose, left, Revision(0)));
@@ -88,7 +88,7 @@ fn intermediate_is_up_but_not_online() {
 
 #[test]
 fn a_resource_that_comes_up_intermediate_has_started_but_was_never_online() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let rose = fixture.ok(db(1, "kiki", ResourceState::Intermediate, 1000));
     assert_eq!((fixture.facts().starts, fixture.facts().rose), (1, rose));
     fixture.ok(gone("kiki", 1));
@@ -97,7 +97,7 @@ fn a_resource_that_comes_up_intermediate_has_started_but_was_never_online() {
 
 #[test]
 fn a_release_ends_it_and_the_next_owner_starts_it_again() {
-    let (mut fixture, _) = Play::db_on_kiki();
+    let (mut fixture, _) = Fixture::db_on_kiki();
     fixture.ok(release(1, Some("lala")));
     let stopping = fixture.ok(db(1, "kiki", ResourceState::OfflinePending, 2000));
     assert_eq!(fixture.facts().fell, stopping);
@@ -112,7 +112,7 @@ fn a_release_ends_it_and_the_next_owner_starts_it_again() {
 
 #[test]
 fn a_stop_takes_as_long_as_it_was_pending() {
-    let (mut fixture, _) = Play::db_on_kiki();
+    let (mut fixture, _) = Fixture::db_on_kiki();
     fixture.ok(db(1, "kiki", ResourceState::OfflinePending, 2000));
     fixture.ok(db(1, "kiki", ResourceState::Offline, 2700));
     assert_eq!(fixture.facts().stop_took, Some(700));
@@ -122,14 +122,14 @@ fn a_stop_takes_as_long_as_it_was_pending() {
 
 #[test]
 fn the_end_of_its_owner_is_its_own() {
-    let ends: [fn(&mut Play) -> Revision; 4] = [
+    let ends: [fn(&mut Fixture) -> Revision; 4] = [
         |fixture| fixture.ok(released(1, "kiki")),
         |fixture| fixture.ok(gone("kiki", 1)),
         |fixture| fixture.ok(stopped("kiki", 1)),
         |fixture| fixture.ok(started("kiki", 2, "boot-2")),
     ];
     for end in ends {
-        let (mut fixture, _) = Play::db_on_kiki();
+        let (mut fixture, _) = Fixture::db_on_kiki();
         let fell = end(&mut fixture);
         assert_eq!((fixture.facts().fell, fixture.facts().left_online), (fell, fell));
         assert!(fixture.state.history.back().unwrap().keys.contains(&Key::Facts(web())));
@@ -138,7 +138,7 @@ fn the_end_of_its_owner_is_its_own() {
 
 #[test]
 fn a_resource_that_its_owner_no_longer_reports_is_down() {
-    let (mut fixture, _) = Play::db_on_kiki();
+    let (mut fixture, _) = Fixture::db_on_kiki();
     let fell = fixture.ok(report(1, "kiki", GroupState::Online));
     assert_eq!((fixture.facts().fell, fixture.facts().left_online), (fell, fell));
 }

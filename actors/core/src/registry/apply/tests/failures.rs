@@ -31,7 +31,7 @@ fn restart(monitor: &str, epoch: u64, server: &str) -> Command {
     }
 }
 
-impl Play {
+impl Fixture {
     fn history(&self) -> Vec<FailureKind> {
         let history = &self.state.groups[&web()].failures.value.history;
         history.get(&"db".into()).into_iter().flatten().map(|record| record.kind).collect()
@@ -52,7 +52,7 @@ fn each_failure_is_in_the_history_once_with_what_failed() {
         (OnlinePending, OnlineFailure, Some(FailureKind::TooOften), FailureKind::Start),
         (ResourceState::OfflinePending, OfflineFailure, Some(FailureKind::Stop), FailureKind::Stop),
     ] {
-        let mut fixture = Play::web_on_kiki();
+        let mut fixture = Fixture::web_on_kiki();
         fixture.ok(db_is(before, None));
         fixture.ok(db_is(now, given_up));
         assert_eq!(fixture.history(), [kind], "{before} to {now}, {given_up:?}");
@@ -66,7 +66,7 @@ fn each_failure_is_in_the_history_once_with_what_failed() {
 
 #[test]
 fn a_retry_is_a_failure_too_and_being_steady_forgets_none() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(retry(FailureKind::Start));
     fixture.ok(retry(FailureKind::Ended));
     assert_eq!(fixture.history(), [FailureKind::Start, FailureKind::Ended]);
@@ -83,7 +83,7 @@ fn a_retry_is_a_failure_too_and_being_steady_forgets_none() {
 
 #[test]
 fn the_history_keeps_the_last_failures() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(retry(FailureKind::Stop));
     for _ in 0..FAILURES_LIMIT {
         fixture.ok(retry(FailureKind::Start));
@@ -93,7 +93,7 @@ fn the_history_keeps_the_last_failures() {
 
 #[test]
 fn a_monitors_restarts_count_for_the_monitor() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     assert_eq!(fixture.refused(restart("watch", 1, "kiki")), Refusal::NoSuchMonitor("watch".into()));
     fixture.configure(|config| {
         config.monitors.insert("watch".into(), super::monitors::monitor());
@@ -117,7 +117,7 @@ fn a_monitors_restarts_count_for_the_monitor() {
         event: StartEvent::Failover,
         charge,
     });
-    let count = |fixture: &Play| {
+    let count = |fixture: &Fixture| {
         let failures = &fixture.state.groups[&web()].failures.value;
         let count = failures.of_monitor(&"watch".into(), &"kiki".into());
         (count.retries, count.failovers)

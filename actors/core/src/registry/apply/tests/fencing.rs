@@ -33,8 +33,8 @@ fn lifted() -> Command {
 }
 
 /// `web` runs on kiki, which has the fencing device `ipmi`.
-fn with_device() -> Play {
-    let mut fixture = Play::web_on_kiki();
+fn with_device() -> Fixture {
+    let mut fixture = Fixture::web_on_kiki();
     fixture.configure(|config| {
         let ipmi = FenceConfig {
             comment: String::new(),
@@ -50,7 +50,7 @@ fn with_device() -> Play {
     fixture
 }
 
-fn state(fixture: &Play) -> Fencing {
+fn state(fixture: &Fixture) -> Fencing {
     fixture.state.servers[&"kiki".into()].fencing.clone().unwrap().value
 }
 
@@ -170,7 +170,7 @@ fn only_the_leader_fences_and_no_server_fences_itself() {
 /// R5, R10: only a watchdog reported by the current incarnation's guard counts.
 #[test]
 fn r10_a_watchdog_confirms_only_for_the_incarnation_whose_guard_has_armed_it() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let kiki = ServerName::from("kiki");
     let until = Some(Timestamp(5_000_000_000));
     let armed = |incarnation| Command::WatchdogArmed {
@@ -195,7 +195,7 @@ fn r10_a_watchdog_confirms_only_for_the_incarnation_whose_guard_has_armed_it() {
 
 #[test]
 fn a_fencing_and_the_tie_break_note_are_listed_once_they_exist() {
-    let listed = |fixture: &Play| {
+    let listed = |fixture: &Fixture| {
         let keys = fixture.state.keys();
         [Key::Fencing("kiki".into()), Key::TieBreak].map(|key| keys.contains(&key))
     };

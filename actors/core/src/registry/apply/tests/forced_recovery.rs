@@ -35,8 +35,8 @@ fn copy(generation: u64, disk: DiskState) -> SurvivingReplica {
 
 /// `web` runs on kiki with the volume `data`, whose replicas on these servers are good in generation 4;
 /// `mail` was stopped by an operator.
-fn with_good_replicas(good: &[&str]) -> Play {
-    let mut fixture = Play::web_on_kiki();
+fn with_good_replicas(good: &[&str]) -> Fixture {
+    let mut fixture = Fixture::web_on_kiki();
     let disk = MirrorDiskConfig::of("/dev/sdb2".into(), "/dev/sdb1".into());
     fixture.configure_web(|web| {
         web.resources.insert("data".into(), ResourceConfig::of(ResourceKind::MirrorDisk(disk)));
@@ -94,7 +94,7 @@ fn r35_desired_state_survives_and_facts_about_lost_servers_do_not() {
     assert_eq!(reason, "recovered on lala, without kiki, momo");
 
     // A stopped group stays stopped after the node starts.
-    let mut fixture = Play { state };
+    let mut fixture = Fixture { state };
     fixture.start("lala", 5, "boot-9");
     assert_eq!((fixture.target("web"), fixture.target("mail")), (Target::Online, Target::Offline));
 }

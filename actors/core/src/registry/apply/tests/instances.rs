@@ -2,7 +2,7 @@
 
 use super::*;
 
-impl Play {
+impl Fixture {
     fn with_db(cardinality: Cardinality) -> Self {
         let mut fixture = Self::all_up();
         fixture.set_db(cardinality);
@@ -22,7 +22,7 @@ impl Play {
 
 #[test]
 fn a_smaller_cardinality_stops_what_is_too_many() {
-    let mut fixture = Play::with_db(Cardinality::Number(3));
+    let mut fixture = Fixture::with_db(Cardinality::Number(3));
     assert_eq!(fixture.instances(), ["db#1", "db#2", "db#3"]);
     fixture.assign("db#1", "kiki", 1);
     fixture.assign("db#2", "lala", 1);
@@ -44,7 +44,7 @@ fn a_smaller_cardinality_stops_what_is_too_many() {
 
 #[test]
 fn an_instance_that_comes_back_while_it_is_released_is_wanted_again() {
-    let mut fixture = Play::with_db(Cardinality::Number(2));
+    let mut fixture = Fixture::with_db(Cardinality::Number(2));
     fixture.assign("db#2", "lala", 1);
     fixture.set_db(Cardinality::Number(1));
     fixture.set_db(Cardinality::Number(2));
@@ -56,7 +56,7 @@ fn an_instance_that_comes_back_while_it_is_released_is_wanted_again() {
 
 #[test]
 fn a_local_resource_has_one_on_each_server_also_on_those_that_come() {
-    let mut fixture = Play::with_db(Cardinality::Local);
+    let mut fixture = Fixture::with_db(Cardinality::Local);
     assert_eq!(fixture.instances(), ["db#1", "db#2", "db#3"]);
     let not_allowed = Refusal::NotAllowed { group: "db#2".into(), server: "kiki".into() };
     assert_eq!(fixture.refused(assign("db#2", "kiki", 1)), not_allowed);
@@ -78,7 +78,7 @@ fn a_local_resource_has_one_on_each_server_also_on_those_that_come() {
 
 #[test]
 fn a_definition_that_is_taken_out_goes_with_its_instances_and_types_and_pools_just_go() {
-    let mut fixture = Play::with_db(Cardinality::Number(1));
+    let mut fixture = Fixture::with_db(Cardinality::Number(1));
     fixture.assign("db#1", "kiki", 1);
     let revision = fixture.configure(|config| config.resources.clear());
     assert!(fixture.state.definitions.is_empty());
@@ -94,7 +94,7 @@ fn a_definition_that_is_taken_out_goes_with_its_instances_and_types_and_pools_ju
 
 #[test]
 fn disabling_leaves_what_runs_and_lets_nothing_start() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let before = fixture.state.groups[&web()].clone();
     fixture.configure_web(|web| web.enabled = false);
     let now = &fixture.state.groups[&web()];

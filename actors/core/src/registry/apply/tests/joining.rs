@@ -5,8 +5,8 @@ use crate::registry::{admission::JoinCredentials, state::Joiner};
 
 #[test]
 fn r23_a_rejoining_server_gets_a_new_raft_id() {
-    let mut fixture = Play::all_up();
-    let ids = |fixture: &Play| {
+    let mut fixture = Fixture::all_up();
+    let ids = |fixture: &Fixture| {
         fixture.state.servers.values().map(|s| s.presence.as_ref().unwrap().value.raft_id).collect::<Vec<_>>()
     };
     assert_eq!(ids(&fixture), [RaftId(1), RaftId(2), RaftId(3)]);
@@ -22,7 +22,7 @@ fn r23_a_rejoining_server_gets_a_new_raft_id() {
 
 #[test]
 fn r23_a_token_works_once_in_time_for_its_server_and_with_its_secret() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     let token = |why| Refusal::Token(why);
     assert_eq!(fixture.refused(join("t", "secret", "lala")), token(TokenRefusal::Unknown));
     fixture.issue("t", Some("lala"), 1000);
@@ -53,7 +53,7 @@ fn assigned_id(reply: &Reply) -> RaftId {
 
 #[test]
 fn r23_a_repeated_join_gets_the_same_slot_and_a_fresh_one_another() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.raise_to_newest_level();
     fixture.ok(gone("lala", 1));
     fixture.issue("t", None, 1000);
@@ -79,7 +79,7 @@ fn r23_a_repeated_join_gets_the_same_slot_and_a_fresh_one_another() {
 
 #[test]
 fn the_place_of_a_server_that_is_up_is_not_given_away() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.issue("t", None, 1000);
     let up = Refusal::StillUp("kiki".into());
     let knock = JoinCredentials { token: "t", digest: "secret", server: &"kiki".into(), by: None };
@@ -96,7 +96,7 @@ fn the_place_of_a_server_that_is_up_is_not_given_away() {
 /// The registry does not record whether a witness is running.
 #[test]
 fn the_place_of_a_witness_is_given_away_by_a_token_for_it_alone() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.ok(gone("momo", 1));
     fixture.configure(|config| {
         config.groups.values_mut().for_each(|group| group.servers.retain(|one| one.as_str() != "momo"));
@@ -112,7 +112,7 @@ fn the_place_of_a_witness_is_given_away_by_a_token_for_it_alone() {
 
 #[test]
 fn a_caller_without_a_token_learns_nothing_of_the_servers() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.issue("t", None, 1000);
     for (token, digest) in [("t", "guessed"), ("other", "secret")] {
         for server in ["kiki", "nobody"] {
@@ -125,7 +125,7 @@ fn a_caller_without_a_token_learns_nothing_of_the_servers() {
 
 #[test]
 fn r23_a_used_token_cannot_be_reissued() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     fixture.issue("t", None, 1000);
     fixture.ok(join("t", "secret", "lala"));
     let again =
@@ -136,7 +136,7 @@ fn r23_a_used_token_cannot_be_reissued() {
 
 #[test]
 fn r23_a_token_for_an_unknown_server_is_not_issued() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     let server = Some("nobody".into());
     let issue = Command::IssueToken { id: "t".into(), digest: "d".into(), server, expires: WallTime(9) };
     assert_eq!(fixture.refused(issue), Refusal::NoSuchServer("nobody".into()));
@@ -144,7 +144,7 @@ fn r23_a_token_for_an_unknown_server_is_not_issued() {
 
 #[test]
 fn r24_a_command_for_another_history_is_refused() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     for lineage in [None, Some(Lineage::new("history-2"))] {
         let mut foreign = proposal(&fixture.state, Command::StopGroup { group: web(), force: false });
         foreign.lineage = lineage.clone();
@@ -156,7 +156,7 @@ fn r24_a_command_for_another_history_is_refused() {
 
 #[test]
 fn r24_a_registry_is_initialised_once() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     let again = || Command::Initialise {
         lineage: Lineage::new("history-2"),
         config: config(),
@@ -178,14 +178,14 @@ fn r24_a_registry_is_initialised_once() {
     assert_eq!(fresh, State::default());
 }
 
-fn remove(fixture: &Play, server: &str) -> Command {
+fn remove(fixture: &Fixture, server: &str) -> Command {
     let config = fixture.state.config().unwrap().without_server(&server.into()).unwrap();
     Command::RemoveServer { server: server.into(), config, text: None }
 }
 
 #[test]
 fn r13_a_server_leaves_for_good_only_when_it_is_down_and_owns_nothing() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let command = remove(&fixture, "kiki");
     assert_eq!(fixture.refused(command.clone()), Refusal::StillUp("kiki".into()));
     fixture.ok(gone("kiki", 1));
@@ -200,7 +200,7 @@ fn r13_a_server_leaves_for_good_only_when_it_is_down_and_owns_nothing() {
 
 #[test]
 fn a_removal_takes_no_other_member_out() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.ok(gone("kiki", 1));
     let mut config = fixture.state.config().unwrap().without_server(&"kiki".into()).unwrap();
     config.servers.remove(&"lala".into());
@@ -212,7 +212,7 @@ fn a_removal_takes_no_other_member_out() {
 #[test]
 fn a_server_that_is_needed_stays() {
     use crate::config::removal::RemovalBlocker;
-    let fixture = Play::all_up();
+    let fixture = Fixture::all_up();
     let mut config = fixture.state.config().unwrap();
     for group in config.groups.values_mut() {
         group.servers = vec!["kiki".into()];
@@ -226,8 +226,8 @@ fn a_server_that_is_needed_stays() {
 #[test]
 fn the_profile_gets_a_new_number_when_it_changes_and_only_then() {
     use crate::config::profile::Profile;
-    let mut fixture = Play::all_up();
-    let number = |fixture: &Play| Profile::of(&fixture.state).unwrap().sequence;
+    let mut fixture = Fixture::all_up();
+    let number = |fixture: &Fixture| Profile::of(&fixture.state).unwrap().sequence;
     let first = number(&fixture);
     fixture.configure_web(|group| group.comment = "other".into());
     fixture.ok(gone("momo", 1));
@@ -245,7 +245,7 @@ fn the_profile_gets_a_new_number_when_it_changes_and_only_then() {
 #[test]
 fn a_profile_brings_a_configuration_up_to_date_and_nothing_else() {
     use crate::config::profile::Profile;
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     let mut stale = fixture.state.config().unwrap();
     stale.groups.clear();
     fixture.configure(|config| {

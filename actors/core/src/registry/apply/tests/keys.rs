@@ -23,8 +23,8 @@ fn finish(authority: &str) -> Command {
     Command::Keys { command: KeysCommand::Finish { authority: authority.into() } }
 }
 
-fn ready() -> Play {
-    let mut fixture = Play::all_up();
+fn ready() -> Fixture {
+    let mut fixture = Fixture::all_up();
     assert!(matches!(fixture.refused(begin("new", "kiki")), Refusal::NotYet { .. }));
     fixture.raise_to_newest_level();
     fixture

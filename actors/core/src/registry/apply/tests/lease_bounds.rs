@@ -21,13 +21,13 @@ fn times(detect_ms: u64, watchdog_s: u64) -> Timing {
     Timing { clock_margin: timing.least_clock_margin(), ..timing }
 }
 
-fn set(fixture: &mut Play, timing: &Timing) {
+fn set(fixture: &mut Fixture, timing: &Timing) {
     fixture.configure(|config| config.settings.timing = timing.clone());
 }
 
 /// All three servers are up at level 11, and the timing has never changed.
-fn cluster(timing: &Timing) -> Play {
-    let mut fixture = Play::all_up();
+fn cluster(timing: &Timing) -> Fixture {
+    let mut fixture = Fixture::all_up();
     fixture.raise_to_newest_level();
     set(&mut fixture, timing);
     for server in ["kiki", "lala", "momo"] {
@@ -37,16 +37,16 @@ fn cluster(timing: &Timing) -> Play {
     fixture
 }
 
-fn expiry(fixture: &Play) -> Command {
+fn expiry(fixture: &Fixture) -> Command {
     let servers = fixture.state.lease_bounds.iter().map(|(server, earlier)| (server.clone(), earlier.since));
     Command::ExpireLeaseBounds { servers: servers.collect() }
 }
 
-fn expire(fixture: &mut Play) {
+fn expire(fixture: &mut Fixture) {
     fixture.ok(expiry(fixture));
 }
 
-fn bound(fixture: &Play) -> LeaseBound {
+fn bound(fixture: &Fixture) -> LeaseBound {
     fixture.state.lease_bound(&"kiki".into()).unwrap()
 }
 
@@ -85,7 +85,7 @@ fn r9_a_raise_leaves_a_bound_only_where_it_shortens_the_wait_for_a_watchdog() {
     let mut fixture = cluster(&times(1000, 10));
     let timeout = Duration::from_secs(10);
     fixture.ok(Command::WatchdogArmed { server: "kiki".into(), incarnation: Incarnation(2), timeout });
-    let reset = |fixture: &Play| reset_by(&fixture.state, &"kiki".into(), Some(Timestamp(0))).unwrap();
+    let reset = |fixture: &Fixture| reset_by(&fixture.state, &"kiki".into(), Some(Timestamp(0))).unwrap();
     let before = reset(&fixture);
     set(&mut fixture, &times(15_000, 10));
     assert!(reset(&fixture) >= before);
@@ -107,7 +107,7 @@ fn r9_an_armed_watchdog_counts_after_it_has_left_the_settings_and_across_a_node_
 
 #[test]
 fn below_level_11_no_bound_is_stored_and_the_upgrade_recovers_the_last_change() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     set(&mut fixture, &times(30_000, 0));
     set(&mut fixture, &times(1000, 0));
     fixture.start("kiki", 2, "boot-1");
@@ -150,7 +150,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// The registry, its leader, and the deadline of kiki's guard.
 struct Walk {
-    fixture: Play,
+    fixture: Fixture,
     grantor: Grantor,
     now: Timestamp,
     incarnation: u64,

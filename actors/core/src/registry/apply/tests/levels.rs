@@ -7,14 +7,14 @@ use crate::registry::level::{KNOWN, Level, SupportedVersion, needs, next_level};
 
 const NEWER: Level = Level(2);
 
-fn announce(fixture: &mut Play, server: &str, level: u32) -> Reply {
+fn announce(fixture: &mut Fixture, server: &str, level: u32) -> Reply {
     let incarnation = fixture.state.presence(&server.into()).unwrap().incarnation;
     let speaks = SupportedVersion { level: Level(level), version: format!("0.{level}.0") };
     fixture.submit(Command::Announce { server: server.into(), incarnation, speaks })
 }
 
-fn announced(levels: [(&str, u32); 3]) -> Play {
-    let mut fixture = Play::all_up();
+fn announced(levels: [(&str, u32); 3]) -> Fixture {
+    let mut fixture = Fixture::all_up();
     for (server, level) in levels {
         assert!(matches!(announce(&mut fixture, server, level), Reply::Applied { .. }));
     }
@@ -22,7 +22,7 @@ fn announced(levels: [(&str, u32); 3]) -> Play {
 }
 
 /// Raises the level as the leader does, citing everything that it read.
-fn raise(fixture: &mut Play) -> Option<Reply> {
+fn raise(fixture: &mut Fixture) -> Option<Reply> {
     let (level, read) = next_level(&fixture.state)?;
     let command = Command::RaiseLevel { level };
     let request = Proposal { read, ..proposal(&fixture.state, command) };
@@ -31,14 +31,14 @@ fn raise(fixture: &mut Play) -> Option<Reply> {
 
 #[cfg(not(feature = "level-1"))]
 fn stop_with_reason() -> Proposal {
-    let state = Play::web_on_kiki().state;
+    let state = Fixture::web_on_kiki().state;
     let reason = Reason::said("new disks".into());
     Proposal { reason, ..proposal(&state, Command::StopGroup { group: web(), force: false }) }
 }
 
 #[test]
 fn a_registry_without_a_level_is_at_the_first_level() {
-    let fixture = Play::all_up();
+    let fixture = Fixture::all_up();
     assert_eq!(fixture.state.level(), Level::BASE);
     assert_eq!(next_level(&fixture.state), None, "nobody has said what they read");
 }
@@ -76,7 +76,7 @@ fn a_member_that_is_down_holds_the_level() {
 
 #[test]
 fn one_that_has_joined_and_never_started_holds_the_level() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     fixture.issue("t", None, 1000);
     fixture.ok(join("t", "secret", "lala"));
     fixture.start("kiki", 1, "boot-1");
@@ -87,7 +87,7 @@ fn one_that_has_joined_and_never_started_holds_the_level() {
 
 #[test]
 fn a_server_that_has_not_joined_does_not_hold_it() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     fixture.start("kiki", 1, "boot-1");
     announce(&mut fixture, "kiki", 2);
     assert!(matches!(raise(&mut fixture), Some(Reply::Applied { .. })));
@@ -123,7 +123,7 @@ fn a_program_that_became_too_old_is_refused_and_the_level_never_falls() {
 #[cfg(not(feature = "level-1"))]
 #[test]
 fn a_command_is_refused_until_the_registry_has_its_level() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let stop = stop_with_reason();
     let before = fixture.state.clone();
     assert!(matches!(refusal(&apply(&mut fixture.state, &stop)), Refusal::NotYet { needs: NEWER, .. }));

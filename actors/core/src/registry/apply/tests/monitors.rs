@@ -29,7 +29,7 @@ fn found(server: &str, state: MonitorState) -> Command {
     Command::MonitorReport { monitor: "watch".into(), server: server.into(), report }
 }
 
-impl Play {
+impl Fixture {
     fn watched() -> Self {
         let mut fixture = Self::all_up();
         fixture.configure(|config| {
@@ -46,7 +46,7 @@ impl Play {
 
 #[test]
 fn each_server_reports_its_monitor_results() {
-    let mut fixture = Play::watched();
+    let mut fixture = Fixture::watched();
     let first = fixture.ok(found("kiki", MonitorState::Normal));
     fixture.ok(found("lala", MonitorState::Error));
     assert_eq!(fixture.state.history.back().unwrap().what, "monitor watch is Error on lala");
@@ -76,7 +76,7 @@ fn each_server_reports_its_monitor_results() {
 #[test]
 fn monitor_results_of_a_down_server_are_unknown() {
     for end in [gone("kiki", 1), stopped("kiki", 1)] {
-        let mut fixture = Play::watched();
+        let mut fixture = Fixture::watched();
         fixture.ok(found("kiki", MonitorState::Error));
         fixture.ok(found("lala", MonitorState::Error));
         fixture.ok(end);
@@ -89,7 +89,7 @@ fn monitor_results_of_a_down_server_are_unknown() {
 
 #[test]
 fn other_rules_begin_without_findings() {
-    let mut fixture = Play::watched();
+    let mut fixture = Fixture::watched();
     fixture.ok(found("kiki", MonitorState::Error));
     fixture.configure(|config| config.settings.comment = "changed".into());
     assert_eq!(fixture.finding("kiki"), Some(MonitorState::Error));
@@ -105,7 +105,7 @@ fn fail(server: &str) -> Command {
     Command::MonitorFail { monitor: "watch".into(), server: server.into() }
 }
 
-impl Play {
+impl Fixture {
     /// A cluster whose feature level supports operators' monitor commands.
     fn in_hand() -> Self {
         let mut fixture = Self::watched();
@@ -116,7 +116,7 @@ impl Play {
 
 #[test]
 fn a_suspended_monitor_stays_so_under_other_rules_until_that_is_lifted() {
-    let mut fixture = Play::in_hand();
+    let mut fixture = Fixture::in_hand();
     let resume = || Command::MonitorResume { monitor: "watch".into() };
     assert_eq!(fixture.refused(resume()), Refusal::MonitorNotSuspended("watch".into()));
     fixture.ok(suspend(None));
@@ -135,7 +135,7 @@ fn a_suspended_monitor_stays_so_under_other_rules_until_that_is_lifted() {
 
 #[test]
 fn r12_a_suspension_ends_by_its_time_unless_it_was_prolonged() {
-    let mut fixture = Play::in_hand();
+    let mut fixture = Fixture::in_hand();
     fixture.ok(suspend(None));
     assert_eq!(over(&fixture.state, WallTime(u64::MAX)), []);
     fixture.ok(suspend(Some(WallTime(200))));
@@ -156,7 +156,7 @@ fn r12_a_suspension_ends_by_its_time_unless_it_was_prolonged() {
 
 #[test]
 fn a_monitor_failure_can_be_injected_where_it_probes() {
-    let mut fixture = Play::in_hand();
+    let mut fixture = Fixture::in_hand();
     let nowhere = Refusal::DoesNotLook { monitor: "watch".into(), server: "kiki".into() };
     assert_eq!(fixture.refused(fail("kiki")), nowhere);
     fixture.ok(found("kiki", MonitorState::Unused));

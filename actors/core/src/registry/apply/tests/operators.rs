@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_move_names_where_and_ends_with_the_next_owner() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(Command::MoveGroup { group: web(), to: None, force: false });
     let release = fixture.ownership().release.clone().unwrap();
     assert_eq!((release.to, release.event), (Some("lala".into()), StartEvent::Start));
@@ -17,7 +17,7 @@ fn a_move_names_where_and_ends_with_the_next_owner() {
 
 #[test]
 fn a_move_that_cannot_be_is_refused() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let to = |server: &str| Command::MoveGroup { group: web(), to: Some(server.into()), force: false };
     let runs = Refusal::AlreadyRuns { group: web(), server: "kiki".into() };
     assert_eq!(fixture.refused(to("kiki")), runs);
@@ -35,7 +35,7 @@ fn a_move_that_cannot_be_is_refused() {
 
 #[test]
 fn a_stop_replaces_a_move_and_a_start_ends_the_stop() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(Command::MoveGroup { group: web(), to: Some("lala".into()), force: false });
     fixture.ok(Command::StopGroup { group: web(), force: false });
     assert_eq!(fixture.ownership().release.as_ref().unwrap().to, None);
@@ -55,7 +55,7 @@ fn a_stop_replaces_a_move_and_a_start_ends_the_stop() {
 
 #[test]
 fn a_group_in_error_starts_again_after_its_release() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(Command::Release {
         group: web(),
         epoch: Epoch(1),
@@ -76,7 +76,7 @@ fn a_group_in_error_starts_again_after_its_release() {
 
 #[test]
 fn counters_count_and_are_reset() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let (db, kiki) = (ResourceName::from("db"), ServerName::from("kiki"));
     let retry = || Command::CountRetry {
         group: web(),
@@ -103,7 +103,7 @@ fn the_last_escalation_step_sends_the_owner_away() {
         (FinalAction::StopAndReboot, ServerMode::Leaving(AfterStop::Reboot)),
         (FinalAction::StopAndPowerOff, ServerMode::Leaving(AfterStop::PowerOff)),
     ] {
-        let mut fixture = Play::web_on_kiki();
+        let mut fixture = Fixture::web_on_kiki();
         fixture.ok(Command::Finally { group: web(), epoch: Epoch(1), resource: "db".into(), action });
         assert_eq!(fixture.state.presence(&"kiki".into()).unwrap().mode, mode);
         assert_eq!(fixture.state.presence(&"lala".into()).unwrap().mode, ServerMode::Active);
@@ -113,7 +113,7 @@ fn the_last_escalation_step_sends_the_owner_away() {
 
 #[test]
 fn a_report_is_kept_as_its_owner_gave_it() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let failed = Some(FailedResource { resource: "db".into(), kind: FailureKind::Start, monitor: None });
     let Command::Report { group, report } = report(1, "kiki", GroupState::Error) else { panic!() };
     let report = GroupReport { failed, ..report };
@@ -125,7 +125,7 @@ fn a_report_is_kept_as_its_owner_gave_it() {
 
 #[test]
 fn the_leader_gives_a_reason_and_clears_no_failures() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(Command::CountRetry {
         group: web(),
         epoch: Epoch(1),
@@ -165,7 +165,7 @@ fn exclusive_groups_do_not_share_a_server_when_one_of_them_is_so_completely() {
         (Complete, No, false),
         (No, Complete, false),
     ] {
-        let mut fixture = Play::all_up();
+        let mut fixture = Fixture::all_up();
         fixture.configure(|config| {
             config.groups.get_mut(&web()).unwrap().exclusive = one;
             config.groups.get_mut(&"mail".into()).unwrap().exclusive = other;
@@ -189,7 +189,7 @@ fn exclusive_groups_do_not_share_a_server_when_one_of_them_is_so_completely() {
 
 // --- stop dependencies ------------------------------------------------------------------------
 
-impl Play {
+impl Fixture {
     /// `mail` stops with the program `db` of `web`; both run on kiki. `mail` may run there only, or
     /// on lala too.
     fn dependent(mail_on_lala: bool) -> Self {
@@ -234,7 +234,7 @@ fn a_command_that_would_stop_others_asks_first() {
     let stop = |force| Command::StopGroup { group: web(), force };
     let to = |to: Option<&str>, force| Command::MoveGroup { group: web(), to: to.map(Into::into), force };
 
-    let mut fixture = Play::dependent(false);
+    let mut fixture = Fixture::dependent(false);
     assert_eq!(fixture.refused(stop(false)), others);
     assert_eq!(fixture.refused(to(None, false)), others);
     assert_eq!(fixture.refused(to(Some("lala"), false)), others);
@@ -245,7 +245,7 @@ fn a_command_that_would_stop_others_asks_first() {
     assert_eq!(fixture.ownership().release.as_ref().unwrap().to, None);
 
     // A group that is not running blocks nothing.
-    let mut fixture = Play::dependent(false);
+    let mut fixture = Fixture::dependent(false);
     fixture.ok(Command::Released { group: "mail".into(), epoch: Epoch(1), server: "kiki".into() });
     fixture.ok(stop(false));
 }
@@ -254,7 +254,7 @@ fn a_command_that_would_stop_others_asks_first() {
 fn a_move_asks_only_when_others_cannot_follow() {
     let to = |to: Option<&str>| Command::MoveGroup { group: web(), to: to.map(Into::into), force: false };
     // mail has no start dependency that would bring it along, and stops: with one, it follows.
-    let mut fixture = Play::dependent(true);
+    let mut fixture = Fixture::dependent(true);
     fixture.configure(|config| {
         let mail = config.groups.get_mut(&"mail".into()).unwrap();
         let kind = crate::config::StartKind::Hard { intermediate: false, global: false };

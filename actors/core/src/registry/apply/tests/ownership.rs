@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn r13_a_new_owner_only_after_the_old_one_released() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let owned = Refusal::StillOwned { group: web(), owner: "kiki".into() };
     assert_eq!(fixture.refused(assign("web", "lala", 2)), owned);
     // A request to move does not end the ownership.
@@ -25,7 +25,7 @@ fn r13_a_new_owner_only_after_the_old_one_released() {
 
 #[test]
 fn r13_or_after_the_old_one_is_gone() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(gone("kiki", 1));
     assert_eq!(fixture.owner(), None);
     fixture.assign("web", "lala", 2);
@@ -33,7 +33,7 @@ fn r13_or_after_the_old_one_is_gone() {
 
 #[test]
 fn r13_or_after_it_reported_its_stop() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(stopped("kiki", 1));
     let vacated = fixture.ownership().vacated.clone().unwrap();
     assert_eq!(vacated.reason, Reason::ServerLeaving { server: "kiki".into() });
@@ -42,7 +42,7 @@ fn r13_or_after_it_reported_its_stop() {
 
 #[test]
 fn r13_each_epoch_has_one_owner() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     for epoch in [0, 2, 7] {
         assert!(matches!(fixture.refused(assign("web", "kiki", epoch)), Refusal::OtherEpoch { .. }));
     }
@@ -53,7 +53,7 @@ fn r13_each_epoch_has_one_owner() {
 
 #[test]
 fn r13_an_old_owner_speaks_of_nothing() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(released(1, "kiki"));
     assert_eq!(fixture.refused(released(1, "kiki")), Refusal::NotRunning(web()));
     fixture.assign("web", "lala", 2);
@@ -82,7 +82,7 @@ fn r13_an_old_owner_speaks_of_nothing() {
 
 #[test]
 fn r13_one_release_at_a_time() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(release(1, Some("lala")));
     assert_eq!(fixture.refused(release(1, None)), Refusal::Busy(web()));
     assert_eq!(
@@ -94,7 +94,7 @@ fn r13_one_release_at_a_time() {
 
 #[test]
 fn r13_a_destination_outlives_the_death_of_the_owner() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(Command::MoveGroup { group: web(), to: Some("lala".into()), force: false });
     fixture.ok(gone("kiki", 1));
     let vacated = fixture.ownership().vacated.clone().unwrap();

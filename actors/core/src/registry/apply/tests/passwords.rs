@@ -13,7 +13,7 @@ fn set(name: &str, role: Role, digest: &str) -> Command {
 
 #[test]
 fn a_password_waits_until_every_member_reads_of_it() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     assert!(matches!(fixture.refused(set("mei", Role::Viewer, "a")), Refusal::NotYet { .. }));
     assert!(!fixture.state.has_passwords());
     fixture.raise_to_newest_level();
@@ -26,7 +26,7 @@ fn a_password_waits_until_every_member_reads_of_it() {
 
 #[test]
 fn a_password_is_removed_with_all_access_of_its_user_or_alone() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.raise_to_newest_level();
     for name in ["mei", "aoi"] {
         fixture.ok(set(name, Role::Operator, "a"));

@@ -12,7 +12,7 @@ fn fill(members: &[(&str, &str)]) -> Command {
     Command::FillPools { members }
 }
 
-impl Play {
+impl Fixture {
     /// Pools `front` (one server at most) and `back` (not momo); `web` only in `front`.
     fn pooled() -> Self {
         let mut fixture = Self::all_up();
@@ -27,7 +27,7 @@ impl Play {
 
 #[test]
 fn pools_have_the_servers_that_their_rules_allow() {
-    let mut fixture = Play::pooled();
+    let mut fixture = Fixture::pooled();
     let unknown = Refusal::NoSuchPool("side".into());
     assert_eq!(fixture.refused(fill(&[("kiki", "side")])), unknown);
     assert_eq!(fixture.refused(fill(&[("nobody", "front")])), Refusal::NoSuchServer("nobody".into()));
@@ -49,7 +49,7 @@ fn pools_have_the_servers_that_their_rules_allow() {
 
 #[test]
 fn servers_named_in_generic_are_in_no_other_pool() {
-    let mut fixture = Play::pooled();
+    let mut fixture = Fixture::pooled();
     fixture.configure_web(|web| web.pools = vec!["Generic".into()]);
     let not = |pool: &str| Refusal::NotForPool { pool: pool.into(), server: "lala".into() };
     assert_eq!(fixture.refused(fill(&[("lala", "back")])), not("back"));
@@ -64,7 +64,7 @@ fn servers_named_in_generic_are_in_no_other_pool() {
 
 #[test]
 fn a_group_runs_only_in_its_pools() {
-    let mut fixture = Play::pooled();
+    let mut fixture = Fixture::pooled();
     fixture.ok(fill(&[("lala", "front"), ("kiki", "back")]));
     let not = |server: &str| Refusal::NotInPool { group: web(), server: server.into() };
     assert_eq!(fixture.refused(assign("web", "kiki", 1)), not("kiki"));
@@ -78,7 +78,7 @@ fn a_group_runs_only_in_its_pools() {
 
 #[test]
 fn unpooled_servers_are_in_free_and_local_resources_are_unaffected() {
-    let mut fixture = Play::pooled();
+    let mut fixture = Fixture::pooled();
     fixture.configure(|config| {
         config.groups.get_mut(&web()).unwrap().pools = vec!["Free".into()];
         let local = definition(Cardinality::Local);
@@ -96,7 +96,7 @@ fn unpooled_servers_are_in_free_and_local_resources_are_unaffected() {
 
 #[test]
 fn a_configuration_moves_no_server_out_of_a_pool() {
-    let mut fixture = Play::pooled();
+    let mut fixture = Fixture::pooled();
     fixture.ok(fill(&[("kiki", "front")]));
     let members = fixture.state.pool_members.clone();
     fixture.configure(|config| {

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn r12_a_decision_on_an_object_that_moved_is_refused() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     let key = Key::Target(web());
     let then = fixture.revision_of(&key);
     fixture.ok(Command::StopGroup { group: web(), force: false });
@@ -18,7 +18,7 @@ fn r12_a_decision_on_an_object_that_moved_is_refused() {
 
 #[test]
 fn r12_other_objects_do_not_matter() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     let mut decided = proposal(&fixture.state, assign("web", "kiki", 1));
     decided.read = vec![(Key::Target(web()), fixture.revision_of(&Key::Target(web())))];
     fixture.ok(Command::StopGroup { group: "mail".into(), force: false });
@@ -28,7 +28,7 @@ fn r12_other_objects_do_not_matter() {
 
 #[test]
 fn r12_an_object_that_was_absent_is_read_as_revision_zero() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     let key = Key::Report(web());
     let mut decided = proposal(&fixture.state, assign("web", "kiki", 1));
     decided.read = vec![(key.clone(), fixture.revision_of(&key))];
@@ -42,7 +42,7 @@ fn r12_an_object_that_was_absent_is_read_as_revision_zero() {
 
 #[test]
 fn r12_apply_checks_the_chosen_server_again() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     let not_allowed = Refusal::NotAllowed { group: web(), server: "momo".into() };
     assert_eq!(fixture.refused(assign("web", "momo", 1)), not_allowed);
     assert_eq!(fixture.refused(assign("web", "nobody", 1)), Refusal::NoSuchServer("nobody".into()));
@@ -55,7 +55,7 @@ fn r12_apply_checks_the_chosen_server_again() {
 
 #[test]
 fn r12_a_repeated_report_moves_no_revision() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.ok(report(1, "kiki", GroupState::Online));
     fixture.ok(Command::ServerLeave { server: "lala".into(), after: AfterStop::Nothing });
     let keys: Vec<_> = fixture.state.keys().into_iter().map(|key| (fixture.revision_of(&key), key)).collect();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::ids::ProposalId;
 
-fn named(fixture: &Play, id: u128, command: Command) -> Proposal {
+fn named(fixture: &Fixture, id: u128, command: Command) -> Proposal {
     let target = Key::Target(web());
     let read = vec![(target.clone(), fixture.state.revision_of(&target))];
     Proposal { id: Some(ProposalId(id)), read, ..proposal(&fixture.state, command) }
@@ -15,7 +15,7 @@ fn stop() -> Command {
 
 #[test]
 fn r13_a_repeated_proposal_changes_once_and_is_answered_as_the_first_time() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let stop = named(&fixture, 7, stop());
     let first = apply(&mut fixture.state, &stop);
     assert!(matches!(first, Reply::Applied { .. }), "{first:?}");
@@ -33,7 +33,7 @@ fn r13_a_repeated_proposal_changes_once_and_is_answered_as_the_first_time() {
 
 #[test]
 fn r13_a_refused_command_stays_refused_when_repeated() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let mail = Command::MoveGroup { group: "mail".into(), to: None, force: false };
     let early = named(&fixture, 8, mail.clone());
     assert_eq!(refusal(&apply(&mut fixture.state, &early)), &Refusal::NotRunning("mail".into()));

@@ -7,8 +7,8 @@ fn restore(kept: &State) -> Command {
     Command::Restore { config: kept.config().unwrap(), text: "# of then".into(), wishes: kept.wishes() }
 }
 
-fn ready() -> Play {
-    let mut fixture = Play::web_on_kiki();
+fn ready() -> Fixture {
+    let mut fixture = Fixture::web_on_kiki();
     fixture.raise_to_newest_level();
     fixture
 }
@@ -96,6 +96,6 @@ fn members_and_lower_feature_levels_survive_a_restore() {
     let refused =
         fixture.refused(Command::Restore { config: without, text: String::new(), wishes: kept.wishes() });
     assert_eq!(refused, Refusal::ServerInUse("momo".into()));
-    let refused = Play::web_on_kiki().refused(restore(&kept));
+    let refused = Fixture::web_on_kiki().refused(restore(&kept));
     assert!(matches!(refused, Refusal::NotYet { .. }), "{refused}");
 }

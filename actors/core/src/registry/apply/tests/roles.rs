@@ -10,14 +10,14 @@ fn note(name: &str, server: Option<&str>, value: Option<&str>, until_reboot: boo
 
 #[test]
 fn a_note_is_kept_until_it_is_taken_back_or_its_server_boots() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     assert!(matches!(fixture.refused(note("data", None, Some("x"), false)), Refusal::NotYet { .. }));
     fixture.raise_to_newest_level();
     fixture.ok(note("master-db", Some("kiki"), Some("100"), true));
     fixture.ok(note("master-db", Some("lala"), Some("-INFINITY"), true));
     fixture.ok(note("data", Some("kiki"), Some("latest"), false));
     fixture.ok(note("data", None, Some("kiki"), false));
-    let score = |fixture: &Play, server: &str| fixture.state.promotion_score("db", &server.into());
+    let score = |fixture: &Fixture, server: &str| fixture.state.promotion_score("db", &server.into());
     assert_eq!((score(&fixture, "kiki"), score(&fixture, "lala")), (Some(100), Some(-1_000_000)));
     assert!(matches!(
         fixture.refused(note("data", Some("nobody"), Some("x"), false)),
@@ -44,7 +44,7 @@ fn a_role_is_moved_only_where_it_can_be_taken() {
             per_server: BTreeMap::new(),
         }))
     };
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.raise_to_newest_level();
     fixture.configure(|config| {
         let resource = typed("ocf:heartbeat:redis", "promotable", Value::Boolean(true));

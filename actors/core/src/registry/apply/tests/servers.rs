@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn r5_gone_and_stopped_are_refused_for_any_but_the_current_incarnation() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.start("kiki", 2, "boot-1");
     for stale in [1, 3] {
         for command in [gone("kiki", stale), stopped("kiki", stale)] {
@@ -23,7 +23,7 @@ fn r5_gone_and_stopped_are_refused_for_any_but_the_current_incarnation() {
 
 #[test]
 fn r5_gone_is_recorded_once() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.ok(gone("kiki", 1));
     assert_eq!(fixture.refused(gone("kiki", 1)), Refusal::ServerDown("kiki".into()));
     assert_eq!(fixture.refused(stopped("kiki", 1)), Refusal::ServerDown("kiki".into()));
@@ -31,7 +31,7 @@ fn r5_gone_is_recorded_once() {
 
 #[test]
 fn r5_an_incarnation_is_above_all_before() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.start("kiki", 7, "boot-1");
     for old in [1, 6, 7] {
         let refusal = fixture.refused(started("kiki", old, "boot-2"));
@@ -41,7 +41,7 @@ fn r5_an_incarnation_is_above_all_before() {
 
 #[test]
 fn r5_a_new_incarnation_on_the_same_boot_keeps_its_groups() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.start("kiki", 2, "boot-1");
     assert_eq!((fixture.owner(), fixture.ownership().epoch), (Some("kiki"), Epoch(1)));
     assert!(matches!(fixture.refused(assign("web", "lala", 2)), Refusal::StillOwned { .. }));
@@ -49,7 +49,7 @@ fn r5_a_new_incarnation_on_the_same_boot_keeps_its_groups() {
 
 #[test]
 fn r5_a_new_boot_proves_that_nothing_runs() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.start("kiki", 2, "boot-2");
     assert_eq!(fixture.owner(), None);
     let vacated = fixture.ownership().vacated.clone().unwrap();
@@ -61,21 +61,21 @@ fn r5_a_new_boot_proves_that_nothing_runs() {
 
 #[test]
 fn r5_a_first_boot_vacates_nothing_of_others() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     fixture.start("lala", 2, "boot-2");
     assert_eq!(fixture.owner(), Some("kiki"));
 }
 
 #[test]
 fn r5_a_server_that_has_not_joined_cannot_start() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     assert_eq!(fixture.refused(started("lala", 1, "b")), Refusal::NotJoined("lala".into()));
     assert_eq!(fixture.refused(started("nobody", 1, "b")), Refusal::NoSuchServer("nobody".into()));
 }
 
 #[test]
 fn r5_a_start_ends_leaving_and_being_down() {
-    let mut fixture = Play::all_up();
+    let mut fixture = Fixture::all_up();
     fixture.ok(Command::ServerLeave { server: "kiki".into(), after: AfterStop::Reboot });
     fixture.ok(stopped("kiki", 1));
     let presence = fixture.state.presence(&"kiki".into()).unwrap();
@@ -88,8 +88,8 @@ fn r5_a_start_ends_leaving_and_being_down() {
 
 #[test]
 fn r36_a_lost_server_may_still_have_its_addresses_until_it_is_back_and_one_that_left_has_not() {
-    let mut fixture = Play::all_up();
-    let after_loss = |fixture: &Play| fixture.state.is_after_loss(StartEvent::Failover);
+    let mut fixture = Fixture::all_up();
+    let after_loss = |fixture: &Fixture| fixture.state.is_after_loss(StartEvent::Failover);
     assert!(!after_loss(&fixture));
     fixture
         .submit_as_leader(gone("kiki", 1), Reason::LeaseRanOut { silent: std::time::Duration::from_secs(3) });
@@ -99,13 +99,13 @@ fn r36_a_lost_server_may_still_have_its_addresses_until_it_is_back_and_one_that_
     assert!(!after_loss(&fixture));
     fixture.ok(stopped("kiki", 2));
     assert!(!after_loss(&fixture));
-    assert!(!after_loss(&Play::empty()), "those that never started have nothing");
+    assert!(!after_loss(&Fixture::empty()), "those that never started have nothing");
 }
 
 #[test]
 fn a_lost_server_is_recognised_when_it_returns() {
-    let mut fixture = Play::all_up();
-    let after_loss = |fixture: &Play| fixture.state.presence(&"kiki".into()).unwrap().after_loss;
+    let mut fixture = Fixture::all_up();
+    let after_loss = |fixture: &Fixture| fixture.state.presence(&"kiki".into()).unwrap().after_loss;
     fixture.start("kiki", 2, "boot-2");
     assert!(!after_loss(&fixture), "not every member reads it");
     fixture.raise_to_newest_level();

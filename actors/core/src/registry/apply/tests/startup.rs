@@ -5,7 +5,7 @@ use super::*;
 const STARTUPS: [(&str, Startup); 3] =
     [("always", Startup::Always), ("restore", Startup::Restore), ("never", Startup::Never)];
 
-impl Play {
+impl Fixture {
     /// For each AUTO_START value, an instance that runs anywhere and a local resource.
     fn with_startups() -> Self {
         let mut fixture = Self::all_up();
@@ -49,7 +49,7 @@ use Target::{Offline, Online};
 
 #[test]
 fn a_new_group_is_wanted_unless_it_never_starts_by_itself_or_is_disabled() {
-    let mut fixture = Play::with_startups();
+    let mut fixture = Fixture::with_startups();
     assert_eq!(fixture.targets("", 1), [Online, Online, Offline]);
     fixture.configure(|config| {
         let disabled = ResourceDefinition { enabled: false, ..definition(Cardinality::Number(1)) };
@@ -61,7 +61,7 @@ fn a_new_group_is_wanted_unless_it_never_starts_by_itself_or_is_disabled() {
 #[test]
 fn the_start_of_the_cluster_follows_auto_start() {
     for before in [Online, Offline] {
-        let mut fixture = Play::with_startups();
+        let mut fixture = Fixture::with_startups();
         fixture.set_targets("", 1, before);
         fixture.all_down();
         fixture.start("lala", 2, "boot-2");
@@ -77,7 +77,7 @@ fn the_start_of_the_cluster_follows_auto_start() {
 
 #[test]
 fn a_cluster_that_lost_its_only_server_starts_again_with_its_new_boot() {
-    let mut fixture = Play::with_startups();
+    let mut fixture = Fixture::with_startups();
     fixture.ok(gone("lala", 1));
     fixture.ok(gone("momo", 1));
     fixture.set_targets("", 1, Offline);
@@ -89,7 +89,7 @@ fn a_cluster_that_lost_its_only_server_starts_again_with_its_new_boot() {
 
 #[test]
 fn so_does_the_end_of_a_shutdown() {
-    let mut fixture = Play::with_startups();
+    let mut fixture = Fixture::with_startups();
     fixture.set_targets("", 1, Offline);
     fixture.stop_cluster();
     fixture.ok(stopped("kiki", 1));
@@ -103,7 +103,7 @@ fn so_does_the_end_of_a_shutdown() {
 #[test]
 fn a_group_bound_to_a_server_follows_that_server() {
     for (down, boot, starts) in [(true, "boot-1", true), (false, "boot-2", true), (false, "boot-1", false)] {
-        let mut fixture = Play::with_startups();
+        let mut fixture = Fixture::with_startups();
         for number in [1, 2] {
             fixture.set_targets("local_", number, Offline);
         }
@@ -120,7 +120,7 @@ fn a_group_bound_to_a_server_follows_that_server() {
         let why = Reason::ServerStarted { server: "lala".into() };
         assert_eq!(vacated.reason == why, starts, "{vacated:?}");
     }
-    let mut fixture = Play::with_startups();
+    let mut fixture = Fixture::with_startups();
     fixture.set_targets("local_", 2, Online);
     fixture.start("lala", 2, "boot-2");
     assert_eq!(fixture.targets("local_", 2), [Online, Online, Offline]);
@@ -128,7 +128,7 @@ fn a_group_bound_to_a_server_follows_that_server() {
 
 #[test]
 fn disabled_groups_are_left_alone() {
-    let mut fixture = Play::with_startups();
+    let mut fixture = Fixture::with_startups();
     fixture.set_targets("", 1, Offline);
     fixture.set_targets("local_", 2, Offline);
     fixture.configure(|config| config.resources.values_mut().for_each(|resource| resource.enabled = false));
@@ -142,7 +142,7 @@ fn disabled_groups_are_left_alone() {
 
 #[test]
 fn owned_groups_are_left_alone() {
-    let mut fixture = Play::with_startups();
+    let mut fixture = Fixture::with_startups();
     fixture.set_targets("", 1, Online);
     fixture.assign("never#1", "kiki", 1);
     fixture.stop_cluster();

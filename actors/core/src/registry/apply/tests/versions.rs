@@ -5,7 +5,7 @@ use crate::registry::state::VERSIONS_RESOURCES_LIMIT;
 
 #[test]
 fn each_configuration_that_differs_is_a_version() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     let first = Revision(1);
     assert_eq!(fixture.state.versions.len(), 1);
     let last = fixture.state.versions.back().unwrap().clone();
@@ -33,7 +33,7 @@ fn each_configuration_that_differs_is_a_version() {
 
 #[test]
 fn the_last_versions_are_kept() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     for number in 0..VERSIONS_LIMIT {
         fixture.configure(|config| config.settings.comment = number.to_string());
     }
@@ -44,7 +44,7 @@ fn the_last_versions_are_kept() {
 
 #[test]
 fn a_refused_configuration_is_no_version() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     let mut without = config();
     without.servers.remove(&"kiki".into());
     fixture.refused(Command::SetConfig { config: without });
@@ -53,7 +53,7 @@ fn a_refused_configuration_is_no_version() {
 
 #[test]
 fn large_configurations_are_kept_less_long() {
-    let mut fixture = Play::empty();
+    let mut fixture = Fixture::empty();
     let many = VERSIONS_RESOURCES_LIMIT / 2 - 1;
     for number in 0..5 {
         fixture.configure(|config| {
@@ -71,10 +71,10 @@ fn large_configurations_are_kept_less_long() {
 
 #[test]
 fn the_operators_text_is_kept_with_what_it_means() {
-    let mut fixture = Play { state: State::default() };
+    let mut fixture = Fixture { state: State::default() };
     let (lineage, founder) = (Lineage::new("history-1"), "kiki".into());
     fixture.ok(Command::Initialise { lineage, config: config(), founder, text: Some("# first".into()) });
-    let text = |fixture: &Play| fixture.state.versions.back().unwrap().text.clone();
+    let text = |fixture: &Fixture| fixture.state.versions.back().unwrap().text.clone();
     assert_eq!((text(&fixture), fixture.state.versions.len()), (Some("# first".into()), 1));
     let push = |text: &str| Command::PushConfig { config: config(), text: text.into() };
     let first = fixture.ok(push("# ours"));

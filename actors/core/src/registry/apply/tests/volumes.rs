@@ -17,7 +17,7 @@ fn set(names: &[&str]) -> BTreeSet<ServerName> {
     names.iter().map(|name| ServerName::from(*name)).collect()
 }
 
-impl Play {
+impl Fixture {
     /// `web` has the volume `data`, open on kiki under epoch 1, good on kiki and lala.
     fn data_on_kiki() -> Self {
         let mut fixture = Self::web_on_kiki();
@@ -74,7 +74,7 @@ fn up_to_date(copy: &str) -> VolumeCommand {
 
 #[test]
 fn r25_a_command_that_was_decided_on_older_facts_is_refused() {
-    let mut fixture = Play::data_on_kiki();
+    let mut fixture = Fixture::data_on_kiki();
     let before = fixture.revision_of(&Key::Volume(data()));
     fixture.volume(outdate(&["lala"])).unwrap();
     let late = fixture.volume_read_at(before, up_to_date("lala"));
@@ -86,7 +86,7 @@ fn r25_a_command_that_was_decided_on_older_facts_is_refused() {
 
 #[test]
 fn r26_outdated_moves_the_revision_even_where_it_changes_nothing() {
-    let mut fixture = Play::data_on_kiki();
+    let mut fixture = Fixture::data_on_kiki();
     fixture.volume(outdate(&["lala"])).unwrap();
     let before = fixture.revision_of(&Key::Volume(data()));
     fixture.volume(outdate(&["lala"])).unwrap();
@@ -96,7 +96,7 @@ fn r26_outdated_moves_the_revision_even_where_it_changes_nothing() {
 
 #[test]
 fn r25_outdated_only_removes_and_never_the_last() {
-    let mut fixture = Play::data_on_kiki();
+    let mut fixture = Fixture::data_on_kiki();
     assert_eq!(fixture.volume(outdate(&["kiki", "lala"])), Err(Refusal::LastGood(data())));
     fixture.volume(outdate(&["lala", "momo"])).unwrap();
     assert_eq!(
@@ -108,7 +108,7 @@ fn r25_outdated_only_removes_and_never_the_last() {
 
 #[test]
 fn r25_only_the_owner_of_the_epoch_speaks() {
-    let mut fixture = Play::data_on_kiki();
+    let mut fixture = Fixture::data_on_kiki();
     let by_lala = VolumeCommand::Outdate { server: "lala".into(), epoch: Epoch(1), copies: set(&["kiki"]) };
     assert!(matches!(fixture.volume(by_lala), Err(Refusal::OtherVolumeEpoch { .. })));
     let (server, group_epoch) = (ServerName::from("kiki"), Epoch(1));
@@ -126,7 +126,7 @@ fn r25_only_the_owner_of_the_epoch_speaks() {
 
 #[test]
 fn r25_up_to_date_adds_only_what_a_good_copy_was_copied_to() {
-    let mut fixture = Play::data_on_kiki();
+    let mut fixture = Fixture::data_on_kiki();
     assert!(
         matches!(fixture.volume(up_to_date("momo")), Err(Refusal::NotAllowed { .. })),
         "momo keeps no copy"
@@ -139,7 +139,7 @@ fn r25_up_to_date_adds_only_what_a_good_copy_was_copied_to() {
 
 #[test]
 fn only_a_good_replica_is_opened_or_given_the_group() {
-    let mut fixture = Play::data_on_kiki();
+    let mut fixture = Fixture::data_on_kiki();
     fixture.volume(outdate(&["lala"])).unwrap();
     fixture.ok(gone("kiki", 1));
     let refused = fixture.refused(assign("web", "lala", 2));
@@ -148,7 +148,7 @@ fn only_a_good_replica_is_opened_or_given_the_group() {
 
 #[test]
 fn force_needs_a_volume_that_no_server_can_have_open() {
-    let mut fixture = Play::data_on_kiki();
+    let mut fixture = Fixture::data_on_kiki();
     fixture.volume(outdate(&["lala"])).unwrap();
     let force = Command::Volume { volume: data(), command: VolumeCommand::Force { server: "lala".into() } };
     assert!(matches!(fixture.refused(force.clone()), Refusal::VolumeOpen { .. }));
@@ -165,7 +165,7 @@ fn force_needs_a_volume_that_no_server_can_have_open() {
 
 #[test]
 fn facts_are_forgotten_when_the_volume_is_configured_no_more_and_is_closed() {
-    let mut fixture = Play::data_on_kiki();
+    let mut fixture = Fixture::data_on_kiki();
     fixture.configure_web(|web| drop(web.resources.remove(&"data".into())));
     assert!(fixture.state.volumes.contains_key(&data()), "it is open");
     fixture.volume(VolumeCommand::Close { server: "kiki".into(), epoch: Epoch(1) }).unwrap();
@@ -175,7 +175,7 @@ fn facts_are_forgotten_when_the_volume_is_configured_no_more_and_is_closed() {
 
 #[test]
 fn a_configuration_does_not_remove_the_only_good_replica() {
-    let mut fixture = Play::data_on_kiki();
+    let mut fixture = Fixture::data_on_kiki();
     fixture.volume(outdate(&["lala"])).unwrap();
     let mut config = fixture.state.config().unwrap();
     config.groups.get_mut(&web()).unwrap().servers = vec!["lala".into()];

@@ -3,14 +3,14 @@
 use super::*;
 use crate::registry::{Item, Level};
 
-fn at_level(level: Level) -> Play {
-    let mut fixture = Play::web_on_kiki();
+fn at_level(level: Level) -> Fixture {
+    let mut fixture = Fixture::web_on_kiki();
     let created = fixture.state.revision;
     fixture.state.level = Some(Item { value: level, created, modified: created, at: WallTime(1) });
     fixture
 }
 
-fn failed(fixture: &mut Play) {
+fn failed(fixture: &mut Fixture) {
     let failed = FailedResource { resource: "db".into(), kind: FailureKind::Start, monitor: None };
     let Command::Report { group, report } = report(1, "kiki", GroupState::Error) else { unreachable!() };
     fixture.ok(Command::Report { group, report: GroupReport { failed: Some(failed), ..report } });
@@ -25,7 +25,7 @@ fn failed(fixture: &mut Play) {
     }
 }
 
-fn verdict(fixture: &Play) -> bool {
+fn verdict(fixture: &Fixture) -> bool {
     fixture.state.groups[&web()].report.as_ref().unwrap().value.failed.is_some()
 }
 
@@ -73,9 +73,9 @@ fn before_the_third_level_nothing_of_it_is_there_and_older_commands_are_as_ever(
 
 #[test]
 fn r12_a_report_that_arrives_after_a_newer_one_is_refused() {
-    let mut fixture = Play::web_on_kiki();
+    let mut fixture = Fixture::web_on_kiki();
     let key = Key::Report(web());
-    let replaces = |fixture: &Play, state| {
+    let replaces = |fixture: &Fixture, state| {
         let read = vec![(key.clone(), fixture.revision_of(&key))];
         Proposal { read, ..proposal(&fixture.state, report(1, "kiki", state)) }
     };
