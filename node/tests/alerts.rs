@@ -10,12 +10,16 @@ use tasuki_core::{
     registry::{
         Author, Command,
         alerts::{Alert, Severity},
-        state::HISTORY_LIMIT,
+        state::{HISTORY_LIMIT, MonitorState, StartEvent},
     },
 };
 use tasuki_identity::create_cluster;
+use tasuki_render::stored_text;
 
-use crate::support::{AT, FakeNode, Registry, app_of};
+use crate::support::{
+    AT, FakeNode, Registry, app_of,
+    engine::{engine, found},
+};
 
 fn viewer() -> Caller {
     Caller { name: "aoi".into(), role: Role::Viewer }
@@ -36,6 +40,53 @@ fn app(node: std::sync::Arc<FakeNode>) -> (App, tempfile::TempDir) {
     (app_of(node, identity), data)
 }
 
+/// The displayed texts of the alerts of one kind.
+fn displayed(registry: &Registry, kind: &str) -> Vec<String> {
+    let alerts = registry.0.alerts.kept.iter().filter(|alert| alert.kind == kind);
+    alerts.map(|alert| stored_text::alert(&alert.text).into_owned()).collect()
+}
+
+#[test]
+fn monitor_alerts_are_reworded_for_display() {
+    let mut registry = engine().at_newest_level();
+    for state in [MonitorState::Error, MonitorState::Normal, MonitorState::Error, MonitorState::Unused] {
+        found(&mut registry, "app-watch", "kiki", state, "exit code 1");
+    }
+    let failed = "monitor app-watch failed on kiki: exit code 1";
+    assert_eq!(
+        displayed(&registry, "monitor-error"),
+        [
+            failed,
+            "monitor app-watch recovered on kiki",
+            failed,
+            "monitor app-watch is no longer active on kiki"
+        ]
+    );
+}
+
+#[test]
+fn failover_and_fencing_alerts_are_reworded_for_display() {
+    let mut registry = Registry::running().at_newest_level();
+    let (incarnation, tried) = (Incarnation(1), vec![("ipmi".into(), Some("timed out".to_owned()))]);
+    let epoch = registry.0.groups[&"web".into()].ownership.value.epoch.next();
+    for command in [
+        Command::RequestFence { server: "kiki".into(), incarnation, because: String::new() },
+        Command::FenceTried { server: "kiki".into(), incarnation, tried, failed: true },
+        Command::FenceLifted { server: "kiki".into() },
+        Command::ServerGone { server: "kiki".into(), incarnation },
+    ] {
+        registry.must(Author::Leader("lala".into()), None, command);
+    }
+    let assign =
+        Command::Assign { group: "web".into(), server: "lala".into(), epoch, event: StartEvent::Failover };
+    registry.must(Author::Leader("lala".into()), Some(Reason::ServerGone { server: "kiki".into() }), assign);
+    assert_eq!(
+        displayed(&registry, "fence-failed"),
+        ["kiki could not be fenced, so its groups cannot fail over: timed out", "kiki is unfenced"]
+    );
+    assert_eq!(displayed(&registry, "group-failover"), ["web fails over to lala: kiki was lost"]);
+}
+
 #[tokio::test]
 async fn alerts_are_found_by_text_and_acknowledged() {
     let (app, _data) = app(FakeNode::new(registry(), true));
@@ -44,7 +95,7 @@ async fn alerts_are_found_by_text_and_acknowledged() {
     let all = list(AlertFilter::default());
     assert_eq!(texts(&all), ["lala is lost: no lease request for 1000 ms"]);
     let filter = AlertFilter::default;
-    for (filter, found) in [
+    for (filter, count) in [
         (AlertFilter { about: "lala".into(), ..filter() }, 1),
         (AlertFilter { about: "server/lala".into(), ..filter() }, 1),
         (AlertFilter { about: "lal".into(), ..filter() }, 0),
@@ -53,7 +104,7 @@ async fn alerts_are_found_by_text_and_acknowledged() {
         (AlertFilter { level: Some(Severity::Error), since: Some(AT), until: Some(AT), ..filter() }, 1),
         (AlertFilter { since: Some(tasuki_core::time::WallTime(AT.0 + 1)), ..filter() }, 0),
     ] {
-        assert_eq!(list(filter.clone()).len(), found, "{filter:?}");
+        assert_eq!(list(filter.clone()).len(), count, "{filter:?}");
     }
     let mei = Caller { name: "mei".into(), role: Role::Operator };
     assert!(app.alert_seen(&viewer(), BTreeSet::from([1])).await.is_err());

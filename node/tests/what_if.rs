@@ -233,7 +233,9 @@ async fn a_plan_changes_nothing_and_is_the_same_without_the_cluster() {
     let asked = ["plan", "--server-down", "kiki"];
     let online = run(data, &asked).await;
     assert!(online.status.success(), "{}", err(&online));
-    assert!(out(&online).contains("lala gets web") && out(&online).contains("web is online on lala"));
+    assert!(
+        out(&online).contains("web is assigned to lala") && out(&online).contains("web is online on lala")
+    );
     let saved = data.join("state.json");
     let saved = saved.to_str().unwrap();
     let save = run(data, &["plan", "--save", saved]).await;
@@ -309,7 +311,7 @@ async fn a_decision_is_made_again_online_and_offline_and_a_different_one_is_loud
         assert_eq!(json(&list)[0]["about"], "group/web");
         let same = run(data, &[&["replay", "1"], offline].concat()).await;
         assert!(same.status.success() && out(&same).contains("the same"), "{same:?}");
-        assert!(out(&same).contains("lala owns web") && out(&same).contains("kiki is gone"), "{same:?}");
+        assert!(out(&same).contains("lala owns web") && out(&same).contains("kiki was lost"), "{same:?}");
         let different = run(data, &[&["replay", "2"], offline].concat()).await;
         assert_eq!(different.status.code(), Some(1));
         assert!(

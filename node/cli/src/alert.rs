@@ -6,10 +6,11 @@ use clap::{Subcommand, builder::PossibleValuesParser};
 use tasuki_app::{
     AppError,
     alerts::{AlertFilter, NotificationTestResult},
+    registry::HISTORY_SHOWN,
     wall_now,
 };
 use tasuki_core::registry::alerts::{ALERTS_LIMIT, Alert, Severity};
-use tasuki_render::spans::since;
+use tasuki_render::{spans::since, stored_text};
 
 use super::{
     Context,
@@ -73,7 +74,16 @@ pub(super) async fn perform(context: &Context, verb: AlertVerb) -> Result<ExitCo
                 text: text.unwrap_or_default(),
                 unseen,
             };
-            let alerts = client.alert_list(Some(filter), limit).await?;
+            let alerts = if context.out.json || filter.text.is_empty() {
+                client.alert_list(Some(filter), limit).await?
+            } else {
+                // The node searches only the stored text, and the table shows a reworded one.
+                let others = AlertFilter { text: String::new(), ..filter.clone() };
+                let mut alerts = client.alert_list(Some(others), Some(ALERTS_LIMIT)).await?;
+                alerts.retain(|alert| stored_text::alert_contains(alert, &filter.text));
+                alerts.drain(..alerts.len().saturating_sub(limit.unwrap_or(HISTORY_SHOWN)));
+                alerts
+            };
             context.out.show(&alerts, |alerts| render(alerts, context.out.color))?;
         }
         AlertVerb::Seen { ids, all } => {
@@ -119,7 +129,7 @@ pub fn render(alerts: &[Alert], color: bool) -> String {
             alert.at.to_string().into(),
             Cell::new(level, style),
             alert.server.to_string().into(),
-            alert.text.clone().into(),
+            stored_text::alert(&alert.text).into_owned().into(),
             alert.code.clone().into(),
             seen.into(),
         ]

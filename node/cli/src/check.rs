@@ -4,9 +4,8 @@ use std::{process::ExitCode, time::Duration};
 
 use tasuki_app::{
     AppError,
-    health::{Health, HealthLevel, health},
+    health::{Health, HealthLevel},
 };
-use tasuki_render::{group_because, stored_text};
 use tokio::time::timeout;
 
 use super::{Context, output::Style};
@@ -17,13 +16,7 @@ const WITHIN: Duration = Duration::from_secs(8);
 pub(super) async fn perform(context: &Context) -> Result<ExitCode, AppError> {
     let asked = timeout(WITHIN, async { context.connect().await?.cluster_status().await });
     let health = match asked.await {
-        Ok(Ok(mut status)) => {
-            status.warnings = stored_text::warnings(&status.warnings);
-            for group in &mut status.groups {
-                group.reason = group.reason.is_some().then(|| group_because(group));
-            }
-            health(&status)
-        }
+        Ok(Ok(status)) => tasuki_render::health(&status, context.out.json),
         Ok(Err(error)) => Health::only(HealthLevel::Critical, format!("{error} ({})", error.code())),
         Err(_) => Health::only(HealthLevel::Critical, format!("the node did not answer within {WITHIN:?}")),
     };

@@ -19,7 +19,7 @@ use tasuki_core::{
     placement::forecast::{ClusterSnapshot, Interruption},
 };
 pub use tasuki_render::forecast::happens;
-use tasuki_render::forecast::time;
+use tasuki_render::{forecast::time, stored_text};
 
 use super::{
     Context,
@@ -208,8 +208,8 @@ pub fn steps(plan: &Plan, color: bool) -> String {
                 vec![
                     (at + 1).to_string().into(),
                     format!("+{}", time(step.after_ms)).into(),
-                    Cell::new(&step.text, style),
-                    step.reason.clone().unwrap_or_default().into(),
+                    Cell::new(stored_text::step(&step.text), style),
+                    stored_text::reason(step.reason.as_deref().unwrap_or_default()).into_owned().into(),
                 ]
             })
             .collect();
@@ -229,7 +229,7 @@ pub fn steps(plan: &Plan, color: bool) -> String {
         text.push('\n');
     }
     let style = if plan.settled { Style::Plain } else { Style::Bad };
-    text.push_str(&style.paint(&plan.ending, color));
+    text.push_str(&style.paint(&stored_text::ending(&plan.ending), color));
     text
 }
 

@@ -5,6 +5,7 @@ use tasuki_app::{
     replay::{self, DecisionLine, Replay, Round, journal_of},
 };
 use tasuki_core::ids::ServerName;
+use tasuki_render::stored_text;
 
 use super::{
     Context,
@@ -55,8 +56,8 @@ pub fn list(rounds: &[Round], color: bool) -> String {
                 round.id.to_string().into(),
                 round.at.to_string().into(),
                 round.about.as_str().into(),
-                format!("{}{more}", first.map_or("", |line| line.what.as_str())).into(),
-                first.map_or("", |line| line.reason.as_str()).into(),
+                format!("{}{more}", stored_text::command(first.map_or("", |line| line.what.as_str()))).into(),
+                stored_text::reason(first.map_or("", |line| line.reason.as_str())).into_owned().into(),
                 if round.has_input { "".into() } else { Cell::new("input not kept", Style::Dim) },
             ]
         })
@@ -94,7 +95,8 @@ fn render_decisions(lines: &[DecisionLine], color: bool) -> String {
     }
     let mut text = String::new();
     for line in lines {
-        text.push_str(&format!("{}: {}\n", Style::Bold.paint(&line.what, color), line.reason));
+        let (what, reason) = (stored_text::command(&line.what), stored_text::reason(&line.reason));
+        text.push_str(&format!("{}: {reason}\n", Style::Bold.paint(&what, color)));
         text.push_str(&Style::Dim.paint(&format!("    read {}", line.read.join(" ")), color));
         text.push('\n');
     }

@@ -2,6 +2,8 @@
 
 use tasuki_app::plan::MatrixRow;
 
+use crate::stored_text;
+
 /// Summarises the effect of a failure.
 #[must_use]
 pub fn happens(row: &MatrixRow) -> String {
@@ -15,7 +17,7 @@ pub fn happens(row: &MatrixRow) -> String {
         (true, "cable" | "network") if row.settled && row.interruptions.is_empty() => {
             "none: every server is reachable on another path".to_owned()
         }
-        _ if !row.settled || row.no_quorum => row.ending.clone(),
+        _ if !row.settled || row.no_quorum => stored_text::ending(&row.ending),
         // Also a lost quorum reported by an older node, which does not set `no_quorum`; `down` lists the groups.
         _ if moves.is_empty() => "nothing moves".to_owned(),
         _ => moves.join(", "),

@@ -12,6 +12,7 @@ pub mod times;
 
 use tasuki_app::{
     explain::Explanation,
+    health::Health,
     monitors::{MonitorOnServer, MonitorStatus},
     status::{ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus},
 };
@@ -132,7 +133,7 @@ pub fn note(server: &ServerStatus) -> String {
     let because = server.because.as_ref();
     let because = because.filter(|_| matches!(server.state, ServerState::Down | ServerState::NotHeard));
     let health = match (because, server.lease_left_ms) {
-        (Some(because), _) => Some(because.clone()),
+        (Some(because), _) => Some(stored_text::reason(because).into_owned()),
         (None, Some(0)) => Some("no lease".to_owned()),
         (None, _) => out_of_band_note(server),
     };
@@ -204,14 +205,31 @@ pub fn groups(groups: &[GroupStatus], now: WallTime, color: bool) -> String {
     table(&["GROUP", "STATE", "SERVER", "SINCE", "DESIRED", "NEXT", "REASON"], &rows, color)
 }
 
-/// The reason for a group's placement. While the group is being released, the stored text is shown as it is.
+/// The reason for a group's placement. It is in the past tense, unless the group is still being released.
 pub fn group_because(group: &GroupStatus) -> String {
     let reason = group.reason.as_deref().unwrap_or_default();
     if group.releasing {
-        reason.to_owned()
+        stored_text::reason(reason).into_owned()
     } else {
         stored_text::reword_reason(reason, group.server.is_some()).into_owned()
     }
+}
+
+/// The cluster's health, with its findings reworded. `for_json` selects the fixed wording of `check --json`.
+#[must_use]
+pub fn health(status: &ClusterStatus, for_json: bool) -> Health {
+    let mut status = status.clone();
+    status.warnings = stored_text::warnings(&status.warnings);
+    for group in &mut status.groups {
+        let Some(reason) = group.reason.as_deref() else { continue };
+        let reworded = match (for_json, group.releasing) {
+            (false, _) => group_because(group),
+            (true, true) => continue,
+            (true, false) => stored_text::reword_reason_for_json(reason, group.server.is_some()).into_owned(),
+        };
+        group.reason = Some(reworded);
+    }
+    tasuki_app::health::health(&status)
 }
 
 /// Appends the failure count of the last 24 hours: a group that runs now may have crashed all night.

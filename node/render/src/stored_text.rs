@@ -1,54 +1,62 @@
 //! Rewords stored texts for display. Texts in the registry and in `--json` output never change, so this
 //! module matches them against templates.
 
+mod wordings;
+
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
-use tasuki_core::registry::{Author, Change};
+use tasuki_core::registry::{Author, Change, alerts::Alert};
 
-/// A stored template and its display form. `{}` matches any text; `{1}` inserts the first match.
-type Wording = (&'static str, &'static str);
-
-/// Reasons why a group is on its server, in the past tense.
-const MOVED: [Wording; 5] = [
-    ("its server {} is gone", "failed over when {1} was lost"),
-    ("its server {} is shutting down", "moved when {1} was shut down"),
-    ("its home server {} is back", "failed back when {1} returned"),
-    ("it is wanted online and nobody runs it", "started because its desired state is online"),
-    (
-        "what {} needs of the outside is missing on {}, and not elsewhere",
-        "moved when a prerequisite of {1} was missing on {2}",
-    ),
-];
-
-/// Reasons why a group has no owner.
-const LEFT: [Wording; 3] = [
-    ("its server {} is gone", "{1} was lost"),
-    ("its server {} is shutting down", "{1} was shut down"),
-    (
-        "what {} needs of the outside is missing on {}, and not elsewhere",
-        "a prerequisite of {1} was missing on {2}",
-    ),
-];
-
-const CHANGES: [Wording; 7] = [
-    ("server {} started as incarnation {}", "server {1} started"),
-    ("server {} (incarnation {}) is gone", "server {1} was lost"),
-    ("server {} (incarnation {}) has stopped", "server {1} has stopped"),
-    ("server {} (incarnation {}) should be fenced", "server {1} has to be fenced"),
-    ("server {} (incarnation {}) is fenced", "server {1} is fenced"),
-    ("the tie-break record shall say {}", "the tie-break record will be set to {1}"),
-    ("{} is tried again from the first", "recovery of {1} restarts from the first escalation step"),
-];
+use self::wordings::{ALERTS, CHANGES, ENDINGS, EXPLANATIONS, LEFT, MOVED, REASONS, STEPS, Wording, nested};
 
 /// The changes by which a server acquires and releases a group.
 const OWNERS: [&str; 2] = ["{} owns {}, epoch {}", "{} released {}, epoch {}"];
 const RELEASE: &str = "{} (epoch {}) should be released";
-const FAILURES: &str = "{}: {} retries used, handed on {} times";
-const TIGHT: &str = "TSK-1790: {} apart on {}: `detect` of {} ms is too tight for it; {} ms would do";
+const FAILURES: &str = "{*}: {} retries used, handed on {} times";
+const TIGHT: &str = "TSK-1790: {*} apart on {*}: `detect` of {} ms is too tight for it; {} ms would do";
+
+/// Rewords the text of a `Reason`.
+pub fn reason(text: &str) -> Cow<'_, str> {
+    reword(text, &[REASONS])
+}
 
 /// Rewords the reason for a group's placement, or for its having no owner.
-pub(super) fn reword_reason(reason: &str, owned: bool) -> Cow<'_, str> {
-    reword(reason, if owned { &MOVED } else { &LEFT })
+pub(super) fn reword_reason(text: &str, owned: bool) -> Cow<'_, str> {
+    reword(text, &[if owned { MOVED } else { LEFT }, REASONS])
+}
+
+/// Like [`reword_reason`], with only the display forms that are part of `check --json`.
+pub(super) fn reword_reason_for_json(text: &str, owned: bool) -> Cow<'_, str> {
+    reword(text, &[if owned { MOVED } else { LEFT }])
+}
+
+/// Rewords the text of a `Command`.
+pub fn command(text: &str) -> Cow<'_, str> {
+    match match_template(text, RELEASE).as_deref() {
+        Some([group, _]) => Cow::Owned(format!("{group} has to leave its server")),
+        _ => reword(text, &[CHANGES]),
+    }
+}
+
+/// Rewords the text of an alert.
+pub fn alert(text: &str) -> Cow<'_, str> {
+    reword(text, &[ALERTS])
+}
+
+/// The text search of `AlertFilter`, extended to the displayed text, which is what people search for.
+pub fn alert_contains(one: &Alert, wanted: &str) -> bool {
+    let (shown, wanted) = (alert(&one.text).into_owned(), wanted.to_lowercase());
+    [&shown, &one.text, &one.kind, &one.code].iter().any(|part| part.to_lowercase().contains(&wanted))
+}
+
+/// Rewords a step of a forecast.
+pub fn step(text: &str) -> Cow<'_, str> {
+    reword(text, &[STEPS])
+}
+
+/// Rewords the ending of a forecast.
+pub fn ending(text: &str) -> String {
+    text.split("; ").map(|clause| reword(clause, &[ENDINGS])).collect::<Vec<_>>().join("; ")
 }
 
 /// Rewords one sentence of an explanation.
@@ -56,14 +64,10 @@ pub fn explained(sentence: &str) -> String {
     if let Some(parts) = match_template(sentence, FAILURES)
         && let [what, retries, failovers] = parts[..]
     {
+        let what = reword(what, &[EXPLANATIONS]);
         return format!("{what}: restarted {}, failed over {}", times(retries), times(failovers));
     }
-    for (before, owned) in [("): ", true), ("it was given up: ", false)] {
-        if let Some((start, reason)) = sentence.split_once(before) {
-            return format!("{start}{before}{}", reword_reason(reason, owned));
-        }
-    }
-    sentence.to_owned()
+    reword(sentence, &[EXPLANATIONS]).into_owned()
 }
 
 pub(super) fn times(count: &str) -> String {
@@ -108,11 +112,13 @@ pub fn changes(all: &[Change]) -> Vec<Change> {
             owners.insert((*group, *epoch), *server);
         }
     }
-    let what = |change: &Change| match match_template(&change.what, RELEASE).as_deref() {
-        Some([group, epoch]) => {
-            format!("{group} has to leave {}", owners.get(&(*group, *epoch)).unwrap_or(&"its server"))
+    let what = |change: &Change| {
+        if let Some([group, epoch]) = match_template(&change.what, RELEASE).as_deref()
+            && let Some(server) = owners.get(&(*group, *epoch))
+        {
+            return format!("{group} has to leave {server}");
         }
-        _ => reword(&change.what, &CHANGES).into_owned(),
+        command(&change.what).into_owned()
     };
     let reworded = all.iter().map(|change| {
         let owned = match_template(&change.what, OWNERS[0]).is_some();
@@ -126,110 +132,43 @@ pub fn changes(all: &[Change]) -> Vec<Change> {
     reworded.collect()
 }
 
-fn reword<'a>(text: &'a str, wordings: &[Wording]) -> Cow<'a, str> {
-    let found = wordings.iter().find_map(|(kept, wording)| Some((match_template(text, kept)?, wording)));
-    let Some((parts, wording)) = found else { return Cow::Borrowed(text) };
-    let fill =
-        |wording: String, (at, part): (usize, &&str)| wording.replace(&format!("{{{}}}", at + 1), part);
-    Cow::Owned(parts.iter().enumerate().fold((*wording).to_owned(), fill))
+/// Fills in the display form of the first template that matches. Inserted values are not scanned for
+/// placeholders.
+fn reword<'a>(text: &'a str, tables: &[&[Wording]]) -> Cow<'a, str> {
+    let mut all = tables.iter().copied().flatten();
+    let found = all.find_map(|&(stored, shown)| Some((match_template(text, stored)?, shown)));
+    let Some((values, shown)) = found else { return Cow::Borrowed(text) };
+    let mut pieces = shown.split('{');
+    let mut filled = pieces.next().unwrap_or_default().to_owned();
+    for (placeholder, literal) in pieces.filter_map(|piece| piece.split_once('}')) {
+        let (number, table) = placeholder.split_once(':').unwrap_or((placeholder, ""));
+        let at = number.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+        let value = at.and_then(|at| values.get(at).copied()).unwrap_or_default();
+        filled.push_str(&reword(value, nested(table)));
+        filled.push_str(literal);
+    }
+    Cow::Owned(filled)
 }
 
-/// Matches `text` against a template, and returns the values of its placeholders.
-fn match_template<'a>(text: &'a str, kept: &str) -> Option<Vec<&'a str>> {
-    let mut literals = kept.split("{}");
-    let mut rest = text.strip_prefix(literals.next()?)?;
-    let mut parts = Vec::new();
-    let mut literals = literals.peekable();
-    while let Some(literal) = literals.next() {
+/// Matches `text` against a template, and returns the values of its placeholders. `{}` matches only one word,
+/// so that a template cannot match the end of a script's output.
+fn match_template<'a>(text: &'a str, template: &str) -> Option<Vec<&'a str>> {
+    let mut pieces = template.split('{').peekable();
+    let mut rest = text.strip_prefix(pieces.next()?)?;
+    let mut values = Vec::new();
+    while let Some(piece) = pieces.next() {
+        let (kind, literal) = piece.split_once('}')?;
         let end =
-            if literals.peek().is_some() { rest.find(literal)? } else { rest.strip_suffix(literal)?.len() };
-        parts.push(&rest[..end]);
+            if pieces.peek().is_some() { rest.find(literal)? } else { rest.strip_suffix(literal)?.len() };
+        let value = &rest[..end];
+        if kind.is_empty() && value.contains(' ') {
+            return None;
+        }
+        values.push(value);
         rest = &rest[end + literal.len()..];
     }
-    rest.is_empty().then_some(parts)
+    rest.is_empty().then_some(values)
 }
 
 #[cfg(test)]
-mod tests {
-    use tasuki_core::{
-        ids::{Epoch, Incarnation, Revision},
-        membership::jitter::JitterWarning,
-        reason::Reason,
-        registry::{Command, state::StartEvent},
-        time::WallTime,
-    };
-
-    use super::*;
-
-    /// The templates must match the texts that the enums produce.
-    #[test]
-    fn sentences_are_reworded_as_they_are_kept() {
-        let (server, incarnation) = ("kiki".into(), Incarnation(3));
-        let gone = Command::ServerGone { server, incarnation };
-        assert_eq!(reword(&gone.to_string(), &CHANGES), "server kiki was lost");
-        let reasons = [
-            (Reason::ServerGone { server: "kiki".into() }, "failed over when kiki was lost"),
-            (Reason::ServerLeaving { server: "kiki".into() }, "moved when kiki was shut down"),
-            (Reason::HomeIsBack { server: "kiki".into() }, "failed back when kiki returned"),
-            (Reason::StillWanted, "started because its desired state is online"),
-            (
-                Reason::Lacks { resource: "ip".into(), server: "kiki".into() },
-                "moved when a prerequisite of ip was missing on kiki",
-            ),
-        ];
-        for (reason, expected) in reasons {
-            assert_eq!(reword_reason(&reason.to_string(), true), expected);
-        }
-        assert_eq!(reword_reason("its server kiki is gone", false), "kiki was lost");
-        assert_eq!(reword_reason("the disk is full", true), "the disk is full");
-    }
-
-    fn change(command: &Command, author: Author, reason: Option<&str>) -> Change {
-        Change {
-            revision: Revision(1),
-            author,
-            at: WallTime(0),
-            what: command.to_string(),
-            reason: reason.map(str::to_owned),
-            keys: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn the_server_that_must_release_a_group_is_named() {
-        let (group, epoch) = ("web".into(), Epoch(7));
-        let release = Command::Release { group, epoch, to: None, event: StartEvent::Failover, charge: None };
-        let released = Command::Released { group: "web".into(), epoch, server: "kiki".into() };
-        let leader = || Author::Leader("lala".into());
-        let both = [change(&release, leader(), None), change(&released, leader(), None)];
-        assert_eq!(changes(&both)[0].what, "web has to leave kiki");
-        assert_eq!(changes(&both[..1])[0].what, "web has to leave its server");
-    }
-
-    #[test]
-    fn operator_text_is_kept_verbatim() {
-        let stop = Command::StopGroup { group: "web".into(), force: false };
-        let operator_change = change(&stop, Author::Operator("aoi".into()), Some("its server kiki is gone"));
-        assert_eq!(changes(std::slice::from_ref(&operator_change)), [operator_change]);
-    }
-
-    #[test]
-    fn one_tight_detection_timeout_is_one_warning() {
-        let ms = Duration::from_millis;
-        let tight = |fits| JitterWarning { worst: ms(210), patience: ms(300), fits: ms(fits) };
-        let warning = |fits| tight(fits).sentence(&"mimi".into(), &"public".into(), ms(1000));
-        let all = [warning(1500), "TSK-1843: another".to_owned(), warning(2200)];
-        assert_eq!(
-            warnings(&all),
-            ["detect = 1s is too low for the heartbeat jitter; use 2.2s (TSK-1790)", "TSK-1843: another"]
-        );
-    }
-
-    #[test]
-    fn failures_are_counted_as_people_count() {
-        let text = explained("resource app failed there: 1 retries used, handed on 0 times");
-        assert_eq!(text, "resource app failed there: restarted once, failed over 0 times");
-        let text = explained("lala owns it since T (epoch 2): its server kiki is gone");
-        assert_eq!(text, "lala owns it since T (epoch 2): failed over when kiki was lost");
-    }
-}
+mod tests;

@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 use tasuki_app::{AppError, alerts::AlertFilter, wall_now};
-use tasuki_core::registry::alerts::{Alert, Severity};
-use tasuki_render::spans::since;
+use tasuki_core::registry::alerts::{ALERTS_LIMIT, Alert, Severity};
+use tasuki_render::{spans::since, stored_text};
 
 use super::{
     page::{Badge, Page, PageContext, Part, at},
@@ -25,10 +25,14 @@ pub fn page(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
         until: time("until")?,
         level: Severity::ALL.into_iter().find(|known| known.word() == level),
         about: field("about").to_owned(),
-        text: field("text").to_owned(),
+        // Searched below, in the displayed text too.
+        text: String::new(),
         unseen: fields.contains_key("unseen"),
     };
-    let alerts = seen.app.alert_list(seen.by, Some(filter), Some(SHOWN))?;
+    let mut alerts = seen.app.alert_list(seen.by, Some(filter), Some(ALERTS_LIMIT))?;
+    let text = field("text");
+    alerts.retain(|alert| text.is_empty() || stored_text::alert_contains(alert, text));
+    alerts.drain(..alerts.len().saturating_sub(SHOWN));
     let search = html! {
         form.search method="get" action="/alerts" {
             label { "About" input name="about" value=(field("about")) placeholder="a server or group"; }
@@ -74,7 +78,7 @@ fn table(alerts: &[Alert], may_act: bool) -> Markup {
                         td data-label="Time" { a href={ "/events?until=" (alert.at) } { (at(alert.at)) } }
                         td data-label="Level" { (severity_badge(alert)) }
                         td data-label="Server" { (alert.server) }
-                        td data-label="Message" { (alert.text) }
+                        td data-label="Message" { (stored_text::alert(&alert.text)) }
                         td data-label="Code" { (alert.code) }
                         td data-label="Acknowledged by" { @if let Some(seen) = &alert.seen { (seen.by) } }
                     }

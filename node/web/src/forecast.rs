@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use tasuki_app::plan::Plan;
 use tasuki_core::{ids::ServerName, placement::forecast::Interruption};
+use tasuki_render::stored_text;
 
 use super::page::{Badge, group_link};
 
@@ -12,7 +13,10 @@ pub fn steps(plan: &Plan) -> Markup {
             details open[plan.steps.len() < 12] {
                 summary { "Step by step" }
                 ol { @for step in &plan.steps {
-                    li { (step.text) @if let Some(reason) = &step.reason { small { ": " (reason) } } }
+                    li {
+                        (stored_text::step(&step.text))
+                        @if let Some(reason) = &step.reason { small { ": " (stored_text::reason(reason)) } }
+                    }
                 } }
             }
         }
@@ -42,7 +46,7 @@ pub fn outcome(plan: &Plan) -> Markup {
             p { (Badge::Bad.says("Should run, but would stay offline:")) " "
                 @for group in &plan.down { (group_link(group)) " " } }
         }
-        @if !plan.settled { p { (Badge::Bad.says(&plan.ending)) } }
+        @if !plan.settled { p { (Badge::Bad.says(stored_text::ending(&plan.ending))) } }
     }
 }
 

@@ -3,7 +3,7 @@
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use tasuki_app::{
     App, AppError, Caller, Role,
-    health::{self, HealthLevel},
+    health::HealthLevel,
     status::{ClusterStatus, MemberKind, ServerState, ServerStatus},
 };
 use tasuki_core::{
@@ -156,7 +156,7 @@ impl Page {
 /// The banner: cluster health, unacknowledged alerts, the answering server and quorum.
 pub fn top(seen: &PageContext<'_>) -> Markup {
     let status = &seen.status;
-    let health = health::health(status);
+    let health = tasuki_render::health(status, false);
     let badge = match health.level {
         HealthLevel::Ok => Badge::Good,
         HealthLevel::Warning => Badge::Caution,
@@ -193,7 +193,7 @@ pub fn top(seen: &PageContext<'_>) -> Markup {
 
 /// The cluster's problems, worst first.
 pub fn wrong(seen: &PageContext<'_>) -> Markup {
-    let health = health::health(&seen.status);
+    let health = tasuki_render::health(&seen.status, false);
     html! {
         @if health.level != HealthLevel::Ok {
             h2 { "Problems" }
